@@ -20,10 +20,10 @@ cat >"$scratch/sources" <<END
 deb [signed-by=$keys] $mirror/debian bookworm main
 deb [signed-by=$keys] $mirror/debian-security bookworm-security main
 END
-# The lists and settings of this machine remain as they are.
+# The lists and settings of this machine remain as they are. Its installed packages are ignored, because apt would prefer newer ones.
 apt() {
   apt-get -qq -o Dir::State="$scratch/state" -o Dir::Cache="$scratch/cache" -o Dir::Etc::SourceList="$scratch/sources" \
-    -o Dir::Etc::SourceParts=/dev/null -o APT::Sandbox::User=root \
+    -o Dir::Etc::SourceParts=/dev/null -o Dir::State::status=/dev/null -o APT::Sandbox::User=root \
     -o APT::Architecture="$architecture" -o APT::Architectures="$architecture" "$@" >&2
 }
 apt update || die "apt-get could not read the packages of $mirror"

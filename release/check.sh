@@ -88,6 +88,8 @@ check_contents() {
   for other in deb/usr/bin rpm/usr/bin metastore/usr/local/bin; do
     cmp "$files/archive/metastore" "$files/$other/metastore" >&2 || die "$other has another member than the archive, for $1"
   done
+  readelf --symbols --wide "$files/archive/metastore" | grep metastore_raft >/dev/null ||
+    die "the member for $1 lacks the names of its functions, which its profiles need"
   # The packages differ only in the directory for completions of zsh.
   diff <(cd "$files/deb" && find . -type f | sed 's,/vendor-completions/,/site-functions/,' | sort) <(cd "$files/rpm" && find . -type f | sort) >&2 ||
     die "the packages for $1 have different files"
@@ -165,6 +167,7 @@ check_package() {
 mount -t tmpfs tmpfs "$2"
 mkdir "$2"/{changes,work,root}
 mount -t overlay overlay -o "lowerdir=/,upperdir=$2/changes,workdir=$2/work" "$2/root"
+mount -t proc proc "$2/root/proc"
 cp "$1" "$2/root/metastore.deb"
 chroot "$2/root" bash -euxo pipefail -c '
   dpkg --install metastore.deb

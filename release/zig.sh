@@ -20,13 +20,14 @@ install_zig() {
   fi
 }
 
-# copy_source: copies the last commit, whatever has been changed since, to $source. Its files get the present time, by which cargo
-# recognises changes.
+# copy_source: copies the last commit, whatever has been changed since, to $source. Only files that differ are written, because
+# cargo recognises changes by the modification time.
 copy_source() {
   source="$METASTORE_CACHE/release/source"
-  rm -rf "$source"
+  # Git compares the files with this index. Without one it would not delete those of an earlier commit.
+  [ -e "$source.index" ] || rm -rf "$source"
   mkdir -p "$source"
-  git -C "$root" archive HEAD | tar --extract --touch --directory "$source"
+  GIT_INDEX_FILE="$source.index" git -C "$root" --work-tree="$source" read-tree --reset -u HEAD
 }
 
 # use_zig ARCHITECTURE: sets the environment of cargo-zigbuild for $source.

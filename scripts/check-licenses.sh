@@ -5,16 +5,18 @@ set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 [ $# -gt 0 ] || set -- licenses bans sources
 
-deny="$(command -v cargo-deny || echo "$METASTORE_CACHE/cargo-deny/bin/cargo-deny")"
+# Other versions have other arguments.
+VERSION=0.19.0
+prefix="$METASTORE_CACHE/cargo-deny-$VERSION"
+deny="$prefix/bin/cargo-deny"
 if [ ! -x "$deny" ]; then
-  prefix="$METASTORE_CACHE/cargo-deny"
   if command -v micromamba >/dev/null; then
     say "cargo-deny is not installed; installing it from conda-forge, only for this check"
-    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge 'cargo-deny>=0.19' >&2 ||
+    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "cargo-deny=$VERSION" >&2 ||
       die "micromamba could not install cargo-deny"
   else
     say "cargo-deny is not installed; compiling it, only for this check: this takes several minutes"
-    cargo install --quiet --locked --root "$prefix" cargo-deny >&2 || die "cargo could not install cargo-deny"
+    cargo install --quiet --locked --root "$prefix" "cargo-deny@$VERSION" >&2 || die "cargo could not install cargo-deny"
   fi
 fi
 for workspace in . operator; do

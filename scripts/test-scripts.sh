@@ -120,13 +120,13 @@ licenses=scripts/check-licenses.sh
 
 case="no cargo-deny, with micromamba"; machine mamba chmod; stub cargo; stub micromamba "$installs"; fresh_cache
 run $licenses
-expect code "$code" 0; expect asked "$asked" "micromamba create *conda-forge cargo-deny>=*"
+expect code "$code" 0; expect asked "$asked" "micromamba create *conda-forge cargo-deny=0.*"
 : >"$bin/../asked"; run $licenses
 expect "asked the second time" "$asked" ""
 
 case="no cargo-deny, no micromamba"; machine no-mamba chmod; stub cargo "$installs"; fresh_cache
 run $licenses
-expect code "$code" 0; expect asked "$asked" "cargo install *cargo-deny"; expect said "$said" "*compiling it*several minutes*"
+expect code "$code" 0; expect asked "$asked" "cargo install *cargo-deny@0.*"; expect said "$said" "*compiling it*several minutes*"
 
 case="no cargo-deny, and it cannot be installed"; machine no-deny; stub cargo 'exit 101'; fresh_cache
 run $licenses

@@ -21,7 +21,7 @@ jobs:
         with:
           go-version-file: release/tools/go.mod
           cache: false
-      - uses: sigstore/cosign-installer@v4
+      - uses: sigstore/cosign-installer@v4.1.2 # it has no tag v4
       - name: Compare the tag with the version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: make advisories
