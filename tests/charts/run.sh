@@ -41,6 +41,7 @@ helm lint --strict --quiet "$operator" "$cluster" >&2 || complain "helm lint rep
 
 changes operator-pods "$operator" --values "$here/operator-pods.yaml"
 changes operator-openshift "$operator" --api-versions security.openshift.io/v1
+changes cluster-pods "$cluster" --set spec.pod.labels.team=trade,spec.pod.annotations.owner=trade
 changes cluster-openshift "$cluster" --api-versions security.openshift.io/v1
 
 # renames SED-SCRIPT CHART ARGUMENT...: the arguments must have the same effect as the script has on the default output.

@@ -16,9 +16,14 @@ metadata:
     app.kubernetes.io/instance: {{ .Release.Name }}
     app.kubernetes.io/managed-by: {{ .Release.Service }}
     helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+    {{- /* Policies can require that all pods have the labels and annotations that the members have. */}}
+    {{- with omit (dig "pod" "labels" dict $spec) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/managed-by" "helm.sh/chart" }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- with dig "pod" "annotations" dict $spec }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   # Retries, because a new cluster needs some time until it serves clients.
   restartPolicy: OnFailure
