@@ -139,6 +139,9 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
             anyhow::bail!("the client ports have closed");
         }
     };
+    if matches!(reason, ExitReason::Signal(_)) {
+        node.wait_safe_to_stop().await;
+    }
     // Leadership is transferred first, while clients can still be notified. Then the ports are closed, and then raft
     // stops.
     node.transfer_leadership().await;

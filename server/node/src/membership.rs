@@ -12,7 +12,7 @@ use metastore_proto::commandpb::{
 };
 use metastore_state_machine::membership::identity::member_id;
 use metastore_state_machine::{Members, Response};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::Error;
 use crate::node::Node;
@@ -76,15 +76,12 @@ impl Node {
         let deadline = Instant::now() + self.inner.raft.request_timeout();
         self.wait_for_quorum_without(id, deadline).await?;
         let removal = MemberRemove { member_id: id };
-        let members = self.change_members(Request::MemberRemove(removal)).await?;
-        // If this member removes itself, it does not receive the new configuration.
-        while id != self.inner.member_id && self.inner.raft.voters().contains(&id) {
-            if Instant::now() >= deadline {
-                return Err(Error::Timeout);
-            }
-            sleep(POLL_INTERVAL).await;
+        let members = self.change_members(Request::MemberRemove(removal)).await;
+        // The caller may also stop the member if it is not found, because an earlier request has removed it.
+        if self.view().members().is_removed(id) && self.can_remove_vote(id).await {
+            self.wait_vote_removed(id, deadline).await?;
         }
-        Ok(members)
+        members
     }
 
     /// Changes the peer URLs of a member. Returns all members.
@@ -152,6 +149,38 @@ impl Node {
         let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, succeeded).await;
     }
 
+    /// Delays the stop of this member if it was removed and its vote still counts, for the request timeout at most. If it is
+    /// one of two members, the other one could never lead without this vote.
+    pub async fn wait_safe_to_stop(&self) {
+        if !self.inner.raft.is_removed() {
+            return;
+        }
+        let deadline = Instant::now() + self.inner.raft.request_timeout();
+        let removed = self.wait_vote_removed(self.inner.member_id, deadline);
+        if removed.await.is_err() {
+            tracing::warn!("stopping without confirmation of the removal");
+        }
+    }
+
+    /// Returns whether the remaining voters have a quorum for their new membership. Strict rules have checked that before.
+    async fn can_remove_vote(&self, id: u64) -> bool {
+        let has_quorum = || self.remaining_voters(id) == RemainingVoters::HasQuorum;
+        if self.inner.member_rules.strict || has_quorum() {
+            return true;
+        }
+        // A member may have returned during the removal.
+        self.inner.raft.probe_members().await;
+        has_quorum()
+    }
+
+    /// Waits until the vote of a removed member no longer counts.
+    async fn wait_vote_removed(&self, id: u64, deadline: Instant) -> Result<(), Error> {
+        match timeout_at(deadline, self.inner.raft.wait_vote_removed(id)).await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(Error::Timeout),
+        }
+    }
+
     async fn change_members(&self, request: Request) -> Result<Arc<Members>, Error> {
         let command = Command {
             caller: None,
@@ -171,14 +200,18 @@ impl Node {
         id == self.inner.member_id || self.reachable_for(id) >= Some(HEALTHY_AFTER)
     }
 
+    fn remaining_voters(&self, id: u64) -> RemainingVoters {
+        let voters = self.inner.raft.voters();
+        let is_reachable = |id| id == self.inner.member_id || self.reachable_for(id).is_some();
+        remaining_voters(&voters, &self.view().members(), id, is_reachable)
+    }
+
     /// Waits while the voters except `id` have no quorum, but will soon have one: a member that was added becomes a
     /// voter when it has caught up.
     async fn wait_for_quorum_without(&self, id: u64, deadline: Instant) -> Result<(), Error> {
         let strict = self.inner.member_rules.strict;
         loop {
-            let voters = self.inner.raft.voters();
-            let is_reachable = |id| id == self.inner.member_id || self.reachable_for(id).is_some();
-            match remaining_voters(&voters, &self.view().members(), id, is_reachable) {
+            match self.remaining_voters(id) {
                 RemainingVoters::HasQuorum => return Ok(()),
                 RemainingVoters::Unreachable { .. } if !strict => return Ok(()),
                 RemainingVoters::Unreachable { is_growing: true }

@@ -140,6 +140,11 @@ impl GroupState {
         self.removed.send_replace(true);
     }
 
+    /// Returns whether this member has been removed.
+    pub(crate) fn is_removed(&self) -> bool {
+        *self.removed.borrow()
+    }
+
     /// Resolves when this member has been removed.
     pub(crate) async fn wait_removed(&self) {
         // The sender lives in self, so the wait cannot end early.

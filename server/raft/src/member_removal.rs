@@ -1,4 +1,4 @@
-//! Delays the exit of a removed member until raft no longer counts its vote.
+//! Waits until raft no longer counts the vote of a removed member, which must not exit before.
 //!
 //! The table of members removes the member first, and raft's own membership follows. If the member exited between the
 //! two, the others could lose their quorum forever. The entry that removes its vote is not sent to it, so it asks the
@@ -15,6 +15,8 @@ use crate::group::Group;
 
 /// Interval between two rounds of requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval at which raft's membership on this member is checked.
+const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for one Hello request. A member that exceeds it counts as unreachable.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// The others count as permanently unreachable when none has responded for this time. (etcd exits one second after its
@@ -23,9 +25,15 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// With two voters, the other one can do nothing without this member's vote. So its host gets time to restart.
 const UNREACHABLE_TIMEOUT_TWO_VOTERS: Duration = Duration::from_secs(300);
 
-/// Resolves when another member confirms that raft no longer counts this one's vote, when there is no other member, or
-/// when all others are unreachable.
-pub(crate) async fn wait_until_vote_removed(group: &Group, cluster_id: u64) {
+/// Waits until raft no longer counts the vote of the removed member `id`. Returns false if that is this member, and all
+/// others are unreachable.
+pub(crate) async fn wait_vote_removed(group: &Group, cluster_id: u64, id: u64) -> bool {
+    if id != group.shared.member_id {
+        while group.may_vote(id) {
+            tokio::time::sleep(MEMBERSHIP_POLL_INTERVAL).await;
+        }
+        return true;
+    }
     let query_members = move || async move {
         let peers = other_members(group);
         let calls = peers
@@ -33,18 +41,12 @@ pub(crate) async fn wait_until_vote_removed(group: &Group, cluster_id: u64) {
             .map(|id| group.call_hello(cluster_id, *id, HELLO_TIMEOUT));
         join_all(calls).await
     };
-    let now = group.membership();
-    let voters: Vec<u64> = now.membership().voter_ids().collect();
-    if !is_removal_confirmed(
-        query_members,
-        unreachable_timeout(&voters, group.shared.member_id),
-    )
-    .await
-    {
-        tracing::warn!(
-            "no other member is reachable; stopping without confirmation of the removal"
-        );
-    }
+    // Another voter can be removed meanwhile.
+    let timeout = || {
+        let voters: Vec<u64> = group.membership().membership().voter_ids().collect();
+        unreachable_timeout(&voters, id)
+    };
+    is_removal_confirmed(query_members, timeout).await
 }
 
 /// Returns how long the member `local_id` waits while no other member responds.
@@ -57,12 +59,12 @@ fn unreachable_timeout(voters: &[u64], local_id: u64) -> Duration {
 
 /// Asks until a member confirms the removal, or there is no member to ask. Returns false if none has responded for
 /// `timeout`.
-async fn is_removal_confirmed<F>(query: impl Fn() -> F, timeout: Duration) -> bool
+async fn is_removal_confirmed<F>(query: impl Fn() -> F, timeout: impl Fn() -> Duration) -> bool
 where
     F: Future<Output = Vec<Option<HelloResponse>>>,
 {
     let mut last_response = Instant::now();
-    while last_response.elapsed() < timeout {
+    while last_response.elapsed() < timeout() {
         let responses = query().await;
         if responses.is_empty() || responses.iter().flatten().any(confirms_removal) {
             return true;
@@ -129,7 +131,7 @@ mod tests {
         assert!(
             is_removal_confirmed(
                 || respond_after(since, UNREACHABLE_TIMEOUT / 2),
-                UNREACHABLE_TIMEOUT
+                || UNREACHABLE_TIMEOUT
             )
             .await
         );
@@ -139,7 +141,7 @@ mod tests {
         assert!(
             !is_removal_confirmed(
                 || respond_after(since, UNREACHABLE_TIMEOUT * 2),
-                UNREACHABLE_TIMEOUT
+                || UNREACHABLE_TIMEOUT
             )
             .await
         );
@@ -155,7 +157,7 @@ mod tests {
     async fn a_removed_member_of_two_waits_for_a_restart_of_the_other_host() {
         let (of_two, since) = (unreachable_timeout(&[1, 2], 2), Instant::now());
         let restart = Duration::from_secs(240);
-        assert!(is_removal_confirmed(|| respond_after(since, restart), of_two).await);
+        assert!(is_removal_confirmed(|| respond_after(since, restart), || of_two).await);
         let took = since.elapsed();
         assert!(took >= restart + UNREACHABLE_TIMEOUT, "gone after {took:?}");
         // The wait is limited.
@@ -163,7 +165,7 @@ mod tests {
         assert!(
             !is_removal_confirmed(
                 || respond_after(since, UNREACHABLE_TIMEOUT_TWO_VOTERS * 2),
-                of_two
+                || of_two
             )
             .await
         );

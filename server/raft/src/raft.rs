@@ -240,10 +240,27 @@ impl RaftNode {
         self.group.progress_from_leader(member).await
     }
 
-    /// Resolves when this member has been removed from its cluster and its vote no longer counts.
+    /// Returns whether this member has been removed from its cluster. Another member may have reported that.
+    pub fn is_removed(&self) -> bool {
+        self.group.shared.is_removed()
+    }
+
+    /// Resolves when this member has been removed from its cluster, and its vote no longer counts or no other member is
+    /// reachable.
     pub async fn wait_removed(&self) {
-        self.group.shared.wait_removed().await;
-        member_removal::wait_until_vote_removed(&self.group, self.service.cluster_id).await;
+        let shared = &self.group.shared;
+        shared.wait_removed().await;
+        if !self.wait_vote_removed(shared.member_id).await {
+            tracing::warn!(
+                "no other member is reachable; stopping without confirmation of the removal"
+            );
+        }
+    }
+
+    /// Waits until the vote of a removed member no longer counts; the caller limits the time. Returns false if that is
+    /// this member, and no other one is reachable.
+    pub async fn wait_vote_removed(&self, member: u64) -> bool {
+        member_removal::wait_vote_removed(&self.group, self.service.cluster_id, member).await
     }
 
     /// Stops raft. Everything that was acknowledged is already on disk.

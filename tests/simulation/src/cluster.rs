@@ -124,12 +124,12 @@ impl Cluster {
         }
     }
 
-    /// Lets the leader transfer leadership, if it is not this member already.
-    pub(crate) fn transfer_leadership(&self, target: Address) -> Result<()> {
+    /// Lets the leader transfer leadership, if the member with this id does not lead already.
+    pub(crate) fn transfer_leadership(&self, id: u64) -> Result<()> {
         for (address, node) in self.nodes() {
             self.world.runtime(address)?.spawn(async move {
                 // All other members reject this.
-                if let Err(error) = node.move_leader(target as u64).await {
+                if let Err(error) = node.move_leader(id).await {
                     tracing::debug!(%error, "leadership was not transferred");
                 }
             });

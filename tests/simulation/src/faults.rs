@@ -130,7 +130,7 @@ impl Faults {
                 cluster.grow_log()?;
             }
             Kind::Freeze | Kind::Suspend => cluster.world.stop(fault.member),
-            Kind::Transfer => cluster.transfer_leadership(fault.member)?,
+            Kind::Transfer => cluster.transfer_leadership(fault.member as u64)?,
             Kind::Join => self.joining = Some(Joining::new()),
             _ => set_condition(cluster, fault, true),
         }

@@ -185,6 +185,24 @@ async fn one_member_grows_to_five_and_shrinks_again_under_load() -> Result<()> {
     Ok(())
 }
 
+/// `kubeadm reset` stops a member as soon as it is removed. The other one of two needs its vote until raft has removed it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_of_two_can_be_killed_when_it_has_removed_itself() -> Result<()> {
+    let flags = ["--strict-reconfig-check=false"];
+    let mut membership = ChangingCluster::start_with(Engine::Memory, 2, 0, &flags).await?;
+    let removed = leader(&membership.cluster).await?;
+    let id = membership.cluster.members()[removed].id();
+    let mut clients = lazy_clients(&membership.url(removed))?;
+    let removal = clients.cluster.member_remove(MemberRemoveRequest { id });
+    removal.await?;
+    membership.cluster.member(removed).kill()?;
+    membership.members.retain(|member| *member != removed);
+    let load = Load::start("remaining", &membership.urls(), &LoadOptions::default())?;
+    load.progress(50, WAIT).await?;
+    load.finish().await?;
+    membership.wait_for_voters().await
+}
+
 /// A step during the replacement of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {

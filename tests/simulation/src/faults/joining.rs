@@ -1,14 +1,18 @@
 //! A member that joins the cluster for a while: it is added as a learner, promoted and removed.
 //!
-//! Another member executes the requests, as `server/api` does for a user. Each one is repeated until it succeeds.
+//! Any member executes the requests, as `server/api` does for a user. Each one is repeated until it succeeds. The member is
+//! killed as soon as its removal has a response.
 
 use anyhow::{Result, bail};
 use metastore_node::{Error, Node};
+use metastore_state_machine::Error as ApplyError;
+use rand::seq::IndexedRandom as _;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::cluster::Cluster;
 use crate::member::{Member, peer_url};
+use crate::network::Address;
 use crate::story;
 
 /// What happens to the member next.
@@ -29,7 +33,8 @@ pub(crate) struct Joining {
     is_leaving: bool,
     /// Receives the id of the member after a request. It is closed when the member that executes the request is killed.
     response: Option<oneshot::Receiver<Result<u64, Error>>>,
-    requests: usize,
+    /// The id of the member, as soon as a response contains it.
+    id: Option<u64>,
     /// None before the member was started, and after it was removed.
     member: Option<Member>,
 }
@@ -40,7 +45,7 @@ impl Joining {
             next: Step::Add,
             is_leaving: false,
             response: None,
-            requests: 0,
+            id: None,
             member: None,
         }
     }
@@ -80,11 +85,18 @@ impl Joining {
         self.next = match self.next {
             Step::Add => {
                 story::add_sentence(&format!("member{address} was added as a learner."));
+                self.id = Some(id);
                 self.member = Some(cluster.start_joining_member(id)?);
                 Step::Promote
             }
             Step::Promote => {
                 story::add_sentence(&format!("member{address} was promoted."));
+                if rand::random() {
+                    story::add_sentence(&format!(
+                        "The leader transfers leadership to member{address}."
+                    ));
+                    cluster.transfer_leadership(id)?;
+                }
                 Step::Stay
             }
             Step::Remove => {
@@ -99,19 +111,30 @@ impl Joining {
         Ok(())
     }
 
+    /// Returns the member if it executes requests, which a learner and a removed member do not.
+    fn voter(&self) -> Option<(Address, Node)> {
+        let member = self.member.as_ref().filter(|member| member.is_ready())?;
+        let node = member.node()?;
+        let members = node.view().members();
+        let is_voter = !members.get(self.id?)?.is_learner;
+        is_voter.then_some((member.address, node))
+    }
+
     /// Sends the next request to one of the members that serve clients.
     fn request(&mut self, cluster: &Cluster) -> Result<()> {
         let step = self.next;
-        let nodes = cluster.nodes();
-        if nodes.is_empty() || [Step::Stay, Step::End].contains(&step) {
+        if [Step::Stay, Step::End].contains(&step) {
             return Ok(());
         }
-        self.requests += 1;
-        let (address, node) = nodes[self.requests % nodes.len()].clone();
-        let urls = vec![peer_url(cluster.joining_address())];
+        let mut nodes = cluster.nodes();
+        nodes.extend(self.voter());
+        let Some((address, node)) = nodes.choose(&mut rand::rng()).cloned() else {
+            return Ok(());
+        };
+        let (id, urls) = (self.id, vec![peer_url(cluster.joining_address())]);
         let (sender, receiver) = oneshot::channel();
         cluster.world.runtime(address)?.spawn(async move {
-            let result = execute(&node, step, urls).await;
+            let result = execute(&node, step, id, urls).await;
             // At the end of the simulation, there is no receiver.
             let _ = sender.send(result);
         });
@@ -122,7 +145,12 @@ impl Joining {
 
 /// Executes a step, unless an earlier request has done it whose response was lost. Returns the id of the member, or 0 if
 /// there is none.
-async fn execute(node: &Node, step: Step, urls: Vec<String>) -> Result<u64, Error> {
+async fn execute(
+    node: &Node,
+    step: Step,
+    id: Option<u64>,
+    urls: Vec<String>,
+) -> Result<u64, Error> {
     node.read_barrier().await?;
     let members = node.view().members();
     let joining = members.iter().find(|member| member.peer_urls == urls);
@@ -140,6 +168,11 @@ async fn execute(node: &Node, step: Step, urls: Vec<String>) -> Result<u64, Erro
             node.remove_member(id).await?;
             Ok(id)
         }
+        // The member is no longer listed, but its vote can still count. Only the response to a removal tells that.
+        (Step::Remove, None) if let Some(id) = id => match node.remove_member(id).await {
+            Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
+            Err(error) => Err(error),
+        },
         (_, joining) => Ok(joining.map_or(0, |(id, _)| id)),
     }
 }
