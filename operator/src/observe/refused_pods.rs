@@ -19,16 +19,25 @@ use super::reader::Reader;
 /// Time after which a missing pod is checked. Its StatefulSet usually creates it within a second, but a quota still counts
 /// the former pod for a few seconds.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// A cluster that was not observed for this time counts as deleted.
+const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// The times since which pods are missing, by UID of their cluster.
+/// The pods that are missing, by UID of their cluster.
 #[derive(Default)]
-pub(super) struct MissingPods(Mutex<HashMap<String, BTreeMap<Ordinal, Instant>>>);
+pub(super) struct MissingPods(Mutex<HashMap<String, Observation>>);
+
+struct Observation {
+    time: Instant,
+    /// The times since which pods are missing.
+    since: BTreeMap<Ordinal, Instant>,
+}
 
 impl MissingPods {
     /// Returns which of the `missing` pods of a cluster have been missing for [`CREATION_TIMEOUT`].
     pub(super) fn overdue(&self, cluster: &str, missing: &[Ordinal], now: Instant) -> Vec<Ordinal> {
         let mut clusters = self.0.lock();
-        let mut since = clusters.remove(cluster).unwrap_or_default();
+        let last = clusters.remove(cluster);
+        let mut since = last.map(|last| last.since).unwrap_or_default();
         since.retain(|ordinal, _| missing.contains(ordinal));
         for ordinal in missing {
             since.entry(*ordinal).or_insert(now);
@@ -37,7 +46,8 @@ impl MissingPods {
         let overdue = since.iter().filter(|(_, since)| is_overdue(since));
         let overdue = overdue.map(|(ordinal, _)| *ordinal).collect();
         if !since.is_empty() {
-            clusters.insert(cluster.to_owned(), since);
+            clusters.retain(|_, other| now.duration_since(other.time) < OBSERVATION_TIMEOUT);
+            clusters.insert(cluster.to_owned(), Observation { time: now, since });
         }
         overdue
     }
@@ -167,6 +177,14 @@ mod tests {
         assert!(pods.overdue("other", &[0], start).is_empty());
         assert!(overdue(&[], 60).is_empty());
         assert_eq!(pods.0.lock().len(), 1);
+    }
+
+    #[test]
+    fn deleted_clusters_are_forgotten() {
+        let (pods, start) = (MissingPods::default(), Instant::now());
+        pods.overdue("deleted", &[0], start);
+        pods.overdue("present", &[0], start + OBSERVATION_TIMEOUT);
+        assert_eq!(pods.0.lock().keys().collect::<Vec<_>>(), ["present"]);
     }
 
     fn set() -> StatefulSet {
