@@ -154,7 +154,7 @@ check_member() {
   member=''
   # Like etcd, a member ends itself with the signal that stopped it.
   [ "$code" -eq 143 ] || die "the member for $1 ended with exit code $code: $(tail -n 5 "$scratch/$1.log")"
-  echo "the member for $1 works"
+  echo "soak: the member for $1 works"
 }
 
 # Installs, upgrades and removes the Debian package in a copy of this system whose changes are discarded.

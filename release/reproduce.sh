@@ -25,4 +25,4 @@ mkdir "$scratch/temporary"
   RELEASE_DIST="$scratch/second" "$root/release/build.sh"
 )
 diff "$scratch"/{first,second}/SHA256SUMS >&2 || die "two builds of $(git -C "$root" rev-parse --short HEAD) differ"
-echo "soak: two builds have the same $(wc -l <"$scratch/first/SHA256SUMS") checksums"
+echo "soak: two builds for $(cd "$scratch/first" && ls -- *.deb | sed 's/.*_//; s/\.deb$//' | xargs) have the same $(wc -l <"$scratch/first/SHA256SUMS") checksums"
