@@ -43,6 +43,8 @@ use_zig() {
   # larger pages works with smaller ones, but not the other way round.
   export JEMALLOC_SYS_WITH_LG_VADDR=48 JEMALLOC_SYS_WITH_LG_HUGEPAGE=21 JEMALLOC_SYS_WITH_LG_PAGE=12
   if [ "$1" = aarch64 ]; then JEMALLOC_SYS_WITH_LG_PAGE=16; fi
+  # Nor on the time. Any constant does; with the date of the commit, cargo would compile all C code again for each commit.
+  export SOURCE_DATE_EPOCH=1798153135
   # Heap profiles need a function of libunwind, for which jemalloc's build looks only in libgcc.
   export "$(tr '[:lower:]' '[:upper:]' <<<"$suffix")_LDFLAGS=-lunwind"
   # Compiles RocksDB in a third of the time.
