@@ -63,7 +63,10 @@ pub fn wait(object: &str, condition: &str, timeout: Duration) -> Result<()> {
 /// Returns the address at which clients outside of Kubernetes reach the ports of the node.
 pub fn node_address() -> Result<String> {
     let path = "{.items[0].status.addresses[?(@.type=='InternalIP')].address}";
-    kubectl(&["get", "nodes", &format!("--output=jsonpath={path}")])
+    let addresses = kubectl(&["get", "nodes", &format!("--output=jsonpath={path}")])?;
+    // A dual-stack node has one of each family.
+    let first = addresses.split_whitespace().next();
+    Ok(first.context("the node has no address")?.to_owned())
 }
 
 /// Returns an IP address in the form for URLs: one of IPv6 has brackets there.
