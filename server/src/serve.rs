@@ -18,7 +18,7 @@ use metastore_node::{Node, StartError};
 use metastore_transport::listen;
 use metastore_transport::tls::{ServerTls, TlsOptions};
 use metastore_transport::url::Url;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, Discovery};
@@ -142,8 +142,16 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
     if matches!(reason, ExitReason::Signal(_)) {
         node.wait_safe_to_stop().await;
     }
-    // Leadership is transferred first, while clients can still be notified. Then the ports are closed, and then raft
-    // stops.
+    stop_member(&node, &stop, serving).await;
+    Ok(reason)
+}
+
+/// Transfers leadership first, while clients can still be notified. Then closes the client ports, and then stops raft.
+async fn stop_member(
+    node: &Node,
+    stop: &CancellationToken,
+    mut serving: JoinHandle<anyhow::Result<()>>,
+) {
     node.transfer_leadership().await;
     stop.cancel();
     if tokio::time::timeout(STOP_TIMEOUT, &mut serving)
@@ -153,7 +161,6 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         serving.abort();
     }
     node.stop().await;
-    Ok(reason)
 }
 
 /// Lets a member without data discover the others. Returns the signal if one arrives first.
