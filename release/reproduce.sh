@@ -24,5 +24,8 @@ mkdir "$scratch/temporary"
   export TZ=Asia/Shanghai TMPDIR="$scratch/temporary" CARGO_TARGET_DIR="$scratch/target"
   RELEASE_DIST="$scratch/second" "$root/release/build.sh"
 )
-diff "$scratch"/{first,second}/SHA256SUMS >&2 || die "two builds of $(git -C "$root" rev-parse --short HEAD) differ"
+if ! diff "$scratch"/{first,second}/SHA256SUMS >&2; then
+  trap - EXIT
+  die "two builds of $(git -C "$root" rev-parse --short HEAD) differ; both remain in $scratch"
+fi
 echo "soak: two builds for $(cd "$scratch/first" && ls -- *.deb | sed 's/.*_//; s/\.deb$//' | xargs) have the same $(wc -l <"$scratch/first/SHA256SUMS") checksums"
