@@ -410,6 +410,9 @@ mod tests {
             engine.write(&batch).unwrap();
             engine.flush().unwrap();
         }
+        // The merger ignores level 0, and RocksDB moves files out of it in the background.
+        let options = rocksdb::WaitForCompactOptions::default();
+        engine.db().wait_for_compact(&options).unwrap();
         sst_merger::merge_small_ssts(engine.db(), &|| false);
         let tables = engine.db().live_files().unwrap().len();
         assert!(tables < 3 * 32, "{tables} tables");
