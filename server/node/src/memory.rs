@@ -8,7 +8,7 @@ use metastore_engine::Kind;
 use crate::node::Node;
 
 /// The program, its threads, the recent changes, the newest entries of the log, and the buffers of usual requests.
-const BASE_BYTES: u64 = 112 << 20;
+const BASE_BYTES: u64 = 88 << 20;
 /// Memory of a cache in percent of its limit. It includes the headers of cached values and the allocator's rounding.
 const CACHE_PERCENT: u64 = 125;
 /// Memory of a key in the index, in addition to its length.

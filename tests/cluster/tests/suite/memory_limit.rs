@@ -11,8 +11,8 @@ use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
 use crate::memory::{Memory, fill, start_single, wait_until_stored};
 
 const KEYS: usize = 300_000;
-/// A member with [`KEYS`] keys of 200 bytes uses 232 MiB.
-const MEBIBYTES: u64 = 330;
+/// A member with [`KEYS`] keys of 200 bytes uses 206 MiB.
+const MEBIBYTES: u64 = 304;
 const WAIT: Duration = Duration::from_secs(60);
 
 const FROM: &str = "/registry/";
