@@ -9,6 +9,7 @@ mod connection;
 mod connection_limit;
 mod header_timeout;
 mod io;
+mod own_wakeups;
 mod requests;
 mod write_buffer;
 

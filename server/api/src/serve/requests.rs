@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,6 +16,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
+
+use super::own_wakeups::handle_own_wakeups;
 
 /// Responses with this total size are written before the next request is polled. They are still in the processor's
 /// cache then, and a hundred long responses do not need memory at the same time.
@@ -147,53 +149,50 @@ impl RequestExecutor {
     }
 
     /// Runs `connection`, which spawns its requests on this executor, together with these requests. Calls `stop` at
-    /// [`ConnectionEvent::Stop`], and `on_idle` when there is nothing to do at the moment. Returns None if the
+    /// [`ConnectionEvent::Stop`], and `send` each time the connection may have written. Returns None if the
     /// connection was killed or cancelled.
     pub(super) async fn run<C: Future>(
         self,
         mut connection: Pin<&mut C>,
         stop: impl Fn(Pin<&mut C>),
-        on_idle: impl Fn(&mut Context<'_>),
+        send: impl Fn(&mut Context<'_>),
     ) -> Option<C::Output> {
         let mut running = FuturesUnordered::new();
         // Over HTTP/1.1 the connection polls its only request itself.
         let mut cancellation = None;
         let combined = poll_fn(move |context| {
-            loop {
-                let polled = poll_until(&mut cancellation, context, |context| {
-                    connection.as_mut().poll(context)
-                });
-                if let Poll::Ready(output) = polled {
-                    return Poll::Ready(output);
-                }
-                running.extend(self.new.lock().drain(..));
-                self.answered.store(0, Relaxed);
-                let mut has_event = false;
-                while self.answered.load(Relaxed) < BATCH_BYTES
-                    && let Poll::Ready(Some(event)) = running.poll_next_unpin(context)
-                {
-                    has_event = true;
-                    match event {
-                        ConnectionEvent::Answered => {}
-                        ConnectionEvent::Stop => stop(connection.as_mut()),
-                        ConnectionEvent::Kill => return Poll::Ready(None),
-                    }
-                }
-                if !has_event {
-                    on_idle(context);
-                    return Poll::Pending;
+            let polled = poll_until(&mut cancellation, context, |context| {
+                connection.as_mut().poll(context)
+            });
+            send(context);
+            if polled.is_ready() {
+                return polled;
+            }
+            running.extend(self.new.lock().drain(..));
+            self.answered.store(0, Relaxed);
+            let mut has_event = false;
+            while self.answered.load(Relaxed) < BATCH_BYTES
+                && let Poll::Ready(Some(event)) = running.poll_next_unpin(context)
+            {
+                has_event = true;
+                match event {
+                    ConnectionEvent::Answered => {}
+                    ConnectionEvent::Stop => stop(connection.as_mut()),
+                    ConnectionEvent::Kill => return Poll::Ready(None),
                 }
             }
+            if has_event {
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
         });
         // A batch of responses exceeds the budget that tokio gives a task per poll.
-        tokio::task::unconstrained(combined).await
+        tokio::task::unconstrained(handle_own_wakeups(pin!(combined))).await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-
     use super::*;
 
     /// Returns how often the connection was polled until there were `count` responses of `bytes`.

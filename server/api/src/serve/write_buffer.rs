@@ -1,10 +1,10 @@
-//! A byte stream that buffers large writes until its task has nothing more to write.
+//! A byte stream that buffers writes until its task has nothing more to write.
 //!
-//! HTTP/2 splits a long response into frames of 16 KiB, and writes and flushes each of them: this costs a system call,
-//! a TCP segment and a wake-up of the client per frame. This stream sends up to [`MAX_BUFFERED_BYTES`] at once. Small
-//! writes are not buffered. Guarantees: buffered data is sent when the task calls [`BufferFlusher::poll_send`], which
-//! it must do before it becomes idle. Memory is used only until then. If data could not be sent, the next read or write
-//! returns the error. Does not depend on: the data.
+//! HTTP/2 writes and flushes each frame with more than 256 bytes of data separately: every response with a value, and each
+//! 16 KiB of a long one. This costs a system call, a TCP segment and a wake-up of the client per frame. This stream sends up
+//! to [`MAX_BUFFERED_BYTES`] at once. Guarantees: buffered data is sent when the task calls [`BufferFlusher::poll_send`],
+//! which it must do before it becomes idle. Memory is used only until then. If data could not be sent, the next read or
+//! write returns the error. Does not depend on: the data.
 
 use std::io::{Error, IoSlice, Result};
 use std::pin::Pin;
@@ -19,8 +19,8 @@ const MAX_FRAME_BYTES: usize = 9 + (16 << 10);
 /// Maximum size of buffered data: a page of a list and some small responses. A smaller buffer would cause one more
 /// wake-up of the client for each.
 const MAX_BUFFERED_BYTES: usize = 32 * MAX_FRAME_BYTES + (2 << 10);
-/// Smaller writes are sent immediately if the buffer is empty.
-const MIN_BUFFERED_WRITE: usize = 8 << 10;
+/// Size of a write that gives the buffer its maximum capacity at once, because more writes usually follow.
+const LARGE_WRITE_BYTES: usize = 8 << 10;
 
 struct BufferedState<S> {
     stream: S,
@@ -109,14 +109,16 @@ impl<S: AsyncWrite + Unpin> BufferedState<S> {
         if self.flusher_dropped || self.waiting.len() + bytes > MAX_BUFFERED_BYTES {
             ready!(self.poll_send(context))?;
         }
-        if self.waiting.is_empty()
-            && (self.flusher_dropped || !(MIN_BUFFERED_WRITE..=MAX_BUFFERED_BYTES).contains(&bytes))
-        {
+        if self.flusher_dropped || bytes > MAX_BUFFERED_BYTES {
             return Pin::new(&mut self.stream).poll_write_vectored(context, slices);
         }
-        if self.waiting.is_empty() {
-            self.waiting.reserve_exact(MAX_BUFFERED_BYTES);
-        }
+        let length = self.waiting.len();
+        let capacity = match bytes {
+            ..LARGE_WRITE_BYTES => (length + bytes).next_power_of_two(),
+            _ => MAX_BUFFERED_BYTES,
+        };
+        self.waiting
+            .reserve_exact(capacity.min(MAX_BUFFERED_BYTES) - length);
         for slice in slices {
             self.waiting.extend_from_slice(slice);
         }
@@ -132,6 +134,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BufferedStream<S> {
     ) -> Poll<Result<()>> {
         let mut buffered = self.0.lock();
         buffered.check()?;
+        // The client may wait for the response that upgraded the connection.
+        if buffered.flusher_dropped && !buffered.waiting.is_empty() {
+            ready!(buffered.poll_send(context))?;
+        }
         Pin::new(&mut buffered.stream).poll_read(context, buffer)
     }
 }
@@ -204,7 +210,6 @@ mod tests {
         let (server, mut client) = duplex(1 << 20);
         let (mut stream, sender) = buffer_writes(server);
         stream.write_all(b"small").await.expect("written");
-        assert_eq!(read_available(&mut client).await, b"small");
         for frame in [1_u8, 2, 3, 4] {
             stream
                 .write_all(&[frame; MAX_FRAME_BYTES])
@@ -221,10 +226,8 @@ mod tests {
             [3; MAX_FRAME_BYTES],
             [4; MAX_FRAME_BYTES],
         ];
-        let expected = [&frames.concat()[..], b"end"].concat();
+        let expected = [b"small", &frames.concat()[..], b"end"].concat();
         assert_eq!(read_available(&mut client).await, expected);
-        stream.write_all(b"small").await.expect("written");
-        assert_eq!(read_available(&mut client).await, b"small");
     }
 
     #[tokio::test]
@@ -232,18 +235,28 @@ mod tests {
         let (server, mut client) = duplex(1 << 20);
         let (mut stream, sender) = buffer_writes(server);
         stream
-            .write_all(&[1; MIN_BUFFERED_WRITE])
+            .write_all(&[1; LARGE_WRITE_BYTES])
             .await
             .expect("waits");
         drop(sender);
         stream
-            .write_all(&[2; MIN_BUFFERED_WRITE])
+            .write_all(&[2; LARGE_WRITE_BYTES])
             .await
             .expect("written");
         assert_eq!(
             read_available(&mut client).await,
-            [[1; MIN_BUFFERED_WRITE], [2; MIN_BUFFERED_WRITE]].concat()
+            [[1; LARGE_WRITE_BYTES], [2; LARGE_WRITE_BYTES]].concat()
         );
+    }
+
+    #[tokio::test]
+    async fn a_read_without_a_sender_sends_the_rest() {
+        let (server, mut client) = duplex(1 << 20);
+        let (mut stream, sender) = buffer_writes(server);
+        stream.write_all(b"upgraded").await.expect("waits");
+        drop(sender);
+        assert!(stream.read(&mut [0; 10]).now_or_never().is_none());
+        assert_eq!(read_available(&mut client).await, b"upgraded");
     }
 
     #[tokio::test]
@@ -253,14 +266,14 @@ mod tests {
         let all = vec![7; 3 * MAX_BUFFERED_BYTES];
         let mut written = 0;
         while let Some(more) = stream
-            .write(&all[written..][..MIN_BUFFERED_WRITE])
+            .write(&all[written..][..LARGE_WRITE_BYTES])
             .now_or_never()
         {
             written += more.expect("written");
             send(&sender).await;
         }
         assert!(
-            (MIN_BUFFERED_WRITE..=MAX_BUFFERED_BYTES).contains(&written),
+            (LARGE_WRITE_BYTES..=MAX_BUFFERED_BYTES).contains(&written),
             "{written} bytes wait"
         );
         let reading = tokio::spawn(async move {
@@ -315,7 +328,7 @@ mod tests {
         for reads in [true, false] {
             let (mut stream, sender) = buffer_writes(Faulty::default());
             stream
-                .write_all(&[7; MIN_BUFFERED_WRITE])
+                .write_all(&[7; LARGE_WRITE_BYTES])
                 .await
                 .expect("waits");
             send(&sender).await;
