@@ -31,6 +31,8 @@ use crate::waiters::OutcomeReceiver;
 const MAX_ENTRIES_IN_FLIGHT: usize = 2;
 /// Maximum size of the commands in one entry, unless a single command is larger.
 const MAX_ENTRY_BYTES: usize = 1 << 20;
+/// Size from which applying an entry takes long enough to write the next one meanwhile.
+const LARGE_ENTRY_BYTES: usize = 128 << 10;
 /// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each other's messages even
 /// if their flags differ. Six times the largest request that etcd recommends.
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (2 << 20);
@@ -50,6 +52,8 @@ pub(crate) struct Proposer {
     /// The last term whose leader has confirmed that it appends entries only in the requested term. Members of earlier
     /// versions do not confirm it.
     checked_term: Arc<AtomicU64>,
+    /// Whether the last entry was large, or could not take all waiting commands.
+    is_busy: bool,
 }
 
 impl Proposer {
@@ -60,6 +64,7 @@ impl Proposer {
             group,
             sequence: first_sequence,
             checked_term: Arc::default(),
+            is_busy: false,
         }
     }
 
@@ -71,14 +76,17 @@ impl Proposer {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.group.shared.is_stopped() {
             // Without waiting commands there is no timer, so that an idle member sleeps.
-            let has_waiting = self.queue.len() + self.group.shared.waiters.len() > 0;
+            let has_waiting =
+                attempts.len() + self.queue.len() + self.group.shared.waiters.len() > 0;
+            // Commands that have to wait for the end of an attempt do not wake this thread.
+            let can_start = self.can_start_attempt(attempts.len());
             tokio::select! {
                 biased;
                 () = poll_fn(|context| attempts.poll_next(context)) => {}
-                () = self.queue.wait_non_empty() => {}
+                () = self.queue.wait_non_empty(), if can_start => {}
                 _ = tick.tick(), if has_waiting => self.expire(),
             }
-            while attempts.len() < MAX_ENTRIES_IN_FLIGHT {
+            while self.can_start_attempt(attempts.len()) {
                 let leadership = self.group.shared.leadership();
                 if leadership.leader == 0 {
                     break;
@@ -92,9 +100,25 @@ impl Proposer {
                     self.expire();
                     continue;
                 }
-                attempts.push(self.start_attempt(batch, leadership).deliver());
+                let has_remaining = self.queue.len() > 0;
+                let attempt = self.start_attempt(batch, leadership);
+                self.is_busy = has_remaining || attempt.proposal.byte_len() >= LARGE_ENTRY_BYTES;
+                attempts.push(attempt.deliver());
             }
         }
+    }
+
+    /// Returns whether another entry may follow those that are in flight.
+    ///
+    /// A leader that is the sole voter commits an entry with its own sync, and its disk syncs one after the other. So waiting
+    /// commands lose little time in the queue, where later ones join them.
+    fn can_start_attempt(&self, in_flight: usize) -> bool {
+        let is_sole_voter = self.group.is_leader() && self.group.shared.voters() == 1;
+        let max_in_flight = match is_sole_voter && !self.is_busy {
+            true => 1,
+            false => MAX_ENTRIES_IN_FLIGHT,
+        };
+        in_flight < max_in_flight
     }
 
     /// Creates an entry from a batch, for the current leader.
