@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
@@ -17,6 +18,20 @@ use metastore_proto::etcdserverpb::{
 use tonic::transport::{Channel, Endpoint};
 
 use crate::sample::Sample;
+
+/// Number of random bytes of which values are parts. Adjacent keys get different parts, which cannot be compressed together.
+const RANDOM_BYTES: usize = 1 << 20;
+
+/// Watchers, and the puts that they receive.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WatchLoad {
+    pub(crate) connections: u64,
+    pub(crate) watchers: u64,
+    /// Number of prefixes among which the watchers and the puts are divided.
+    pub(crate) prefixes: u64,
+    pub(crate) puts: u64,
+    pub(crate) per_second: u64,
+}
 
 /// Connects to a member.
 pub(crate) async fn connect(url: &str) -> Result<Channel> {
@@ -53,13 +68,18 @@ pub(crate) async fn fill_with_lease(
 
 async fn fill_by(url: &str, count: u64, value_bytes: usize, batch: u64, lease: i64) -> Result<i64> {
     let next = Arc::new(AtomicU64::new(0));
+    let random = Bytes::from(bytes(RANDOM_BYTES + value_bytes));
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..4 {
         let kv = KvClient::new(connect(url).await?);
         for _ in 0..64_u64.div_ceil(batch) {
             let (mut kv, next) = (kv.clone(), next.clone());
+            let random = random.clone();
+            let value = move |number: u64| {
+                let start = number as usize * value_bytes % RANDOM_BYTES;
+                random.slice(start..start + value_bytes)
+            };
             tasks.spawn(async move {
-                let value = bytes(value_bytes);
                 let mut revision = 0;
                 loop {
                     let first = next.fetch_add(batch, Ordering::Relaxed);
@@ -69,7 +89,7 @@ async fn fill_by(url: &str, count: u64, value_bytes: usize, batch: u64, lease: i
                     let numbers = first..(first + batch).min(count);
                     let puts = numbers.map(|number| PutRequest {
                         key: key(number).into(),
-                        value: value.clone().into(),
+                        value: value(number),
                         lease,
                         ..Default::default()
                     });
@@ -172,21 +192,25 @@ pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> R
     Ok(percentiles(latencies, started.elapsed()))
 }
 
-/// Many watchers of one prefix; `puts` are made one after the other, and each watcher's delay from the
-/// put's sending to the event's arrival is measured. The rate is of events delivered.
-pub(crate) async fn watch_delay(
-    url: &str,
-    connections: usize,
-    watchers: usize,
-    puts: u64,
-    per_second: u64,
-) -> Result<Sample> {
+/// Makes the puts one after the other, and measures the delay of each watcher from the sending of a put to the
+/// arrival of its event. The rate is of events delivered.
+pub(crate) async fn watch_delay(url: &str, load: WatchLoad) -> Result<Sample> {
+    let WatchLoad {
+        connections,
+        watchers,
+        prefixes,
+        puts,
+        per_second,
+    } = load;
     let sent: Arc<Vec<AtomicU64>> = Arc::new((0..puts).map(|_| AtomicU64::new(0)).collect());
     let started = Instant::now();
     let mut tasks = tokio::task::JoinSet::new();
-    for _ in 0..connections {
-        let stream = open_watches(url, watchers / connections).await?;
-        let expected = puts * (watchers / connections) as u64;
+    for connection in 0..connections {
+        let own = (0..watchers).filter(|watcher| watcher % connections == connection);
+        let watched: Vec<u64> = own.map(|watcher| watcher % prefixes).collect();
+        let stream = open_watches(url, &watched).await?;
+        let events = |prefix: &u64| puts.saturating_sub(*prefix).div_ceil(prefixes);
+        let expected = watched.iter().map(events).sum();
         tasks.spawn(receive(stream, sent.clone(), started, expected));
     }
     let mut kv = KvClient::new(connect(url).await?);
@@ -196,7 +220,7 @@ pub(crate) async fn watch_delay(
         tick.tick().await;
         sent[number as usize].store(started.elapsed().as_nanos() as u64, Ordering::Relaxed);
         let put = PutRequest {
-            key: "watched/key".into(),
+            key: format!("watched/{}/key", number % prefixes).into(),
             value: number.to_string().into(),
             ..Default::default()
         };
@@ -207,13 +231,15 @@ pub(crate) async fn watch_delay(
 
 pub(crate) type WatchStream = tonic::Streaming<metastore_proto::etcdserverpb::WatchResponse>;
 
-pub(crate) async fn open_watches(url: &str, count: usize) -> Result<WatchStream> {
+/// Opens a connection with a watch for each of these numbered prefixes.
+pub(crate) async fn open_watches(url: &str, prefixes: &[u64]) -> Result<WatchStream> {
+    let count = prefixes.len();
     let mut client = WatchClient::new(connect(url).await?).max_decoding_message_size(usize::MAX);
     let (requests, receiver) = tokio::sync::mpsc::channel(count);
-    for _ in 0..count {
+    for prefix in prefixes {
         let create = WatchCreateRequest {
-            key: "watched/".into(),
-            range_end: "watched0".into(),
+            key: format!("watched/{prefix}/").into(),
+            range_end: format!("watched/{prefix}0").into(),
             ..Default::default()
         };
         requests

@@ -13,6 +13,8 @@ pub(crate) struct Goal {
     bound: f64,
     /// Whether the bound is the minimum, and not the maximum.
     at_least: bool,
+    /// The only size of clusters that has this goal.
+    members: Option<usize>,
 }
 
 pub(crate) const fn ratio_at_most(figure: &'static str, bound: f64) -> Goal {
@@ -21,6 +23,7 @@ pub(crate) const fn ratio_at_most(figure: &'static str, bound: f64) -> Goal {
         ratio: true,
         bound,
         at_least: false,
+        members: None,
     }
 }
 
@@ -30,6 +33,7 @@ pub(crate) const fn ratio_at_least(figure: &'static str, bound: f64) -> Goal {
         ratio: true,
         bound,
         at_least: true,
+        members: None,
     }
 }
 
@@ -39,6 +43,7 @@ pub(crate) const fn metastore_at_most(figure: &'static str, bound: f64) -> Goal 
         ratio: false,
         bound,
         at_least: false,
+        members: None,
     }
 }
 
@@ -48,10 +53,24 @@ pub(crate) const fn metastore_at_least(figure: &'static str, bound: f64) -> Goal
         ratio: false,
         bound,
         at_least: true,
+        members: None,
     }
 }
 
 impl Goal {
+    /// Limits the goal to clusters of one size.
+    pub(crate) const fn with_members(self, members: usize) -> Self {
+        Self {
+            members: Some(members),
+            ..self
+        }
+    }
+
+    /// Returns whether clusters of this size have the goal.
+    pub(crate) fn is_for(&self, members: usize) -> bool {
+        self.members.is_none_or(|only| only == members)
+    }
+
     /// A row of the table of goals; none when the figure was not measured.
     pub(crate) fn row(&self, load: &str, samples: &Samples) -> Option<String> {
         let metastore = report::figure(samples, Target::MetaStore, self.figure)?;

@@ -39,7 +39,7 @@ pub(crate) fn connections(bench: &mut Bench<'_>) -> Result<Sample> {
     let mut memory = Vec::new();
     for count in [FIRST_CONNECTIONS, CONNECTIONS] {
         for _ in 0..count {
-            open.push(bench.runtime.block_on(client::open_watches(&url, 1))?);
+            open.push(bench.runtime.block_on(client::open_watches(&url, &[0]))?);
         }
         sleep(SETTLE_TIME);
         memory.push(bench.cluster.memory_bytes("RssAnon")? as f64);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::client;
+use crate::client::{self, WatchLoad};
 use crate::cluster::{Cluster, Programs};
 use crate::goal::{Goal, metastore_at_least, metastore_at_most, ratio_at_least, ratio_at_most};
 use crate::idle;
@@ -72,8 +72,10 @@ pub(crate) const LOADS: &[Load] = &[
         name: "put, 100 clients",
         run: |bench| bench.put(100, 10, 150_000),
         goals: &[
-            ratio_at_most("server_cpu", 0.35),
-            ratio_at_least("rate", 2.0),
+            ratio_at_most("server_cpu", 0.22).with_members(1),
+            ratio_at_least("rate", 2.5).with_members(1),
+            ratio_at_most("server_cpu", 0.2).with_members(3),
+            ratio_at_least("rate", 3.2).with_members(3),
         ],
         ..DEFAULT_LOAD
     },
@@ -90,8 +92,8 @@ pub(crate) const LOADS: &[Load] = &[
         name: "range of one key, linearizable, 100 clients",
         run: |bench| bench.range("l"),
         goals: &[
-            ratio_at_most("server_cpu", 0.55),
-            ratio_at_least("rate", 1.4),
+            ratio_at_most("server_cpu", 0.33),
+            ratio_at_least("rate", 1.8),
         ],
         ..DEFAULT_LOAD
     },
@@ -128,13 +130,22 @@ pub(crate) const LOADS: &[Load] = &[
     Load {
         name: "lease keepalive, 100 clients",
         run: |bench| bench.keepalive(),
-        goals: &[ratio_at_most("server_cpu", 0.5)],
+        goals: &[
+            ratio_at_most("server_cpu", 0.3),
+            ratio_at_least("rate", 1.8),
+        ],
         ..DEFAULT_LOAD
     },
     Load {
         name: "1 000 watchers on 10 connections",
-        run: watchers,
+        run: |bench| bench.watch(1, 500, 50),
         goals: &[ratio_at_most("server_cpu", 0.5), ratio_at_most("p99", 1.0)],
+        ..DEFAULT_LOAD
+    },
+    Load {
+        name: "1 000 watchers of different keys, 500 puts a second",
+        run: |bench| bench.watch(1000, 5000, 500),
+        goals: &[ratio_at_most("server_cpu", 0.3)],
         ..DEFAULT_LOAD
     },
     Load {
@@ -299,6 +310,20 @@ impl Bench<'_> {
         )
     }
 
+    /// Puts keys below `prefixes` prefixes, among which 1,000 watchers are divided.
+    fn watch(&mut self, prefixes: u64, puts: u64, per_second: u64) -> Result<Sample> {
+        let load = WatchLoad {
+            connections: 10,
+            watchers: 1000,
+            prefixes,
+            puts: self.scale.of(puts),
+            per_second,
+        };
+        let url = self.cluster.url();
+        let events = load.puts * load.watchers / prefixes;
+        self.measure(events, client::watch_delay(&url, load))
+    }
+
     /// Runs etcd's benchmark client and measures what the server and the client spent on it.
     fn benchmark(&mut self, operations: u64, arguments: &[&str]) -> Result<Sample> {
         let (before, started) = (self.cluster.cpu_seconds()?, Instant::now());
@@ -387,12 +412,6 @@ fn pinned_page(bench: &mut Bench<'_>) -> Result<Sample> {
         ..NEWEST
     };
     bench.pages(&url, page)
-}
-
-fn watchers(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
-    let puts = bench.scale.of(500);
-    bench.measure(puts * 1000, client::watch_delay(&url, 10, 1000, puts, 50))
 }
 
 fn fill_store(bench: &mut Bench<'_>) -> Result<Sample> {

@@ -99,7 +99,7 @@ fn main() -> Result<()> {
             report::write(&record, directory, arguments.members)?;
         }
     }
-    print(&report::goals(&record));
+    print(&report::goals(&record, arguments.members));
     Ok(())
 }
 

@@ -20,11 +20,11 @@ pub(crate) const HEAD: &str =
 const PLOTTED: [&str; 3] = ["rate", "server_cpu", "p99.9"];
 
 /// Returns the goals of all measured loads, and whether they were reached.
-pub(crate) fn goals(record: &Record) -> String {
+pub(crate) fn goals(record: &Record, members: usize) -> String {
     let mut text =
         "\n| load | goal for | bound | measured | reached |\n|---|---|---|---|---|\n".to_owned();
     for (load, measured) in measured(record) {
-        let goals = load.goals.iter();
+        let goals = load.goals.iter().filter(|goal| goal.is_for(members));
         text.extend(goals.filter_map(|goal| goal.row(load.name, &measured.samples)));
     }
     text
@@ -32,7 +32,7 @@ pub(crate) fn goals(record: &Record) -> String {
 
 /// Writes the tables and the plots.
 pub(crate) fn write(record: &Record, directory: &Path, members: usize) -> Result<()> {
-    let mut text = goals(record);
+    let mut text = goals(record, members);
     fs::create_dir_all(directory)?;
     for name in PLOTTED {
         let title = format!("MetaStore / etcd: {name}, {members} member(s)");
