@@ -4,7 +4,7 @@ CARGO := scripts/cargo.sh
 
 SHELL := /bin/bash
 
-.PHONY: run build test directions scripts documents licenses advisories check unit coverage operator charts e2e e2e-full circle crds manifests conformance conformance-all pages cluster apiserver simulate simulations soak bench bench-kubernetes cost cost-update release check-release reproduce arm64 publish clean
+.PHONY: run build test directions scripts documents licenses advisories check unit coverage operator charts e2e e2e-full circle crds manifests conformance conformance-all pages cluster apiserver simulate simulations soak bench bench-kubernetes bench-huge cost cost-update release check-release reproduce arm64 publish clean
 
 ## run: build and start a member on 127.0.0.1:2379 with data in ./default.etcd
 run:
@@ -132,6 +132,10 @@ bench:
 ## bench-kubernetes: measure Kubernetes on MetaStore and on etcd, with 1,000 simulated nodes, and write docs/performance/kubernetes.md
 bench-kubernetes:
 	@benches/kubernetes/run.sh
+
+## bench-huge: measure a store of 10 M keys and 50 GB with 8 GiB of memory, for docs/performance.md; needs root and 170 GB of disk
+bench-huge:
+	@benches/huge/run.sh
 
 ## cost: instructions per operation; one that costs 3 % more than docs/performance/cost.md says fails
 cost:

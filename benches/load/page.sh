@@ -44,6 +44,15 @@ idle() {
     }' "$1"
 }
 
+# deletions TABLES: prints how long requests wait while a million keys are deleted, if that was measured.
+deletions() {
+  awk -F ' *[|] *' '
+    $2 == "load" { measured = $3 == "figure"; next }
+    !measured || $3 !~ /^longest_(put|range|renewal)_ms$/ { next }
+    !head++ { print "\n| longest wait in ms | of a | etcd | MetaStore |\n|---|---|---|---|" }
+    { split($3, name, "_"); printf "| %s | %s | %.0f | %.0f |\n", $2, name[2], $4, $5 }' "$1"
+}
+
 {
   cat "$here/introduction.md"
   for tables in "$root"/docs/performance/load-*.md; do
@@ -51,7 +60,10 @@ idle() {
     printf '\n## Members: %s\n\n' "${members%.md}"
     summary "$tables"
     idle "$tables"
+    deletions "$tables"
     printf '\n[All values, goals, flags and commits](performance/%s.md)\n' "$name"
   done
+  printf '\n## A huge store\n\n'
+  cat "$root/docs/performance/huge.md"
 } >"$root/docs/performance.md"
 say "wrote docs/performance.md"

@@ -9,6 +9,7 @@ mod etcd_directory;
 mod failover;
 mod frozen_leader;
 mod fsync;
+mod huge;
 mod invalid_peer_data;
 mod joining;
 mod leases;

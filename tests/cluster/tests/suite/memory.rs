@@ -10,7 +10,9 @@ use bytes::Bytes;
 use metastore_cluster_tests::client::{get, put, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::soak;
-use metastore_harness::{self as harness, Clients, Cluster, Engine, Spec, Target, connect};
+use metastore_harness::{
+    self as harness, Clients, Cluster, Engine, Process, Spec, Target, connect,
+};
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
@@ -32,8 +34,13 @@ pub(crate) struct Memory {
 
 impl Memory {
     pub(crate) fn of(cluster: &mut Cluster, index: usize) -> Result<Self> {
-        let process = cluster.member(index).process()?.id();
-        Ok(Self { process })
+        Ok(Self::of_process(cluster.member(index).process()?))
+    }
+
+    pub(crate) fn of_process(process: &Process) -> Self {
+        Self {
+            process: process.id(),
+        }
     }
 
     /// Returns the peak since [`Memory::reset_peak`], in bytes.
@@ -54,7 +61,7 @@ impl Memory {
     }
 
     /// Resets the peak to the present memory.
-    fn reset_peak(&self) -> Result<()> {
+    pub(crate) fn reset_peak(&self) -> Result<()> {
         Ok(fs::write(
             format!("/proc/{}/clear_refs", self.process),
             "5",
@@ -248,7 +255,7 @@ async fn a_single_member_survives_continuous_writes() -> Result<()> {
 /// Fills a member with `count` keys like those of small objects.
 pub(crate) async fn fill(clients: &Clients, count: usize) -> Result<()> {
     let key = |number: usize| format!("/registry/pods/namespace/{number:08}");
-    put_keys(clients, count, &key, vec![7; 200].into()).await
+    put_keys(clients, count, &key, &|_| Bytes::from_static(&[7; 200])).await
 }
 
 /// Puts `count` keys, in transactions of at most one MiB of values.
@@ -256,13 +263,13 @@ pub(crate) async fn put_keys(
     clients: &Clients,
     count: usize,
     key: &dyn Fn(usize) -> String,
-    value: Bytes,
+    value: &dyn Fn(usize) -> Bytes,
 ) -> Result<()> {
-    let batch = ((1 << 20) / value.len()).clamp(1, 1_000);
+    let batch = ((1 << 20) / value(0).len().max(1)).clamp(1, 1_000);
     let mut transactions = JoinSet::new();
     for first in (0..count).step_by(batch) {
         let puts = (first..count.min(first + batch)).map(|number| RequestOp {
-            request: Some(Request::RequestPut(put(key(number), value.clone()))),
+            request: Some(Request::RequestPut(put(key(number), value(number)))),
         });
         let txn = TxnRequest {
             success: puts.collect(),

@@ -2,6 +2,7 @@
 //! has the formula.
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use metastore_cluster_tests::soak;
 use metastore_harness::{Clients, Engine, connect};
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -73,8 +74,8 @@ async fn measure(load: Load) -> Result<Measured> {
         watches.push(watch(&url).await?);
     }
     let key = |number: usize| format!("/registry/{number:0width$}", width = load.key_bytes - 10);
-    let value = vec![7; load.value_bytes];
-    put_keys(&clients, load.keys, &key, value.into()).await?;
+    let value = Bytes::from(vec![7; load.value_bytes]);
+    put_keys(&clients, load.keys, &key, &|_| value.clone()).await?;
     // The list fills the cache of the storage engine.
     let mut parts = clients.kv.range_stream(list()).await?.into_inner();
     while parts.message().await?.is_some() {}

@@ -12,7 +12,9 @@ use metastore_cluster_tests::client::{lazy_clients, put, retry};
 use metastore_cluster_tests::disk::SmallDisk;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::urls;
-use metastore_harness::{Cluster, Engine, Exit, Process, Signal, Spec, Target, metastore_binary};
+use metastore_harness::{
+    Clients, Cluster, Engine, Exit, Process, Signal, Spec, Target, metastore_binary,
+};
 use metastore_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, SnapshotRequest,
 };
@@ -114,9 +116,9 @@ async fn defrag_frees_disk_space_and_keeps_the_data() -> Result<()> {
 }
 
 /// Saves a snapshot as a file.
-async fn save(cluster: &Cluster, path: &Path) -> Result<()> {
-    let mut clients = lazy_clients(cluster.members()[0].client_url())?;
-    let pieces = clients.maintenance.snapshot(SnapshotRequest {}).await?;
+pub(crate) async fn save(clients: &Clients, path: &Path) -> Result<()> {
+    let mut maintenance = clients.maintenance.clone();
+    let pieces = maintenance.snapshot(SnapshotRequest {}).await?;
     let (mut pieces, mut file) = (pieces.into_inner(), File::create(path)?);
     while let Some(piece) = pieces.message().await? {
         file.write_all(&piece.blob)?;
@@ -149,7 +151,7 @@ async fn a_snapshot_during_writes_is_consistent() -> Result<()> {
     let load = Load::start("beside", &urls(&cluster), &LoadOptions::default())?;
     load.progress(100, WAIT).await?;
     let file = cluster.directory().join("beside.db");
-    save(&cluster, &file).await?;
+    save(&cluster.clients(0).await?, &file).await?;
     load.progress(100, WAIT).await?;
     load.finish().await?;
     let mut restored = Cluster::prepare(&spec)?;
@@ -186,7 +188,7 @@ async fn a_failed_restore_leaves_no_directory() -> Result<()> {
         clients.kv.put(request).await?;
     }
     let file = cluster.directory().join("damaged.db");
-    save(&cluster, &file).await?;
+    save(&cluster.clients(0).await?, &file).await?;
     // A page of keys in the middle has no valid header.
     let mut bytes = fs::read(&file)?;
     let page = bytes.len() / PAGE_BYTES / 2 * PAGE_BYTES;
@@ -208,7 +210,7 @@ async fn a_long_restore_reports_progress_and_can_be_cancelled() -> Result<()> {
     let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 1)).await?;
     fill(&cluster, 100).await?;
     let file = cluster.directory().join("large.db");
-    save(&cluster, &file).await?;
+    save(&cluster.clients(0).await?, &file).await?;
     let file = file.display().to_string();
     for is_cancelled in [false, true] {
         let data = cluster.directory().join(format!("new-{is_cancelled}"));
@@ -243,7 +245,7 @@ async fn a_migration_does_not_start_without_enough_disk_space() -> Result<()> {
     let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 1)).await?;
     fill(&cluster, 70).await?;
     let file = cluster.directory().join("large.db");
-    save(&cluster, &file).await?;
+    save(&cluster.clients(0).await?, &file).await?;
     let disk = SmallDisk::new(100)?;
     let data = format!("--data-dir={}", disk.path().join("new").display());
     let file = file.display().to_string();

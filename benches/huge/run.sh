@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# Measures a huge store whose members have 8 GiB of memory (tests/cluster/tests/suite/huge.rs), and writes docs/performance/huge.md, which
+# is a part of docs/performance.md.
+#   KEYS          number of keys, by default 10000000
+#   VALUE_BYTES   size of each value, by default 5000
+#   TMPDIR        directory of the data, which need 170 GB by default
+set -euo pipefail
+here="$(cd "$(dirname "$0")" && pwd)"
+. "$here/../../scripts/environment.sh"
+export KEYS="${KEYS:-10000000}" VALUE_BYTES="${VALUE_BYTES:-5000}"
+for number in "$KEYS" "$VALUE_BYTES"; do
+  [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "KEYS and VALUE_BYTES are positive numbers, not $number"
+done
+
+# The restore needs twice the size of the snapshot, whose pages of 4 KiB contain only whole entries. The raft log needs up to 3 GB.
+entry="$((VALUE_BYTES + 110))"
+pages="$(((entry + 4095) / 4096))"
+needed="$((2 * KEYS * pages * 4096 / (pages * 4096 / entry) / 10 ** 9 + 3))"
+free="$(df --output=avail --block-size=1GB "${TMPDIR:-/tmp}" | tail -n 1)"
+[ "$free" -ge "$needed" ] || die "${TMPDIR:-/tmp} has $((free)) GB free, and needs $needed; set TMPDIR, KEYS or VALUE_BYTES"
+
+"$root/scripts/cargo.sh" build --locked --release --package metastore
+commit="$(git -C "$root" rev-parse --short=12 HEAD)"
+[ -z "$(git -C "$root" status --porcelain -- . ':!docs')" ] || commit="$commit, changed"
+output="$(mktemp)"
+trap 'rm -f "$output"' EXIT
+METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore" "$root/tests/cluster/run.sh" --ignored --nocapture huge:: 2>&1 | tee "$output"
+{
+  echo "\`make bench-huge\` writes $KEYS keys with $VALUE_BYTES random bytes each to one member, in transactions of at most 1 MiB."
+  echo "Each member and the restore have a memory limit of 8 GiB, and the default caches. One run of commit $commit on $(date -u +%F):"
+  echo
+  grep '^|' "$output"
+} >"$root/docs/performance/huge.md"
+"$root/benches/load/page.sh"
