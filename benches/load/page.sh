@@ -44,8 +44,8 @@ idle() {
     }' "$1"
 }
 
-# deletions TABLES: prints how long requests wait while a million keys are deleted, if that was measured.
-deletions() {
+# waits TABLES: prints how long requests wait for an expensive one, if that was measured.
+waits() {
   awk -F ' *[|] *' '
     $2 == "load" { measured = $3 == "figure"; next }
     !measured || $3 !~ /^longest_(put|range|renewal)_ms$/ { next }
@@ -60,7 +60,7 @@ deletions() {
     printf '\n## Members: %s\n\n' "${members%.md}"
     summary "$tables"
     idle "$tables"
-    deletions "$tables"
+    waits "$tables"
     printf '\n[All values, goals, flags and commits](performance/%s.md)\n' "$name"
   done
   printf '\n## A huge store\n\n'

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::{
-    PutRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, request_op::Request,
-    watch_request::RequestUnion,
+    LeaseGrantRequest, PutRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+    request_op::Request, watch_request::RequestUnion,
 };
 use tonic::transport::{Channel, Endpoint};
 
@@ -44,6 +45,13 @@ pub(crate) async fn connect(url: &str) -> Result<Channel> {
 /// The key of a number, as a Kubernetes object's path.
 pub(crate) fn key(number: u64) -> Vec<u8> {
     format!("/registry/pods/default/pod-{number:08}").into_bytes()
+}
+
+/// Grants a lease that does not expire during a load.
+pub(crate) async fn grant(channel: Channel, id: i64) -> Result<()> {
+    let request = LeaseGrantRequest { id, ttl: 3_600 };
+    LeaseClient::new(channel).lease_grant(request).await?;
+    Ok(())
 }
 
 /// Writes `count` keys of `value_bytes` each, one put a request; returns the last revision.

@@ -1,36 +1,19 @@
 //! How long other requests wait while one request deletes a million keys, and the memory that it needs.
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Context, Result};
+use anyhow::Result;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
-use metastore_proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
-    RangeRequest,
-};
-use tokio::sync::watch;
-use tokio_stream::StreamExt;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
+use metastore_proto::etcdserverpb::{DeleteRangeRequest, LeaseRevokeRequest};
 
-use crate::client::{connect, fill_at_once, fill_with_lease};
+use crate::client::{connect, fill_at_once, fill_with_lease, grant};
 use crate::loads::Bench;
+use crate::longest_wait::measure;
 use crate::sample::Sample;
 
 const KEYS: u64 = 1_000_000;
 const VALUE_BYTES: usize = 256;
 /// The lease of the keys.
 const LARGE_LEASE: i64 = 1;
-/// The lease that is renewed meanwhile.
-const RENEWED_LEASE: i64 = 2;
-const TTL_SECONDS: i64 = 3_600;
-/// Time between two requests of the same kind. The next one also waits for the response.
-const PAUSE: Duration = Duration::from_millis(2);
-/// Requests continue for so long after the deletion, because the member may still have work.
-const AFTERWARDS: Duration = Duration::from_secs(3);
-/// Time before the deletion, in which the member writes what it still has in memory.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// One request deletes all keys.
 pub(crate) fn during_deletion(bench: &mut Bench<'_>) -> Result<Sample> {
@@ -63,104 +46,4 @@ pub(crate) fn during_lease_end(bench: &mut Bench<'_>) -> Result<Sample> {
         LeaseClient::new(channel).lease_revoke(request).await?;
         Ok(())
     })
-}
-
-async fn grant(channel: Channel, id: i64) -> Result<()> {
-    let request = LeaseGrantRequest {
-        id,
-        ttl: TTL_SECONDS,
-    };
-    LeaseClient::new(channel).lease_grant(request).await?;
-    Ok(())
-}
-
-/// Measures the longest wait of each kind of request during `work`.
-fn measure<W>(bench: &mut Bench<'_>, work: W) -> Result<Sample>
-where
-    W: AsyncFnOnce(Channel) -> Result<()>,
-{
-    std::thread::sleep(SETTLE_TIME);
-    let url = bench.cluster.url();
-    let before = bench.cluster.memory_bytes("VmRSS")?;
-    let mut sample = Sample::default();
-    bench.runtime.block_on(async {
-        grant(connect(&url).await?, RENEWED_LEASE).await?;
-        let (stop, is_stopped) = watch::channel(false);
-        let puts = tokio::spawn(longest_put(connect(&url).await?, is_stopped.clone()));
-        let ranges = tokio::spawn(longest_range(connect(&url).await?, is_stopped.clone()));
-        let renewals = tokio::spawn(longest_renewal(connect(&url).await?, is_stopped));
-        let started = Instant::now();
-        work(connect(&url).await?).await?;
-        sample.set("deletion_ms", milliseconds(started.elapsed()));
-        tokio::time::sleep(AFTERWARDS).await;
-        stop.send(true)?;
-        sample.set("longest_put_ms", milliseconds(puts.await??));
-        sample.set("longest_range_ms", milliseconds(ranges.await??));
-        sample.set("longest_renewal_ms", milliseconds(renewals.await??));
-        anyhow::Ok(())
-    })?;
-    let mib = f64::from(1 << 20);
-    let peak = bench.cluster.peak_memory_bytes()?;
-    sample.set("memory_before_mib", before as f64 / mib);
-    sample.set("memory_mib", peak as f64 / mib);
-    Ok(sample)
-}
-
-fn milliseconds(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e3
-}
-
-async fn longest_put(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let mut kv = KvClient::new(channel);
-    let mut longest = Duration::ZERO;
-    while !*is_stopped.borrow() {
-        let put = PutRequest {
-            key: "meanwhile".into(),
-            value: "x".into(),
-            ..Default::default()
-        };
-        let started = Instant::now();
-        kv.put(put).await?;
-        longest = longest.max(started.elapsed());
-        tokio::time::sleep(PAUSE).await;
-    }
-    Ok(longest)
-}
-
-/// Linearizable reads of one key.
-async fn longest_range(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let mut kv = KvClient::new(channel);
-    let mut longest = Duration::ZERO;
-    while !*is_stopped.borrow() {
-        let range = RangeRequest {
-            key: "meanwhile".into(),
-            ..Default::default()
-        };
-        let started = Instant::now();
-        kv.range(range).await?;
-        longest = longest.max(started.elapsed());
-        tokio::time::sleep(PAUSE).await;
-    }
-    Ok(longest)
-}
-
-async fn longest_renewal(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let (requests, receiver) = tokio::sync::mpsc::channel(1);
-    let mut leases = LeaseClient::new(channel);
-    let stream = leases.lease_keep_alive(ReceiverStream::new(receiver));
-    let request = LeaseKeepAliveRequest { id: RENEWED_LEASE };
-    requests.send(request).await?;
-    let mut responses = stream.await?.into_inner();
-    let mut longest = Duration::ZERO;
-    let mut started = Instant::now();
-    loop {
-        responses.next().await.context("the stream has ended")??;
-        longest = longest.max(started.elapsed());
-        if *is_stopped.borrow() {
-            return Ok(longest);
-        }
-        tokio::time::sleep(PAUSE).await;
-        started = Instant::now();
-        requests.send(request).await?;
-    }
 }

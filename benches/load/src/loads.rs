@@ -11,6 +11,7 @@ use crate::goal::{Goal, metastore_at_least, metastore_at_most, ratio_at_least, r
 use crate::idle;
 use crate::interference::{during_backup, during_compaction, during_defragment, during_snapshot};
 use crate::large_deletion::{during_deletion, during_lease_end};
+use crate::many_users::during_user_add;
 use crate::page::{self, Page};
 use crate::process;
 use crate::sample::{Sample, parse};
@@ -198,6 +199,12 @@ pub(crate) const LOADS: &[Load] = &[
     Load {
         name: "requests while a lease with 1 M keys ends",
         run: during_lease_end,
+        goals: LONGEST_WAITS,
+        ..DEFAULT_LOAD
+    },
+    Load {
+        name: "requests while the 10 000th user is added",
+        run: during_user_add,
         goals: LONGEST_WAITS,
         ..DEFAULT_LOAD
     },

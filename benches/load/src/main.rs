@@ -10,6 +10,8 @@ mod idle;
 mod interference;
 mod large_deletion;
 mod loads;
+mod longest_wait;
+mod many_users;
 mod page;
 mod process;
 mod record;
@@ -28,7 +30,7 @@ use record::{Measurement, Record};
 #[derive(Parser)]
 #[command(about = "Runs MetaStore and etcd side by side under the same loads")]
 struct Arguments {
-    /// The etcd server (v3.7.3).
+    /// The etcd server (v3.7).
     #[arg(long)]
     etcd: PathBuf,
     /// The MetaStore member, a release build with RocksDB.
