@@ -14,6 +14,7 @@ use hyper_util::server::conn::auto;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
@@ -84,36 +85,44 @@ impl ConnectionContext {
             let client = ClientIdentity { secure, name: None };
             return Box::pin(self.serve_http(socket, &remote, local, client)).await;
         };
-        let accept = Box::pin(TlsAcceptor::from(tls.config()).accept(socket));
+        let accepted = Box::pin(self.accept_tls(tls.as_ref(), socket, &remote)).await;
+        if let Some((stream, client)) = accepted {
+            Box::pin(self.serve_http(stream, &remote, local, client)).await;
+        }
+    }
+
+    /// Runs the TLS handshake, and logs why it fails. The stream is boxed, because each future that it passes through would
+    /// keep a kilobyte for it.
+    async fn accept_tls(
+        &self,
+        tls: &dyn TlsSource,
+        socket: Limited<Socket>,
+        remote: &str,
+    ) -> Option<(Box<TlsStream<Limited<Socket>>>, ClientIdentity)> {
+        let accept = TlsAcceptor::from(tls.config()).accept(socket);
         let accepted = tokio::select! {
-            () = self.kill.cancelled() => return,
+            () = self.kill.cancelled() => return None,
             accepted = timeout(self.options.handshake_timeout, accept) => accepted,
         };
-        match accepted {
+        let error = match accepted {
             Ok(Ok(stream)) => {
                 let certificates = stream.get_ref().1.peer_certificates();
                 let name = certificates
                     .and_then(<[_]>::first)
                     .and_then(|certificate| tls.common_name(certificate))
                     .map(Arc::from);
-                let client = ClientIdentity { secure, name };
-                Box::pin(self.serve_http(stream, &remote, local, client)).await;
+                return Some((Box::new(stream), ClientIdentity { secure: true, name }));
             }
-            Ok(Err(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => {}
-            Ok(Err(error)) => {
-                let error = tls.handshake_text(&error);
-                tracing::warn!(
-                    remote_addr = remote,
-                    error,
-                    "rejected connection on client endpoint"
-                )
-            }
-            Err(_) => tracing::warn!(
-                remote_addr = remote,
-                error = "TLS handshake timed out",
-                "rejected connection on client endpoint"
-            ),
-        }
+            Ok(Err(error)) if error.kind() == std::io::ErrorKind::UnexpectedEof => return None,
+            Ok(Err(error)) => tls.handshake_text(&error),
+            Err(_) => "TLS handshake timed out".to_owned(),
+        };
+        tracing::warn!(
+            remote_addr = remote,
+            error,
+            "rejected connection on client endpoint"
+        );
+        None
     }
 
     /// Serves a connection without TLS that does not come from a socket.
