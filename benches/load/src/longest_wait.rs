@@ -9,6 +9,7 @@ use metastore_proto::etcdserverpb::{LeaseKeepAliveRequest, PutRequest, RangeRequ
 use tokio::sync::watch;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::client::{connect, grant};
@@ -27,7 +28,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Measures the longest wait of each kind of request during `work`.
 pub(crate) fn measure<W>(bench: &mut Bench<'_>, work: W) -> Result<Sample>
 where
-    W: AsyncFnOnce(Channel) -> Result<()>,
+    W: AsyncFnOnce(Channel) -> Result<(), Status>,
 {
     std::thread::sleep(SETTLE_TIME);
     let url = bench.cluster.url();
@@ -40,7 +41,7 @@ where
         let ranges = tokio::spawn(longest_range(connect(&url).await?, is_stopped.clone()));
         let renewals = tokio::spawn(longest_renewal(connect(&url).await?, is_stopped));
         let started = Instant::now();
-        work(connect(&url).await?).await?;
+        allow_timeout(work(connect(&url).await?).await)?;
         sample.set("work_ms", milliseconds(started.elapsed()));
         tokio::time::sleep(AFTERWARDS).await;
         stop.send(true)?;
@@ -54,6 +55,14 @@ where
     sample.set("memory_before_mib", before as f64 / mib);
     sample.set("memory_mib", peak as f64 / mib);
     Ok(sample)
+}
+
+/// etcd ends requests that have waited for seven seconds. Their time counts like that of a response.
+fn allow_timeout<T>(result: Result<T, Status>) -> Result<()> {
+    match result {
+        Err(status) if !status.message().contains("request timed out") => Err(status.into()),
+        _ => Ok(()),
+    }
 }
 
 fn milliseconds(time: Duration) -> f64 {
@@ -70,7 +79,7 @@ async fn longest_put(channel: Channel, is_stopped: watch::Receiver<bool>) -> Res
             ..Default::default()
         };
         let started = Instant::now();
-        kv.put(put).await?;
+        allow_timeout(kv.put(put).await)?;
         longest = longest.max(started.elapsed());
         tokio::time::sleep(PAUSE).await;
     }
@@ -87,7 +96,7 @@ async fn longest_range(channel: Channel, is_stopped: watch::Receiver<bool>) -> R
             ..Default::default()
         };
         let started = Instant::now();
-        kv.range(range).await?;
+        allow_timeout(kv.range(range).await)?;
         longest = longest.max(started.elapsed());
         tokio::time::sleep(PAUSE).await;
     }

@@ -101,6 +101,10 @@ fn main() -> Result<()> {
             report::write(&record, directory, arguments.members)?;
         }
     }
+    // The goals may have changed even if no load is selected.
+    if let Some(directory) = &arguments.output {
+        report::write(&record, directory, arguments.members)?;
+    }
     print(&report::goals(&record, arguments.members));
     Ok(())
 }

@@ -4,6 +4,7 @@ use anyhow::Result;
 use metastore_proto::authpb::UserAddOptions;
 use metastore_proto::etcdserverpb::AuthUserAddRequest;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
+use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::client::connect;
@@ -29,7 +30,7 @@ pub(crate) fn during_user_add(bench: &mut Bench<'_>) -> Result<Sample> {
     })
 }
 
-async fn add_user(channel: Channel, number: u64, password: &str) -> Result<()> {
+async fn add_user(channel: Channel, number: u64, password: &str) -> Result<(), Status> {
     let request = AuthUserAddRequest {
         name: format!("user-{number:05}"),
         password: password.to_owned(),
