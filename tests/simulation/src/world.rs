@@ -84,6 +84,8 @@ impl World {
         disk::fail(name);
         let wait = async { sleep(disk::MAX_SYNC_TIME * 2).await };
         clock::with(host_clock, || runtime.block_on(wait));
+        // A member that was starting may have opened a port meanwhile, which would keep its files open.
+        self.network.close_ports(address);
         self.network.set_unresponsive(address, has_power_failure);
         clock::with(host_clock, || drop(runtime));
         disk::end_process(name, has_power_failure)?;

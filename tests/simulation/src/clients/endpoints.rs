@@ -153,10 +153,11 @@ async fn wait_response<T>(
 
 /// Returns whether another member can execute the request, or the same one later.
 fn is_transient(status: &Status) -> bool {
-    !matches!(
-        status.code(),
-        Code::InvalidArgument | Code::OutOfRange | Code::NotFound | Code::FailedPrecondition
-    )
+    match status.code() {
+        Code::InvalidArgument | Code::OutOfRange | Code::NotFound => false,
+        Code::FailedPrecondition => status.message().ends_with("not supported for learner"),
+        _ => true,
+    }
 }
 
 async fn open(network: &Network, addresses: &[Address]) -> io::Result<Stream> {

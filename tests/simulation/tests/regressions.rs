@@ -1,0 +1,31 @@
+//! Tests with simulations that have failed before a fault was fixed.
+
+use std::process::Command;
+
+/// Runs a simulation, which must not fail.
+fn simulate(arguments: &[&str]) {
+    let program = env!("CARGO_BIN_EXE_metastore-simulation");
+    let ended = Command::new(program).args(arguments).output();
+    let ended = ended.expect("started");
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.success(), "{arguments:?}: {error}");
+}
+
+#[test]
+fn a_member_that_is_killed_at_any_moment_of_its_start_can_start_again() {
+    const STOPPED_MILLIS: u64 = 50;
+    let mut faults = Vec::new();
+    let mut begin = 1_000;
+    for running_millis in (2..100).step_by(2) {
+        faults.push(format!("kill:1:0@{begin}..{}", begin + STOPPED_MILLIS));
+        begin += STOPPED_MILLIS + running_millis;
+    }
+    let faults = format!("--fault-list={}", faults.join(","));
+    simulate(&["--seed=3268426581", "--members=1", "--seconds=10", &faults]);
+}
+
+#[test]
+fn clients_repeat_the_requests_that_a_learner_rejects() {
+    let faults = "--fault-list=join:0:0@51023..52000,kill:1:0@51599..52000";
+    simulate(&["--seed=181938930", "--members=1", "--seconds=52", faults]);
+}
