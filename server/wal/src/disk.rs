@@ -1,6 +1,6 @@
 //! The log's directory and files, with all of its I/O.
 //!
-//! Guarantees that a segment file has its full length on disk, written with zeros, before it gets its final name. Does
+//! Guarantees that a segment file has its full length on disk, and reads as zeros, before it gets its final name. Does
 //! not depend on the content of a segment.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -29,6 +29,17 @@ impl Drop for Directory {
         // Closing the file would not release the lock while a forked process has the file open.
         let _ = self.handle.unlock();
     }
+}
+
+/// How the creation of a segment continues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FillStep {
+    /// More zeros are written, so that later syncs need not change the file's metadata.
+    Continue,
+    /// The rest of the file is only allocated, if the file system can do that.
+    Finish,
+    /// The file is deleted.
+    Cancel,
 }
 
 /// The log's files in a directory.
@@ -134,15 +145,14 @@ impl Directory {
         })
     }
 
-    /// Creates a segment of `bytes` zeros that begins with `header`, in steps. Calls `step` before each; it may wait, and
-    /// cancels the creation by returning false. Then the result is none. A file that remains after a failure has
-    /// another suffix.
+    /// Creates a segment of `bytes` zeros that begins with `header`, in steps. Calls `step` before each; it may wait. If
+    /// it cancels the creation, the result is none. A file that remains after a failure has another suffix.
     pub(super) fn create_segment(
         &self,
         id: u64,
         bytes: u64,
         header: &[u8],
-        step: &mut dyn FnMut() -> bool,
+        step: &mut dyn FnMut() -> FillStep,
     ) -> Result<Option<SegmentFile>, Error> {
         let unfinished = self.path.join(format!("{id:016x}{UNFINISHED_SUFFIX}"));
         let result = self.fill(&unfinished, bytes, header, step);
@@ -167,7 +177,7 @@ impl Directory {
         path: &Path,
         bytes: u64,
         header: &[u8],
-        step: &mut dyn FnMut() -> bool,
+        step: &mut dyn FnMut() -> FillStep,
     ) -> Result<Option<File>, Error> {
         let mut options = OpenOptions::new();
         options
@@ -179,16 +189,19 @@ impl Directory {
         let file = options
             .open(path)
             .map_err(|error| Error::io("create", path, error))?;
-        match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+        let is_allocated = match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+            Ok(()) => true,
             // Some file systems cannot preallocate. Writing the zeros then allocates the space.
-            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {}
+            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => false,
             Err(error) => return Err(Error::io("allocate", path, error)),
-        }
+        };
         let zeros = vec![0; ZERO_FILL_SYNC_BYTES];
         let mut offset = 0;
         while offset < bytes {
-            if !step() {
-                return Ok(None);
+            match step() {
+                FillStep::Cancel => return Ok(None),
+                FillStep::Finish if is_allocated => break,
+                FillStep::Finish | FillStep::Continue => {}
             }
             let len = (bytes - offset).min(ZERO_FILL_SYNC_BYTES as u64);
             let chunk = &zeros[..usize::try_from(len).expect("a step fits memory")];
@@ -244,5 +257,32 @@ impl SegmentFile {
         self.file
             .sync_data()
             .map_err(|error| Error::io("sync", &self.path, error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_that_is_finished_early_has_its_full_length_of_zeros() {
+        let path = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(path.path()).expect("opened");
+        let bytes = 8 * ZERO_FILL_SYNC_BYTES;
+        let mut steps = 0;
+        let mut step = || {
+            steps += 1;
+            match steps {
+                1 => FillStep::Continue,
+                _ => FillStep::Finish,
+            }
+        };
+        let created = directory.create_segment(1, bytes as u64, b"header", &mut step);
+        assert!(created.expect("no error").is_some());
+        assert_eq!(steps, 2);
+        let content = fs::read(directory.path_of(1)).expect("the final name");
+        assert_eq!(content.len(), bytes);
+        let rest = content.strip_prefix(b"header").expect("the header");
+        assert!(rest.iter().all(|byte| *byte == 0));
     }
 }

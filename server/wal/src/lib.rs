@@ -9,7 +9,7 @@
 //! - A disk that is almost full is reported ([`LogSpace::Full`]) while there is still space for some entries. After a
 //!   failed write or sync the log stops and does not retry.
 //!
-//! The log consists of segment files, which are filled with zeros before use and are never reused. Does not depend on
+//! The log consists of segment files, which contain only zeros before use and are never reused. Does not depend on
 //! openraft, nor on the content of an entry.
 
 mod disk;
@@ -46,7 +46,7 @@ pub use metrics::{DurationHistograms, Metrics};
 pub use recovery::is_blank;
 pub use segment_manager::LogSpace;
 
-use disk::{Directory, SegmentFile};
+use disk::{Directory, FillStep, SegmentFile};
 use entry_cache::EntryCache;
 use metrics::Counters;
 use reader::DiskRead;
@@ -526,7 +526,7 @@ fn create_log<E: Entry>(
     let record = writer::first_record(log, 1, bytes);
     let end = record.len() as u64;
     let file = directory
-        .create_segment(1, bytes, &record, &mut || true)?
+        .create_segment(1, bytes, &record, &mut || FillStep::Continue)?
         .ok_or(Error::Closed)?;
     let file: Arc<SegmentFile> = Arc::new(file);
     let cursor = Cursor {

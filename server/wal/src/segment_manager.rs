@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
-use super::disk::{Directory, SegmentFile};
+use super::disk::{Directory, FillStep, SegmentFile};
 use super::{Error, SpaceCallback};
 
 /// Interval between two checks of the disk, and between retries.
@@ -211,7 +211,14 @@ impl SegmentManager {
                 self.changed.wait_for(&mut state, delay.min(POLL_INTERVAL));
             }
             step_started = Instant::now();
-            !state.stopping
+            if state.stopping {
+                FillStep::Cancel
+            } else if state.needed_bytes.is_some() {
+                // All writes wait for this segment. Slower syncs delay them less than the remaining zeros.
+                FillStep::Finish
+            } else {
+                FillStep::Continue
+            }
         };
         let segment = directory.create_segment(id, bytes, &[], &mut step)?;
         let mut state = self.state.lock();
