@@ -252,6 +252,10 @@ impl PackedKey<'_> {
         after
     }
 
+    pub(crate) fn equals(self, other: &[u8]) -> bool {
+        self.compare(other) == Ordering::Equal
+    }
+
     pub(crate) fn is_below(self, other: &[u8]) -> bool {
         self.compare(other) == Ordering::Less
     }

@@ -163,11 +163,16 @@ impl Index {
             return keys;
         };
         let mut remaining = keys;
-        let found = self.delete_in_leaf(first, None, deletion, &mut |leaf, _| {
-            let mut bits = 0;
+        let found = self.delete_in_leaf(first, None, deletion, &mut |leaf, range| {
+            let (mut bits, mut next) = (0, range.start);
             while let Some((key, tail)) = remaining.split_first() {
-                match leaf.search(key) {
-                    Ok(at) => bits |= leaf.live_entry_bits(at, at + 1),
+                // The keys of a lease are often neighbours, and a comparison is cheaper than a search.
+                let is_next = next < leaf.entries().len() && leaf.key(next).equals(key);
+                match if is_next { Ok(next) } else { leaf.search(key) } {
+                    Ok(at) => {
+                        bits |= leaf.live_entry_bits(at, at + 1);
+                        next = at + 1;
+                    }
                     // The key may be in another leaf.
                     Err(at) if at == leaf.entries().len() => break,
                     Err(_) => {}
