@@ -70,33 +70,40 @@ fn milliseconds(time: Duration) -> f64 {
 }
 
 async fn longest_put(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let mut kv = KvClient::new(channel);
-    let mut longest = Duration::ZERO;
-    while !*is_stopped.borrow() {
-        let put = PutRequest {
-            key: "meanwhile".into(),
-            value: "x".into(),
-            ..Default::default()
-        };
-        let started = Instant::now();
-        allow_timeout(kv.put(put).await)?;
-        longest = longest.max(started.elapsed());
-        tokio::time::sleep(PAUSE).await;
-    }
-    Ok(longest)
+    let put = PutRequest {
+        key: "meanwhile".into(),
+        value: "x".into(),
+        ..Default::default()
+    };
+    let send = move || {
+        let (mut kv, put) = (KvClient::new(channel.clone()), put.clone());
+        async move { kv.put(put).await }
+    };
+    longest_call(send, is_stopped).await
 }
 
 /// Linearizable reads of one key.
 async fn longest_range(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let mut kv = KvClient::new(channel);
+    let range = RangeRequest {
+        key: "meanwhile".into(),
+        ..Default::default()
+    };
+    let send = move || {
+        let (mut kv, range) = (KvClient::new(channel.clone()), range.clone());
+        async move { kv.range(range).await }
+    };
+    longest_call(send, is_stopped).await
+}
+
+/// Repeats a call until it is stopped, and returns the longest time that it took.
+async fn longest_call<T, F: Future<Output = Result<T, Status>>>(
+    call: impl Fn() -> F,
+    is_stopped: watch::Receiver<bool>,
+) -> Result<Duration> {
     let mut longest = Duration::ZERO;
     while !*is_stopped.borrow() {
-        let range = RangeRequest {
-            key: "meanwhile".into(),
-            ..Default::default()
-        };
         let started = Instant::now();
-        allow_timeout(kv.range(range).await)?;
+        allow_timeout(call().await)?;
         longest = longest.max(started.elapsed());
         tokio::time::sleep(PAUSE).await;
     }
