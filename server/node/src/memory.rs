@@ -4,6 +4,7 @@
 //! the result with the memory of members.
 
 use metastore_engine::Kind;
+use metastore_state_machine::LeaseTableSize;
 
 use crate::node::Node;
 
@@ -15,6 +16,10 @@ const CACHE_PERCENT: u64 = 125;
 const KEY_BYTES: u64 = 112;
 /// Memory of an older revision of a key, until it is compacted.
 const OLD_REVISION_BYTES: u64 = 64;
+/// Memory of a lease, on the leader.
+const LEASE_BYTES: u64 = 256;
+/// Memory of a key in the table of leases, in addition to its length.
+const LEASED_KEY_BYTES: u64 = 48;
 /// Memory of a watch.
 const WATCH_BYTES: u64 = 2 << 10;
 /// Memory of a client connection with a stream.
@@ -35,6 +40,8 @@ pub struct MemoryDemand {
     pub key_bytes: u64,
     /// Number of older revisions that are not compacted.
     pub old_revisions: u64,
+    /// The leases and their keys.
+    pub leases: LeaseTableSize,
     /// Number of watches.
     pub watches: u64,
     /// Number of client connections.
@@ -51,6 +58,8 @@ impl MemoryDemand {
             caches.saturating_mul(CACHE_PERCENT) / 100,
             self.keys * KEY_BYTES + self.key_bytes,
             self.old_revisions * OLD_REVISION_BYTES,
+            self.leases.leases * LEASE_BYTES,
+            self.leases.keys * LEASED_KEY_BYTES + self.leases.key_bytes,
             self.watches * WATCH_BYTES,
             self.connections * CONNECTION_BYTES,
         ]
@@ -74,6 +83,7 @@ impl Node {
             keys: index.keys,
             key_bytes: index.key_bytes,
             old_revisions: index.versions.saturating_sub(index.keys),
+            leases: self.view().lease_table_size(),
             watches: u64::try_from(self.hub().counts().watchers).unwrap_or(0),
             connections,
         }
@@ -91,6 +101,8 @@ mod tests {
             format!("| {CACHE_PERCENT} % "),
             format!("| {KEY_BYTES} bytes"),
             format!("| {OLD_REVISION_BYTES} bytes |"),
+            format!("| {LEASE_BYTES} bytes |"),
+            format!("| {LEASED_KEY_BYTES} bytes"),
             format!("| {} KiB |", WATCH_BYTES >> 10),
             format!("| {} KiB |", CONNECTION_BYTES >> 10),
         ];

@@ -41,6 +41,21 @@ impl Lease {
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     by_id: BTreeMap<i64, LeaseEntry>,
+    /// Number of keys of all leases.
+    keys: u64,
+    /// Total length of these keys.
+    key_bytes: u64,
+}
+
+/// The size of the table of leases.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LeaseTableSize {
+    /// Number of leases.
+    pub leases: u64,
+    /// Number of keys that have a lease.
+    pub keys: u64,
+    /// Total length of these keys.
+    pub key_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -48,6 +63,8 @@ struct LeaseEntry {
     ttl: i64,
     remaining: i64,
     keys: LeaseKeys,
+    /// Total length of the keys.
+    key_bytes: u64,
 }
 
 /// The keys of a lease. Most leases have one, some have thousands. Cheap to clone.
@@ -62,6 +79,14 @@ pub(crate) enum LeaseKeys {
 impl Leases {
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
+    }
+
+    pub(crate) fn size(&self) -> LeaseTableSize {
+        LeaseTableSize {
+            leases: self.by_id.len() as u64,
+            keys: self.keys,
+            key_bytes: self.key_bytes,
+        }
     }
 
     pub(crate) fn contains(&self, id: i64) -> bool {
@@ -115,12 +140,13 @@ impl Leases {
         true
     }
 
-    /// Adds or replaces a lease, without keys.
+    /// Adds a lease without keys. No other lease may have its id.
     pub(crate) fn grant(&mut self, lease: Lease) {
         let granted = LeaseEntry {
             ttl: lease.ttl,
             remaining: lease.remaining,
             keys: LeaseKeys::None,
+            key_bytes: 0,
         };
         self.by_id.insert(lease.id, granted);
     }
@@ -132,7 +158,10 @@ impl Leases {
 
     /// Removes a lease and returns its keys.
     pub(crate) fn revoke(&mut self, id: i64) -> Option<LeaseKeys> {
-        self.by_id.remove(&id).map(|granted| granted.keys)
+        let granted = self.by_id.remove(&id)?;
+        self.keys -= granted.keys.len() as u64;
+        self.key_bytes -= granted.key_bytes;
+        Some(granted.keys)
     }
 
     /// Records the remaining TTL of a lease in seconds.
@@ -147,7 +176,11 @@ impl Leases {
         let Some(granted) = self.by_id.get_mut(&id) else {
             return false;
         };
-        granted.keys.insert(key);
+        if granted.keys.insert(key) {
+            granted.key_bytes += key.len() as u64;
+            self.keys += 1;
+            self.key_bytes += key.len() as u64;
+        }
         true
     }
 
@@ -163,8 +196,12 @@ impl Leases {
 
     /// Detaches a key from a lease, if it is attached.
     pub(crate) fn detach(&mut self, id: i64, key: &[u8]) {
-        if let Some(granted) = self.by_id.get_mut(&id) {
-            granted.keys.remove(key);
+        if let Some(granted) = self.by_id.get_mut(&id)
+            && granted.keys.remove(key)
+        {
+            granted.key_bytes -= key.len() as u64;
+            self.keys -= 1;
+            self.key_bytes -= key.len() as u64;
         }
     }
 }
@@ -180,7 +217,17 @@ impl LeaseEntry {
 }
 
 impl LeaseKeys {
-    fn insert(&mut self, key: &[u8]) {
+    fn len(&self) -> usize {
+        match self {
+            Self::None => 0,
+            Self::One(_) => 1,
+            Self::Many(keys) => keys.len(),
+        }
+    }
+
+    /// Returns whether the key is new.
+    fn insert(&mut self, key: &[u8]) -> bool {
+        let before = self.len();
         match self {
             Self::None => *self = Self::One(key.into()),
             Self::One(only) if **only == *key => {}
@@ -192,9 +239,12 @@ impl LeaseKeys {
                 Arc::make_mut(keys).insert(key.into());
             }
         }
+        self.len() > before
     }
 
-    fn remove(&mut self, key: &[u8]) {
+    /// Returns whether the key was there.
+    fn remove(&mut self, key: &[u8]) -> bool {
+        let before = self.len();
         match self {
             Self::One(only) if **only == *key => *self = Self::None,
             Self::None | Self::One(_) => {}
@@ -205,6 +255,7 @@ impl LeaseKeys {
                 }
             }
         }
+        self.len() < before
     }
 
     /// Returns the keys in ascending order.
@@ -274,6 +325,28 @@ mod tests {
         assert!(keys_of(&leases, 7, 1).is_empty());
         assert_eq!(leases.revoke(7), Some(LeaseKeys::None));
         assert!(!leases.list_keys(7, 1, &mut Vec::new()));
+    }
+
+    #[test]
+    fn the_size_counts_each_attached_key_once() {
+        let mut leases = granted([1, 2]);
+        let size = |leases, keys, key_bytes| LeaseTableSize {
+            leases,
+            keys,
+            key_bytes,
+        };
+        for key in ["a", "a", "bb", "ccc", "bb"] {
+            leases.attach(1, key.as_bytes());
+        }
+        leases.attach(3, b"no lease");
+        assert_eq!(leases.size(), size(2, 3, 6));
+        leases.move_key(b"ccc", 1, 2);
+        leases.detach(1, b"ccc");
+        assert_eq!(leases.size(), size(2, 3, 6));
+        leases.revoke(1);
+        assert_eq!(leases.size(), size(1, 1, 3));
+        leases.detach(2, b"ccc");
+        assert_eq!(leases.size(), size(1, 0, 0));
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub use applied_state::AppliedState;
 pub use apply_events::{ApplyEvent, ApplyEvents, DrainedEvents};
 pub use auth::{Auth, ROOT_ROLE, ROOT_USER};
 pub use fatal_error::FatalError;
-pub use lease::{Lease, MAX_LEASE_TTL_SECONDS};
+pub use lease::{Lease, LeaseTableSize, MAX_LEASE_TTL_SECONDS};
 pub use membership::Members;
 pub use observer::Observer;
 pub use outcome::{AppliedCommand, CompactionHandle, Error, Outcome, Response};

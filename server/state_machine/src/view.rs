@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use crate::Error;
 use crate::alarm::Alarms;
 use crate::auth::{Access, Auth, check_lease_keys, check_txn};
-use crate::lease::{Lease, Leases};
+use crate::lease::{Lease, LeaseTableSize, Leases};
 use crate::membership::Members;
 
 /// Number of leases or keys that are copied per lock.
@@ -58,6 +58,11 @@ impl StateView {
     /// Returns the number of leases.
     pub fn lease_count(&self) -> usize {
         self.tables.leases.read().len()
+    }
+
+    /// Returns the size of all leases with their keys.
+    pub fn lease_table_size(&self) -> LeaseTableSize {
+        self.tables.leases.read().size()
     }
 
     /// Returns the keys of a lease in ascending order, or None if the lease does not exist.
