@@ -75,6 +75,8 @@ pub(crate) struct HubInner {
     shared_commits: Arc<SharedCommits>,
     notifier: Arc<CommitNotifier>,
     readers: Arc<Semaphore>,
+    /// See [`Options::large_batch_streams`].
+    pub(crate) large_batches: Arc<Semaphore>,
     /// Number of events that streams delivered before they were dropped.
     retired_events: AtomicU64,
 }
@@ -114,6 +116,7 @@ impl Hub {
             shared_commits: Arc::default(),
             notifier: Arc::default(),
             readers: Arc::new(Semaphore::new(options.history_readers.max(1))),
+            large_batches: Arc::new(Semaphore::new(options.large_batch_streams)),
             retired_events: AtomicU64::new(0),
             source,
         };

@@ -9,6 +9,8 @@ pub struct Options {
     pub ring_bytes: usize,
     /// Maximum number of streams that read from the store at the same time. Others wait.
     pub history_readers: usize,
+    /// Maximum number of streams that are behind and get larger responses to catch up. Others get the usual size.
+    pub large_batch_streams: usize,
     /// A commit with more events, usually a deletion of many keys, is matched in parts and not cached. Each stream reads
     /// only the events that it needs.
     pub commit_events: usize,
@@ -19,6 +21,7 @@ impl Default for Options {
         Self {
             ring_bytes: 32 << 20,
             history_readers: 4,
+            large_batch_streams: 16,
             commit_events: 10_000,
         }
     }
@@ -27,7 +30,7 @@ impl Default for Options {
 /// Limits of a stream.
 #[derive(Debug, Clone)]
 pub struct StreamOptions {
-    /// Size at which a response is sent. A revision with more events is not split.
+    /// Size at which a response is sent, unless the stream is behind. A revision with more events is not split.
     pub response_bytes: usize,
     /// Size from which a response is split into fragments, if the watch allows it: etcd's `--max-request-bytes` plus
     /// 512 KiB.

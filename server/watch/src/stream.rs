@@ -18,6 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
+use tokio::sync::OwnedSemaphorePermit;
+
 use self::batching::{FetchStep, HistoryFetch};
 use self::delivery::Fragments;
 use self::progress::ProgressReporter;
@@ -56,6 +58,8 @@ pub struct WatchStream {
     /// Whether the synced watches wait for commits from the store.
     is_synced_waiting: bool,
     batch: EventBatch,
+    /// The permit for large batches, while the client is behind.
+    large_batches: Option<OwnedSemaphorePermit>,
     fragments: Option<Fragments>,
     /// The previous key-values of the next watch's changes, while they are being loaded.
     prevs: Option<PendingRead<()>>,
@@ -84,6 +88,7 @@ impl WatchStream {
             unsynced_first: false,
             is_synced_waiting: false,
             batch: EventBatch::default(),
+            large_batches: None,
             fragments: None,
             prevs: None,
             fetch: None,

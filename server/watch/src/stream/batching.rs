@@ -2,7 +2,7 @@
 //! unsynced ones.
 //!
 //! Guarantees: there is one bounded batch at a time. Synced and unsynced watches take turns. Unsynced watches with
-//! similar positions share their reads.
+//! similar positions share their reads. Only a limited number of streams have large batches.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -23,6 +23,9 @@ const EVENTS_PER_READ: usize = 1000;
 const MAX_BATCH_CHANGES: usize = 1 << 14;
 /// Maximum number of unsynced watches that are checked for one that can continue while commits are read for another.
 const MAX_UNSYNCED_TRIED: usize = 16;
+/// A large batch has this multiple of the usual size. Together with the largest revision of one put, its response stays
+/// below the 4 MiB that gRPC clients accept by default.
+const LARGE_BATCH_FACTOR: usize = 6;
 
 /// The watches for which commits are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,36 @@ pub(super) enum FetchStep {
 impl WatchStream {
     /// Builds the next batch after the last one was delivered.
     pub(super) fn prepare_batch(&mut self, cx: &mut Context<'_>) -> FetchStep {
+        let step = self.next_batch(cx);
+        if step == FetchStep::Idle && self.fetch.is_none() {
+            self.large_batches = None;
+        }
+        step
+    }
+
+    /// Returns the size at which a batch ends.
+    fn batch_bytes(&self) -> usize {
+        let bytes = self.options.response_bytes;
+        match self.large_batches {
+            Some(_) => bytes.saturating_mul(LARGE_BATCH_FACTOR),
+            None => bytes,
+        }
+    }
+
+    /// Makes the next batch large if these commits have filled a usual one.
+    ///
+    /// Go's client asks for one response after the other. In a busy kube-apiserver each request takes a tenth of a
+    /// second, so with small responses its watch would fall further and further behind.
+    fn resize_next_batch(&mut self, commits: &[Arc<Commit>]) {
+        let bytes: usize = commits.iter().map(|commit| commit.bytes).sum();
+        if bytes < self.options.response_bytes {
+            self.large_batches = None;
+        } else if self.large_batches.is_none() {
+            self.large_batches = self.core.large_batches.clone().try_acquire_owned().ok();
+        }
+    }
+
+    fn next_batch(&mut self, cx: &mut Context<'_>) -> FetchStep {
         if !self.poll_fetch(cx) {
             self.batch_from_history();
             return FetchStep::Progressed;
@@ -127,7 +160,7 @@ impl WatchStream {
                 bytes += commit.bytes;
                 commits.push(commit.clone());
                 self.pending_revisions.pop_front();
-                if bytes >= self.options.response_bytes || commits.len() >= EVENTS_PER_READ {
+                if bytes >= self.batch_bytes() || commits.len() >= EVENTS_PER_READ {
                     break;
                 }
             }
@@ -223,7 +256,7 @@ impl WatchStream {
             bytes += commit.bytes;
             self.scratch.push(commit.clone());
             revision += 1;
-            if bytes >= self.options.response_bytes || self.scratch.len() >= EVENTS_PER_READ {
+            if bytes >= self.batch_bytes() || self.scratch.len() >= EVENTS_PER_READ {
                 break;
             }
         }
@@ -242,7 +275,7 @@ impl WatchStream {
     fn start_fetch(&mut self, reader: WatchGroup, from: i64) {
         if self.fetch.is_none() {
             let limits = EventLimits {
-                bytes: self.options.response_bytes,
+                bytes: self.batch_bytes(),
                 events: EVENTS_PER_READ,
                 revision_events: self.core.commit_events,
                 with_prev: self.watches.need_prev_kv(),
@@ -394,6 +427,7 @@ impl WatchStream {
         commits: &[Arc<Commit>],
         retain_commits: bool,
     ) -> i64 {
+        self.resize_next_batch(commits);
         let Self {
             batch,
             topics,

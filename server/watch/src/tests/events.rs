@@ -52,7 +52,10 @@ fn available_revisions_are_sent_in_one_response() {
 
 #[test]
 fn responses_are_limited_in_size_but_contain_whole_revisions() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::with_options(Options {
+        large_batch_streams: 0,
+        ..Options::default()
+    });
     let options = StreamOptions {
         response_bytes: 1000,
         ..StreamOptions::default()
@@ -75,6 +78,35 @@ fn responses_are_limited_in_size_but_contain_whole_revisions() {
         })
         .collect();
     assert_eq!(counts, [(2, 3), (3, 3), (4, 3), (5, 3), (6, 1)]);
+}
+
+#[test]
+fn a_limited_number_of_streams_that_are_behind_get_larger_responses() {
+    let fixture = Fixture::with_options(Options {
+        large_batch_streams: 1,
+        ..Options::default()
+    });
+    let [mut first, mut second] = [(); 2].map(|()| {
+        let mut stream = fixture.hub.stream(StreamOptions {
+            response_bytes: 10_000,
+            ..StreamOptions::default()
+        });
+        stream.create(all_keys()).unwrap();
+        stream
+    });
+    for number in 0..10 {
+        fixture.put(&number.to_string(), &"x".repeat(10_000));
+    }
+    let next_count = |stream: &mut WatchStream| match fixture.poll(stream) {
+        Some(DecodedNotice::Events { events, .. }) => events.len(),
+        None => 0,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!([(); 2].map(|()| next_count(&mut first)), [1, 6]);
+    assert_eq!([(); 2].map(|()| next_count(&mut second)), [1, 1]);
+    // The first stream catches up, and so releases its permit.
+    assert_eq!([(); 2].map(|()| next_count(&mut first)), [3, 0]);
+    assert_eq!([(); 4].map(|()| next_count(&mut second)), [1, 6, 1, 0]);
 }
 
 #[test]

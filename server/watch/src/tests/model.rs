@@ -345,6 +345,7 @@ fn run_clients(seed: u64, slow: bool, steps: usize) {
     let fixture = Fixture::with_options(Options {
         ring_bytes: *[1, 2000, 20_000, 1 << 20].choose(rng).unwrap(),
         history_readers: 2,
+        large_batch_streams: 1,
         commit_events: *[1, 2, usize::MAX].choose(rng).unwrap(),
     });
     let store = &fixture.store;
