@@ -12,6 +12,7 @@ mod fsync;
 mod huge;
 mod invalid_peer_data;
 mod joining;
+mod large_requests;
 mod leases;
 mod linearizable;
 mod log_corruption;

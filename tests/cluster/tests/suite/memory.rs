@@ -48,7 +48,7 @@ impl Memory {
         self.field("VmHWM:")
     }
 
-    fn current(&self) -> Result<u64> {
+    pub(crate) fn current(&self) -> Result<u64> {
         self.field("VmRSS:")
     }
 
