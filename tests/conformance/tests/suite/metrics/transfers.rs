@@ -12,8 +12,6 @@ use tokio::sync::Mutex;
 use super::load::eventually;
 use super::page::Page;
 
-/// More entries than a member always retains for slow followers.
-const WRITES: usize = 11_000;
 /// Number of further writes between checks whether the log was purged.
 const MORE: usize = 200;
 
@@ -38,6 +36,15 @@ fn flags(target: Target) -> Vec<&'static str> {
     }
 }
 
+/// Returns more entries than a member always retains for slow followers.
+fn writes(target: Target) -> usize {
+    match target {
+        // An etcd that is more than 5,000 entries behind can reject its own first proposal, and then never becomes ready.
+        Target::Etcd => 2_000,
+        Target::MetaStore(_) => 11_000,
+    }
+}
+
 async fn write(t: &Session, count: usize) -> Result<()> {
     for number in 0..count {
         t.put(put(format!("k{}", number % 100), vec![b'x'; 1000]))
@@ -59,7 +66,7 @@ async fn transfer_snapshot(target: Target) -> Result<BTreeSet<String>> {
     cluster.member(receiver_index).stop().await?;
     let t = Session::open(Arc::new(Mutex::new(cluster)), leader).await?;
     let (t, purge_metric) = (t.unrecorded(), "etcd_snap_fsync_duration_seconds");
-    write(&t, WRITES).await?;
+    write(&t, writes(target)).await?;
     let before = Page::get(&t).await?.value(purge_metric, "");
     eventually("the log should be shortened", async || {
         write(&t, MORE).await?;
