@@ -117,8 +117,13 @@ impl Directory {
 
     /// Deletes a file of the log durably.
     pub(super) fn remove_file(&self, path: &Path) -> Result<(), Error> {
-        fs::remove_file(path).map_err(|error| Error::io("remove", path, error))?;
-        self.sync()
+        match fs::remove_file(path) {
+            // The file is missing if an earlier call has failed after the deletion.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(Error::io("remove", path, error))
+            }
+            _ => self.sync(),
+        }
     }
 
     /// Returns the free bytes of the directory's file system.
@@ -263,6 +268,16 @@ impl SegmentFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_deletion_can_be_repeated() {
+        let path = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(path.path()).expect("opened");
+        fs::write(directory.path_of(1), "").expect("written");
+        directory.remove(1).expect("deleted");
+        assert!(!directory.path_of(1).exists());
+        directory.remove(1).expect("repeated");
+    }
 
     #[test]
     fn a_segment_that_is_finished_early_has_its_full_length_of_zeros() {

@@ -149,7 +149,7 @@ impl SegmentManager {
                 return;
             }
             let has_work = !state.removals.is_empty() || needs_segment(&state);
-            let failed = state.failed.is_some() || state.space == LogSpace::Full;
+            let failed = !last_succeeded || state.failed.is_some() || state.space == LogSpace::Full;
             if !has_work || failed {
                 self.changed.wait_for(&mut state, POLL_INTERVAL);
             }
