@@ -321,6 +321,21 @@ fn sync_parent(directory: &Path) -> Result<(), Error> {
         .map_err(failure("sync", parent))
 }
 
+/// Makes the path of an empty directory durable, because the process that created it may have been killed before. Errors are
+/// ignored: the parents of a directory that another user has created need not be readable.
+fn sync_parents_if_empty(directory: &Path) {
+    if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none()) {
+        for named in directory
+            .ancestors()
+            .filter(|path| path.file_name().is_some())
+        {
+            if let Err(error) = sync_parent(named) {
+                tracing::debug!(%error, "failed to sync a parent of the directory");
+            }
+        }
+    }
+}
+
 /// Creates the directory, accessible only to this user. An existing one keeps its permissions, with a warning, and must
 /// be writable (`TouchDirAll` in `client/pkg/fileutil/fileutil.go`).
 pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
@@ -333,6 +348,7 @@ pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
             );
             tracing::warn!(error, "check file permission");
         }
+        sync_parents_if_empty(directory);
     } else {
         let new: Vec<_> = directory
             .ancestors()
