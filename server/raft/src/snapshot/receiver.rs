@@ -77,14 +77,29 @@ impl SnapshotReceiver {
     /// disk.
     pub(crate) fn expire(&self) {
         if !self.is_busy() {
-            self.partial
-                .lock()
-                .take_if(|partial| partial.last_chunk_at.elapsed() > PARTIAL_SNAPSHOT_TTL);
+            let is_old = |partial: &mut PartialSnapshot| {
+                partial.last_chunk_at.elapsed() > PARTIAL_SNAPSHOT_TTL
+            };
+            let expired = self.partial.lock().take_if(is_old);
+            // Its engine is closed after the lock was released.
+            drop(expired);
         }
     }
 
-    /// Receives a snapshot and installs it.
+    /// Receives a snapshot and installs it. If the caller is cancelled, an installation that has begun continues. The next
+    /// transfer waits for it, because it would delete the files that are being installed.
     pub(crate) async fn receive(
+        self: &Arc<Self>,
+        group: &Arc<Group>,
+        chunks: impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin + Send + 'static,
+    ) -> Result<Vote, Status> {
+        let (this, group) = (self.clone(), group.clone());
+        let transfer = tokio::spawn(async move { this.run_transfer(&group, chunks).await });
+        let stopped = |_| Status::unavailable("the member is stopping");
+        transfer.await.map_err(stopped)?
+    }
+
+    async fn run_transfer(
         self: &Arc<Self>,
         group: &Group,
         mut chunks: impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin,
@@ -140,19 +155,17 @@ impl SnapshotReceiver {
                 header.engine
             )));
         }
-        let mut partial = self.partial.lock();
-        if partial
-            .as_ref()
-            .is_some_and(|partial| partial.snapshot_id == header.snapshot_id)
-        {
+        // The raft thread takes the lock, too, so it is not held while an engine is closed or opened.
+        let previous = self.partial.lock().take();
+        if let Some(same) = previous.filter(|partial| partial.snapshot_id == header.snapshot_id) {
+            *self.partial.lock() = Some(same);
             return Ok(());
         }
-        *partial = None;
         let staged = self
             .directory
             .stage()
             .map_err(|error| Status::internal(error.to_string()))?;
-        *partial = Some(PartialSnapshot {
+        *self.partial.lock() = Some(PartialSnapshot {
             snapshot_id: header.snapshot_id,
             staged,
             chunks: 0,
