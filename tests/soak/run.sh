@@ -3,6 +3,7 @@
 # the commit, the duration and the result of each test. The result is in the lines of the output that begin with "soak: ".
 #   SOAK=<pattern>           runs only the matching lines; the report keeps the results of the others
 #   METASTORE_SOAK_SECONDS   duration of tests without an end of their own (600)
+#   METASTORE_SOAK_SEEDS     number of simulated clusters (100000)
 set -uo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"

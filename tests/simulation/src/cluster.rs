@@ -1,7 +1,6 @@
 //! The members of a simulated cluster.
 
-use std::fs;
-use std::path::PathBuf;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -10,8 +9,9 @@ use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::checks::history_recorder::HistoryRecorder;
-use crate::member::Member;
+use crate::member::{Member, Origin};
 use crate::network::Address;
+use crate::panics;
 use crate::world::World;
 
 /// The writes with which the log grows by 1.5 MiB. That is more than its first segment and what is retained for slow
@@ -23,8 +23,10 @@ const LARGE_VALUE_BYTES: usize = 64 << 10;
 pub(crate) struct Cluster {
     pub(crate) world: World,
     pub(crate) history: HistoryRecorder,
-    /// The initial members; none while a member does not run.
+    /// The initial members, and then the one that joins; none while a member does not run.
     members: Vec<Option<Member>>,
+    /// The id of the member that joins, from its addition until its removal.
+    joining_id: Option<u64>,
 }
 
 impl Cluster {
@@ -34,7 +36,8 @@ impl Cluster {
         let mut cluster = Self {
             world: World::new(seed, members + 1)?,
             history: HistoryRecorder::default(),
-            members: vec![None; members],
+            members: vec![None; members + 1],
+            joining_id: None,
         };
         for address in cluster.addresses() {
             cluster.start_member(address)?;
@@ -43,21 +46,41 @@ impl Cluster {
     }
 
     /// Returns the addresses of the initial members.
-    pub(crate) fn addresses(&self) -> std::ops::RangeInclusive<Address> {
-        1..=self.members.len()
+    pub(crate) fn addresses(&self) -> Range<Address> {
+        1..self.joining_address()
     }
 
     /// Returns the address of the member that joins later.
     pub(crate) fn joining_address(&self) -> Address {
-        self.members.len() + 1
+        self.members.len()
     }
 
-    /// Starts a member with the files that it has.
+    /// Returns the id of the member that joins, unless it was not added or was removed.
+    pub(crate) fn joining_id(&self) -> Option<u64> {
+        self.joining_id
+    }
+
+    /// Returns the member that joins, if it runs.
+    pub(crate) fn joining_member(&self) -> Option<&Member> {
+        self.member(self.joining_address())
+    }
+
+    fn member(&self, address: Address) -> Option<&Member> {
+        self.members[address - 1].as_ref()
+    }
+
+    /// Starts a member with the files that it has, unless it runs or was removed.
     pub(crate) fn start_member(&mut self, address: Address) -> Result<()> {
-        let runtime = self.world.start(address)?;
-        let process = (&self.world.network, &runtime);
-        let member = Member::start(process, address, self.members.len(), &directory(address));
-        self.members[address - 1] = Some(member);
+        let origin = match address == self.joining_address() {
+            true => self.joining_id.map(Origin::Added),
+            false => Some(Origin::Initial(self.addresses().len())),
+        };
+        if let Some(origin) = origin.filter(|_| self.member(address).is_none()) {
+            let runtime = self.world.start(address)?;
+            let process = (&self.world.network, &runtime);
+            let member = Member::start(process, address, origin, World::directory(address));
+            self.members[address - 1] = Some(member);
+        }
         Ok(())
     }
 
@@ -68,39 +91,35 @@ impl Cluster {
     }
 
     /// Starts the member that was added as `id`.
-    pub(crate) fn start_joining_member(&mut self, id: u64) -> Result<Member> {
-        let address = self.joining_address();
-        let runtime = self.world.start(address)?;
-        let process = (&self.world.network, &runtime);
-        Ok(Member::join(process, address, id, &directory(address)))
+    pub(crate) fn start_joining_member(&mut self, id: u64) -> Result<()> {
+        self.joining_id = Some(id);
+        self.start_member(self.joining_address())
     }
 
     /// Ends the member that was removed, and deletes its files.
     pub(crate) fn delete_removed_member(&mut self) -> Result<()> {
-        let address = self.joining_address();
-        self.world.kill(address, false)?;
-        let directory = directory(address);
-        if directory.exists() {
-            fs::remove_dir_all(directory)?;
-        }
-        Ok(())
+        self.joining_id = None;
+        self.kill_member(self.joining_address(), false)?;
+        self.world.replace_disk(self.joining_address())
     }
 
     /// Returns the initial members that run.
     pub(crate) fn members(&self) -> Vec<Member> {
-        self.members.iter().flatten().cloned().collect()
+        let members = self.addresses().filter_map(|address| self.member(address));
+        members.cloned().collect()
     }
 
-    /// Returns the initial members that serve clients. The caller must not keep them, because a killed member could not
-    /// start again.
+    /// Returns a member if it serves clients. The caller must not keep it, because a killed member could not start again.
+    pub(crate) fn ready_node(&self, address: Address) -> Option<Node> {
+        let member = self.member(address)?;
+        let is_ready = self.world.is_running(address) && member.is_ready();
+        member.node().filter(|_| is_ready)
+    }
+
+    /// Returns the initial members that serve clients; see [`Self::ready_node`].
     pub(crate) fn nodes(&self) -> Vec<(Address, Node)> {
-        let members = self.addresses().zip(&self.members);
-        let running = members.filter(|(address, _)| self.world.is_running(*address));
-        let ready = running.filter_map(|(address, member)| {
-            let member = member.as_ref().filter(|member| member.is_ready())?;
-            Some((address, member.node()?))
-        });
-        ready.collect()
+        let node = |address| Some((address, self.ready_node(address)?));
+        self.addresses().filter_map(node).collect()
     }
 
     /// Adds the last changes to the history. Must be called more often than clients compact it.
@@ -113,10 +132,12 @@ impl Cluster {
         }
     }
 
-    /// Interrupts or restores all messages between a member and the other ones.
-    pub(crate) fn set_isolated(&self, address: Address, is_isolated: bool) {
-        for other in 1..=self.joining_address() {
-            if other != address {
+    /// Interrupts or restores all messages between up to two members and the other ones. The address 0 is no member.
+    pub(crate) fn set_isolated(&self, isolated: [Address; 2], is_isolated: bool) {
+        let all = 1..=self.joining_address();
+        let (inside, outside): (Vec<_>, Vec<_>) = all.partition(|at| isolated.contains(at));
+        for address in inside {
+            for &other in &outside {
                 let network = &self.world.network;
                 network.set_cut(address, other, is_isolated);
                 network.set_cut(other, address, is_isolated);
@@ -172,8 +193,9 @@ impl Cluster {
         ended
     }
 
-    /// Returns an error if an initial member has failed.
+    /// Returns an error if an initial member has failed, or there was a panic.
     pub(crate) fn check_no_failure(&self) -> Result<()> {
+        panics::check()?;
         for (member, address) in self.members.iter().zip(self.addresses()) {
             if let Some(failure) = member.as_ref().and_then(Member::failure) {
                 bail!("member{address} has failed: {failure}");
@@ -193,8 +215,4 @@ impl Drop for Cluster {
             }
         }
     }
-}
-
-fn directory(address: Address) -> PathBuf {
-    PathBuf::from(format!("member{address}"))
 }

@@ -3,6 +3,7 @@
 //! A plan determines them, so the same plan and the same seed do the same. Each fault ends. Afterwards, all members must
 //! serve clients again, and the cluster gets its initial members.
 
+mod generation;
 mod joining;
 mod plan;
 
@@ -11,10 +12,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use crate::cluster::Cluster;
+use crate::disk::DiskFaults;
 use crate::story;
+pub(crate) use generation::generate;
 use joining::Joining;
+pub(crate) use plan::Fault;
 use plan::Kind;
-pub(crate) use plan::{Fault, generate};
 
 /// Interval at which members are checked, and the members of the cluster changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,6 +31,8 @@ const CORRECT_RATE: u32 = 1_000;
 pub(crate) struct Faults {
     planned: &'static [Fault],
     current: Vec<Fault>,
+    /// The faults that begin when the disk of their member fails.
+    waiting: Vec<Fault>,
     joining: Option<Joining>,
     count: usize,
 }
@@ -37,6 +42,7 @@ impl Faults {
         Self {
             planned,
             current: Vec::new(),
+            waiting: Vec::new(),
             joining: None,
             count: 0,
         }
@@ -58,9 +64,14 @@ impl Faults {
         events.sort_by_key(|(at, ..)| *at);
         for (at, begins, fault) in events {
             self.run_until(cluster, begin + Duration::from_millis(at))?;
-            match begins {
-                true => self.begin(cluster, fault)?,
-                false => self.end(cluster, fault)?,
+            match (begins, fault.disk_steps()) {
+                (true, None) => self.begin(cluster, fault)?,
+                (true, steps) => {
+                    let fail = |disk: &mut DiskFaults| disk.steps_until_failure = steps;
+                    cluster.world.change_disk(fault.member, fail);
+                    self.waiting.push(fault);
+                }
+                (false, _) => self.end(cluster, fault)?,
             }
         }
         self.run_until(cluster, begin + time)
@@ -80,6 +91,11 @@ impl Faults {
         while cluster.world.elapsed() < end {
             let left = end - cluster.world.elapsed();
             cluster.world.run(left.min(POLL_INTERVAL));
+            let has_failed = |fault: &mut Fault| cluster.world.disk(fault.member).has_failed();
+            let due: Vec<Fault> = self.waiting.extract_if(.., has_failed).collect();
+            for fault in due {
+                self.begin(cluster, fault)?;
+            }
             cluster.check_no_failure()?;
             cluster.record_history();
             if let Some(joining) = &mut self.joining {
@@ -113,7 +129,10 @@ impl Faults {
                 let mut nodes = cluster.nodes().into_iter();
                 nodes.any(|(address, _)| address == fault.member)
             }
-            _ => cluster.world.is_running(fault.member),
+            Kind::Kill | Kind::PowerFailure | Kind::Lag | Kind::Freeze | Kind::Suspend => {
+                cluster.world.is_running(fault.member)
+            }
+            _ => true,
         };
         if !is_possible {
             return Ok(());
@@ -138,6 +157,11 @@ impl Faults {
     }
 
     fn end(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
+        if let Some(at) = self.waiting.iter().position(|waiting| *waiting == fault) {
+            self.waiting.remove(at);
+            let repair = |disk: &mut DiskFaults| disk.steps_until_failure = None;
+            cluster.world.change_disk(fault.member, repair);
+        }
         let Some(at) = self.current.iter().position(|current| *current == fault) else {
             return Ok(());
         };
@@ -167,11 +191,15 @@ fn set_condition(cluster: &mut Cluster, fault: Fault, is_faulty: bool) {
     let (member, value) = (fault.member, fault.value);
     let world = &mut cluster.world;
     match fault.kind {
-        Kind::FullDisk => world.set_disk_full(member, is_faulty),
+        Kind::FullDisk => world.change_disk(member, |disk| disk.is_full = is_faulty),
+        Kind::SlowDisk => {
+            let delay = Duration::from_millis(if is_faulty { value.unsigned_abs() } else { 0 });
+            world.change_disk(member, |disk| disk.sync_delay = delay);
+        }
         Kind::Cut => world
             .network
             .set_cut(member, fault.other_member(), is_faulty),
-        Kind::Isolate => cluster.set_isolated(member, is_faulty),
+        Kind::Isolate => cluster.set_isolated([member, fault.other_member()], is_faulty),
         Kind::Delay => {
             let delay = Duration::from_millis(value.unsigned_abs());
             world.network.set_delay(member, is_faulty.then_some(delay));

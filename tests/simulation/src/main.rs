@@ -12,6 +12,7 @@ mod disk;
 mod faults;
 mod member;
 mod network;
+mod panics;
 mod seeds;
 mod shrink;
 mod simulation;
@@ -197,6 +198,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
     let directory = tempfile::tempdir()?;
     std::env::set_current_dir(directory.path())?;
     thread::spawn(exit_after_limit);
+    panics::record();
     let simulation = thread::Builder::new()
         .name("simulation".to_owned())
         .spawn(move || {
@@ -205,7 +207,8 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
                 story::begin();
             }
             let ended = catch_unwind(AssertUnwindSafe(|| simulate(plan)));
-            let ended = ended.unwrap_or_else(|_| Err(anyhow!("a panic")));
+            // Other errors can be a consequence of a panic.
+            let ended = panics::check().and(ended.unwrap_or_else(|_| Err(anyhow!("a panic"))));
             if let Err(error) = &ended {
                 story::add_sentence(&format!("The simulation fails: {error:#}"));
             }

@@ -1,5 +1,6 @@
 //! A member as the program `metastore` runs it, with simulated connections.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, serve_stream};
+use metastore_data_dir::{DataDirectory, Location};
 use metastore_engine::Kind;
 use metastore_node::{
     ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Options, PeerStream, Versions,
@@ -30,6 +32,15 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval of progress notices for idle watches. By default, it is ten minutes, longer than most simulations.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(7);
 
+/// How a member became a part of its cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Origin {
+    /// It is one of so many initial members.
+    Initial(usize),
+    /// It was added with this id. Its address follows those of the other members.
+    Added(u64),
+}
+
 /// A member.
 #[derive(Clone, Default)]
 pub(crate) struct Member {
@@ -41,48 +52,29 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Starts a member of a cluster of `members`, with the data in `directory`. Returns immediately.
+    /// Starts a member with the data in `directory`. Returns immediately.
     pub(crate) fn start(
         (network, runtime): (&Network, &Handle),
         address: Address,
-        members: usize,
+        origin: Origin,
         directory: &Path,
     ) -> Self {
-        let options = options(network, address, members, directory);
-        Self::default().run_on(runtime, network, address, options)
-    }
-
-    /// Starts a member that was added to a cluster as `id`. Its address follows those of the other members.
-    pub(crate) fn join(
-        (network, runtime): (&Network, &Handle),
-        address: Address,
-        id: u64,
-        directory: &Path,
-    ) -> Self {
-        let mut options = options(network, address, address, directory);
-        options.member_id = id;
-        options.joins = true;
-        if let Some(itself) = options.initial_members.last_mut() {
-            itself.id = id;
-        }
-        Self::default().run_on(runtime, network, address, options)
-    }
-
-    fn run_on(
-        mut self,
-        runtime: &Handle,
-        network: &Network,
-        address: Address,
-        options: Options,
-    ) -> Self {
-        self.address = address;
-        let (started, network) = (self.clone(), network.clone());
+        let member = Self {
+            address,
+            ..Self::default()
+        };
+        let location = Location {
+            directory: directory.join("data"),
+            log_directory: None,
+            engine: Kind::Memory,
+        };
+        let (started, network) = (member.clone(), network.clone());
         runtime.spawn(async move {
-            if let Err(error) = started.run(&network, options).await {
+            if let Err(error) = started.run(&network, origin, &location).await {
                 *started.failure.lock() = Some(format!("{error:#}"));
             }
         });
-        self
+        member
     }
 
     /// Returns the node, if it has started.
@@ -100,9 +92,12 @@ impl Member {
         self.failure.lock().clone()
     }
 
-    async fn run(&self, network: &Network, options: Options) -> Result<()> {
+    async fn run(&self, network: &Network, origin: Origin, location: &Location) -> Result<()> {
+        let directory = DataDirectory::open(location)?;
+        let options = options(network, self.address, origin, &directory);
         let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await?;
+        directory.record_log_path()?;
         *self.node.lock() = Some(node.clone());
         serve_members(network, self.address, &node);
         tokio::select! {
@@ -167,6 +162,10 @@ fn serve_clients(network: &Network, address: Address, api: Arc<ClientApi>) {
     network.listen(&client_url(address), address, Arc::new(accept));
 }
 
+async fn connect(network: Network, from: Address, url: String) -> io::Result<Box<dyn PeerStream>> {
+    Ok(Box::new(network.connect(from, &url).await?))
+}
+
 fn api_options(registry: Registry) -> metastore_api::Options {
     metastore_api::Options {
         registry,
@@ -190,27 +189,36 @@ fn api_options(registry: Registry) -> metastore_api::Options {
     }
 }
 
-fn options(network: &Network, address: Address, members: usize, directory: &Path) -> Options {
+fn options(
+    network: &Network,
+    address: Address,
+    origin: Origin,
+    directory: &DataDirectory,
+) -> Options {
     let network = network.clone();
-    let member = |address: Address| InitialMember {
-        id: address as u64,
-        name: format!("member{address}"),
-        peer_urls: vec![peer_url(address)],
+    let (member_id, members) = match origin {
+        Origin::Initial(members) => (address as u64, members),
+        Origin::Added(id) => (id, address),
+    };
+    let member = |at: Address| InitialMember {
+        id: if at == address { member_id } else { at as u64 },
+        name: format!("member{at}"),
+        peer_urls: vec![peer_url(at)],
     };
     Options {
-        member_id: address as u64,
+        member_id,
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],
-        joins: false,
+        joins: matches!(origin, Origin::Added(_)),
         force_new: false,
         member_rules: MemberRules {
             strict: true,
             learners_max: 1,
         },
         initial_members: (1..=members).map(member).collect(),
-        state_directory: directory.join("state"),
-        log_directory: directory.join("log"),
+        state_directory: directory.state().to_owned(),
+        log_directory: directory.log().to_owned(),
         engine: Kind::Memory,
         engine_options: metastore_engine::Options::default(),
         store_options: metastore_mvcc::Options::default(),
@@ -237,12 +245,6 @@ fn options(network: &Network, address: Address, members: usize, directory: &Path
             server: "3.7.4".to_owned(),
             metastore: "0.1.0".to_owned(),
         },
-        connect: Arc::new(move |url: String| {
-            let network = network.clone();
-            Box::pin(async move {
-                let stream = network.connect(address, &url).await?;
-                Ok(Box::new(stream) as Box<dyn PeerStream>)
-            })
-        }),
+        connect: Arc::new(move |url| Box::pin(connect(network.clone(), address, url))),
     }
 }

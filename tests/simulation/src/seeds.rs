@@ -119,6 +119,7 @@ pub(crate) fn run(
         Ok(())
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
+    let begin = Instant::now();
     thread::scope(|scope| -> Result<()> {
         let threads: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
         for thread in threads {
@@ -133,8 +134,9 @@ pub(crate) fn run(
         faults,
         responses,
     } = totals.into_inner();
+    let speed = seconds / begin.elapsed().as_secs_f64() / cores as f64;
     println!(
-        "soak: {simulations} simulations without an error: {:.1} hours of a cluster, {faults} faults, {responses} responses",
+        "soak: {simulations} simulations without an error: {:.1} hours of a cluster, {speed:.0} in an hour of a core, {faults} faults, {responses} responses",
         seconds / 3_600.0
     );
     Ok(failed)

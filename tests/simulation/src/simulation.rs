@@ -14,7 +14,7 @@ use crate::clients::{CLIENTS, Clients, probe};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::member::{ELECTION, Member};
-use crate::{disk, trace};
+use crate::trace;
 
 /// Without faults, members serve clients and have the same data within this time.
 const RECOVERY_LIMIT: Duration = ELECTION.saturating_mul(10);
@@ -55,9 +55,14 @@ pub(crate) struct Summary {
 
 /// Runs a simulation on the calling thread, which must be new.
 pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
-    disk::set_ignores_syncs(plan.bug == Some(Bug::IgnoredSyncs));
     let mut cluster = Cluster::start(plan.seed, plan.members)?;
     cluster.wait_ready(RECOVERY_LIMIT)?;
+    if plan.bug == Some(Bug::IgnoredSyncs) {
+        for address in cluster.addresses() {
+            let world = &cluster.world;
+            world.change_disk(address, |disk| disk.ignores_syncs = true);
+        }
+    }
     let clients = start_clients(&cluster, plan)?;
     let mut faults = Faults::new(plan.faults);
     faults.run(&mut cluster, plan.time)?;

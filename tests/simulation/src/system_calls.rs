@@ -1,30 +1,24 @@
 //! The clock, the random numbers and the disk of the operating system, for the thread that runs a simulation.
 //!
-//! This program defines the functions of libc that return the time and random bytes, and write to disks. So everything
+//! This program defines the functions of libc that return the time and random bytes, and change files. So everything
 //! on the thread uses them, also std, tokio and openraft: the order of the elements of a `HashMap`, for example, follows
 //! from the seed. Other threads still call the kernel, except for the free space of a disk.
 
 #![allow(unsafe_code)]
 
+mod files;
+
 use std::cell::Cell;
-use std::io;
-use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
 
-use libc::{
-    c_char, c_int, c_long, c_uint, c_ulong, c_void, clockid_t, off64_t, size_t, ssize_t, time_t,
-    timespec,
-};
+use libc::{c_int, c_uint, c_void, clockid_t, size_t, ssize_t, time_t, timespec};
 
-use crate::{clock, disk};
+use crate::clock;
 
 /// The time since the system's start when a simulation begins.
 const FIRST_UPTIME: Duration = Duration::from_secs(1_000);
 /// The time of the system's start since 1970: a day in 2026.
 const BOOT_TIME: Duration = Duration::from_secs(1_780_000_000);
-const BLOCK_BYTES: c_ulong = 4_096;
-/// The size of each disk: 16 GiB, of which half is free unless the disk is full.
-const DISK_BLOCKS: u64 = 4 << 20;
 
 thread_local! {
     /// The time since the system's start outside of any runtime; none on threads without a simulation.
@@ -42,6 +36,11 @@ pub(crate) fn simulate(seed: u64) {
     RANDOM.set(seed);
     UPTIME.set(Some(FIRST_UPTIME));
     FIRST.set(Some(Instant::now()));
+}
+
+/// Returns whether the calling thread runs a simulation.
+fn is_simulated() -> bool {
+    UPTIME.get().is_some()
 }
 
 /// Sets the time outside of any runtime to this time after the beginning.
@@ -131,7 +130,7 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
 /// `buffer` must point to `length` writable bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uint) -> ssize_t {
-    if UPTIME.get().is_none() {
+    if !is_simulated() {
         // SAFETY: the caller fulfils the conditions of the system call.
         return unsafe { libc::syscall(libc::SYS_getrandom, buffer, length, flags) as ssize_t };
     }
@@ -140,163 +139,6 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uin
         unsafe { buffer.cast::<u8>().add(at).write(next_random() as u8) };
     }
     length as ssize_t
-}
-
-/// Replaces libc's function.
-///
-/// # Safety
-/// `file` must be open, and `buffer` must point to `length` readable bytes.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn pwrite64(
-    file: c_int,
-    buffer: *const c_void,
-    length: size_t,
-    offset: off64_t,
-) -> ssize_t {
-    if UPTIME.get().is_some() {
-        // SAFETY: the caller passes an open file.
-        let file = unsafe { BorrowedFd::borrow_raw(file) };
-        if let Err(error) = disk::prepare_write(file, offset.cast_unsigned(), length) {
-            return fail(&error) as ssize_t;
-        }
-    }
-    // SAFETY: the caller fulfils the conditions of the system call.
-    unsafe { libc::syscall(libc::SYS_pwrite64, file, buffer, length, offset) as ssize_t }
-}
-
-/// Replaces libc's function.
-///
-/// # Safety
-/// `file` must be open.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn fsync(file: c_int) -> c_int {
-    // SAFETY: as above.
-    unsafe { sync(file, libc::SYS_fsync) }
-}
-
-/// Replaces libc's function.
-///
-/// # Safety
-/// `file` must be open.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn fdatasync(file: c_int) -> c_int {
-    // SAFETY: as above.
-    unsafe { sync(file, libc::SYS_fdatasync) }
-}
-
-/// # Safety
-/// `file` must be open.
-unsafe fn sync(file: c_int, call: c_long) -> c_int {
-    if UPTIME.get().is_none() {
-        // SAFETY: the call reads and writes no memory of this process.
-        return unsafe { libc::syscall(call, file) as c_int };
-    }
-    // SAFETY: the caller passes an open file.
-    let file = unsafe { BorrowedFd::borrow_raw(file) };
-    disk::sync(file).map_or_else(|error| fail(&error), |()| 0)
-}
-
-/// Replaces libc's function. Standard error may be a file, which is not on the disk of a member.
-///
-/// # Safety
-/// `buffer` must point to `length` readable bytes.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn write(file: c_int, buffer: *const c_void, length: size_t) -> ssize_t {
-    if UPTIME.get().is_some() && file > libc::STDERR_FILENO {
-        // SAFETY: the caller passes an open file.
-        let file = unsafe { BorrowedFd::borrow_raw(file) };
-        if disk::lacks_space(file) {
-            return fail(&io::Error::from_raw_os_error(libc::ENOSPC)) as ssize_t;
-        }
-    }
-    // SAFETY: the caller fulfils the conditions of the system call.
-    unsafe { libc::syscall(libc::SYS_write, file, buffer, length) as ssize_t }
-}
-
-/// Replaces libc's function.
-///
-/// # Safety
-/// `file` must be open.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn fallocate64(
-    file: c_int,
-    mode: c_int,
-    offset: off64_t,
-    length: off64_t,
-) -> c_int {
-    if UPTIME.get().is_some() && disk::is_full() {
-        return fail(&io::Error::from_raw_os_error(libc::ENOSPC));
-    }
-    // SAFETY: the call reads and writes no memory of this process.
-    unsafe { libc::syscall(libc::SYS_fallocate, file, mode, offset, length) as c_int }
-}
-
-/// Replaces libc's function. Only members call it.
-///
-/// # Safety
-/// `space` must point to a writable value.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn statvfs64(_: *const c_char, space: *mut libc::statvfs64) -> c_int {
-    // SAFETY: as above.
-    unsafe { write_disk_space(space) }
-}
-
-/// Replaces libc's function. Only members call it.
-///
-/// # Safety
-/// `space` must point to a writable value.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn fstatvfs64(_: c_int, space: *mut libc::statvfs64) -> c_int {
-    // SAFETY: as above.
-    unsafe { write_disk_space(space) }
-}
-
-/// # Safety
-/// `space` must point to a writable value.
-unsafe fn write_disk_space(space: *mut libc::statvfs64) -> c_int {
-    // SAFETY: all fields are numbers.
-    let mut value: libc::statvfs64 = unsafe { std::mem::zeroed() };
-    value.f_bsize = BLOCK_BYTES;
-    value.f_frsize = BLOCK_BYTES;
-    value.f_blocks = DISK_BLOCKS;
-    if !disk::is_full() {
-        value.f_bfree = DISK_BLOCKS / 2;
-        value.f_bavail = DISK_BLOCKS / 2;
-    }
-    // SAFETY: the caller passes a pointer to a writable value.
-    unsafe { space.write(value) };
-    0
-}
-
-/// Writes to a file without the functions of this program.
-pub(crate) fn write_at(file: BorrowedFd<'_>, bytes: &[u8], offset: u64) -> io::Result<()> {
-    let mut written = 0;
-    while written < bytes.len() {
-        let rest = &bytes[written..];
-        let at = (offset + written as u64).cast_signed();
-        // SAFETY: the pointer and the length are those of a slice.
-        let count = unsafe {
-            libc::syscall(
-                libc::SYS_pwrite64,
-                file.as_raw_fd(),
-                rest.as_ptr(),
-                rest.len(),
-                at,
-            )
-        };
-        match usize::try_from(count) {
-            Ok(count) => written += count,
-            Err(_) => return Err(io::Error::last_os_error()),
-        }
-    }
-    Ok(())
-}
-
-/// Sets the error of the calling thread, and returns the result of a failed call.
-fn fail(error: &io::Error) -> c_int {
-    // SAFETY: the address belongs to the calling thread.
-    unsafe { *libc::__errno_location() = error.raw_os_error().unwrap_or(libc::EIO) };
-    -1
 }
 
 #[cfg(test)]

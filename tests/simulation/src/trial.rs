@@ -71,13 +71,13 @@ impl Trial {
 pub(crate) fn error_kind(output: &str) -> String {
     let error = output.lines().find_map(|line| {
         let (_, error) = line.strip_prefix("seed ")?.split_once(" members: ")?;
-        Some(error).filter(|error| *error != "a panic")
+        Some(error)
     });
-    let Some(error) = error else {
-        let mut lines = output.lines().rev();
-        let place = lines.find_map(|line| Some(line.split_once("panicked at ")?.1));
-        return place.unwrap_or("no error").to_owned();
-    };
+    // The program can also end without its own message.
+    let error = error.or(output.lines().next_back()).unwrap_or("no error");
+    if error.starts_with("a panic at ") {
+        return error.to_owned();
+    }
     let words = error.split_whitespace().take(ERROR_WORDS).map(|word| {
         let has_number = word.contains(|letter: char| letter.is_ascii_digit());
         if has_number { "#" } else { word }
@@ -101,10 +101,8 @@ mod tests {
 
     #[test]
     fn a_panic_is_distinguished_by_its_place() {
-        let first =
-            "thread 'simulation' (12) panicked at a.rs:1:2:\nno\nseed 7, 3 members: a panic\n";
-        let second = "thread 'simulation' (12) panicked at b.rs:1:2:\nno\n";
+        let first = "seed 7, 3 members: a panic at a.rs:1:2\n";
+        let second = "seed 7, 3 members: a panic at a.rs:5:2\n";
         assert_ne!(error_kind(first), error_kind(second));
-        assert_ne!(error_kind(first), "a panic");
     }
 }

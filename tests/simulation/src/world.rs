@@ -4,6 +4,7 @@
 //! point. The processes take turns: each one runs for the minimum delay of the network, during which no other one could
 //! affect it. The clock of a process can differ from the time of the simulation.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -11,6 +12,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{Instant, advance, sleep, sleep_until};
 
 use crate::clock::Clock;
+use crate::disk::DiskFaults;
 use crate::network::{Address, MIN_DELAY, Network};
 use crate::{clock, disk, system_calls, trace};
 
@@ -49,6 +51,9 @@ impl World {
             begin: Instant::now(),
             elapsed: Duration::ZERO,
         };
+        for address in 1..=members {
+            world.replace_disk(address)?;
+        }
         world.start(0)?;
         Ok(world)
     }
@@ -81,16 +86,15 @@ impl World {
         // Syncs call this program from libc's callers, which cannot be unwound. So they end first, with an error. Nothing
         // that the process does meanwhile can be seen.
         self.network.set_unresponsive(address, true);
-        disk::fail(name);
+        disk::change_faults(name, |disk| disk.steps_until_failure = Some(0));
         let wait = async { sleep(disk::MAX_SYNC_TIME * 2).await };
         clock::with(host_clock, || runtime.block_on(wait));
         // A member that was starting may have opened a port meanwhile, which would keep its files open.
         self.network.close_ports(address);
         self.network.set_unresponsive(address, has_power_failure);
         clock::with(host_clock, || drop(runtime));
-        disk::end_process(name, has_power_failure)?;
         trace::set_process(trace::NO_PROCESS);
-        Ok(())
+        disk::end_process(name, has_power_failure)
     }
 
     /// Stops a process, like the signal SIGSTOP.
@@ -134,9 +138,24 @@ impl World {
         self.network.wake_readers();
     }
 
-    /// Sets whether the disk of a process is full.
-    pub(crate) fn set_disk_full(&self, address: Address, is_full: bool) {
-        disk::set_full(NAMES[address], is_full);
+    /// Returns the directory of a process.
+    pub(crate) fn directory(address: Address) -> &'static Path {
+        Path::new(NAMES[address])
+    }
+
+    /// Gives a process that does not run an empty disk.
+    pub(crate) fn replace_disk(&self, address: Address) -> Result<()> {
+        disk::create(NAMES[address])
+    }
+
+    /// Returns the faults of the disk of a process.
+    pub(crate) fn disk(&self, address: Address) -> DiskFaults {
+        disk::faults(NAMES[address])
+    }
+
+    /// Changes the faults of the disk of a process.
+    pub(crate) fn change_disk(&self, address: Address, change: impl FnOnce(&mut DiskFaults)) {
+        disk::change_faults(NAMES[address], change);
     }
 
     /// Returns the runtime of a process.

@@ -29,3 +29,21 @@ fn clients_repeat_the_requests_that_a_learner_rejects() {
     let faults = "--fault-list=join:0:0@51023..52000,kill:1:0@51599..52000";
     simulate(&["--seed=181938930", "--members=1", "--seconds=52", faults]);
 }
+
+#[test]
+fn a_member_that_is_killed_at_any_step_of_its_first_start_survives_a_later_power_failure() {
+    for steps in 1..=40 {
+        let first_start = format!("kill:2:{steps}@0..500");
+        let faults =
+            format!("--fault-list=join:0:0@0..5000,{first_start},power-failure:2:0@3000..3100");
+        simulate(&["--seed=1", "--members=1", "--seconds=5", &faults]);
+    }
+}
+
+#[test]
+fn a_disk_can_fail_at_any_step_of_a_purge() {
+    for steps in 1..=10 {
+        let faults = format!("--fault-list=lag:3:0@0..4000,kill:1:{steps}@0..4000");
+        simulate(&["--seed=1", "--members=3", "--seconds=4", &faults]);
+    }
+}

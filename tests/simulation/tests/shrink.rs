@@ -39,8 +39,8 @@ fn the_smallest_failure_can_be_repeated() {
 fn impossible_faults_are_rejected() {
     for (faults, message) in [
         (
-            "kill:4:0@1..2",
-            "a cluster of 3 members cannot have the fault kill:4:0@1..2",
+            "kill:5:0@1..2",
+            "a cluster of 3 members cannot have the fault kill:5:0@1..2",
         ),
         ("kill", "kind:member:value@begin..end"),
     ] {

@@ -15,8 +15,8 @@ use fuser::{
     RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
     ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
+use metastore_disk_model::{Content, Disk, Event, Number, ROOT};
 
-use super::disk::{Disk, Event, Node, Number, ROOT};
 use super::recording::Recording;
 
 /// The file system changes only through the kernel.
@@ -155,9 +155,13 @@ impl State {
     }
 
     fn attributes(&self, number: Number) -> Option<FileAttr> {
-        let (kind, perm, size) = match self.disk.nodes.get(&number)? {
-            Node::Directory(_) => (FileType::Directory, 0o700, 0),
-            Node::File(file) => (FileType::RegularFile, 0o600, file.now.bytes()),
+        let (kind, perm, size) = match self.disk.names(number) {
+            Some(_) => (FileType::Directory, 0o700, 0),
+            None => (
+                FileType::RegularFile,
+                0o600,
+                self.disk.content(number)?.bytes(),
+            ),
         };
         Some(FileAttr {
             ino: INodeNo(number),
@@ -187,7 +191,7 @@ impl State {
         if self.disk.child(parent, name).is_some() {
             return Err(Errno::EEXIST);
         }
-        let number = self.disk.next;
+        let number = self.disk.next_number();
         self.record(Event::Create {
             parent,
             name: name.to_owned(),
@@ -201,8 +205,8 @@ impl State {
         let number = self.disk.child(parent, name).ok_or(Errno::ENOENT)?;
         if self
             .disk
-            .directory(number)
-            .is_some_and(|directory| !directory.now.is_empty())
+            .names(number)
+            .is_some_and(|names| !names.is_empty())
         {
             return Err(Errno::ENOTEMPTY);
         }
@@ -360,8 +364,8 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        match lock(&self.state).disk.file(number.0) {
-            Some(file) => reply.data(&file.now.read(offset, size as usize)),
+        match lock(&self.state).disk.content(number.0) {
+            Some(content) => reply.data(&content.read(offset, size as usize)),
             None => reply.error(Errno::ENOENT),
         }
     }
@@ -419,19 +423,16 @@ impl Filesystem for Mounted {
         mut reply: ReplyDirectory,
     ) {
         let state = lock(&self.state);
-        let Some(directory) = state.disk.directory(number.0) else {
+        let Some(names) = state.disk.names(number.0) else {
             return reply.error(Errno::ENOTDIR);
         };
         let dot_entries = [(".", number.0), ("..", ROOT)].map(|(name, entry)| (name.into(), entry));
-        let names = directory
-            .now
-            .iter()
-            .map(|(name, entry)| (name.clone(), *entry));
+        let names = names.iter().map(|(name, entry)| (name.clone(), *entry));
         for (position, (name, entry)) in (1..)
             .zip(dot_entries.into_iter().chain(names))
             .skip(offset as usize)
         {
-            let kind = match state.disk.directory(entry) {
+            let kind = match state.disk.names(entry) {
                 Some(_) => FileType::Directory,
                 None => FileType::RegularFile,
             };
@@ -470,7 +471,7 @@ impl Filesystem for Mounted {
             return reply.error(Errno::EOPNOTSUPP);
         }
         let mut state = lock(&self.state);
-        let bytes = state.disk.file(number.0).map_or(0, |file| file.now.bytes());
+        let bytes = state.disk.content(number.0).map_or(0, Content::bytes);
         if offset + length > bytes {
             state.record(Event::Resize {
                 number: number.0,

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::disk::{Disk, Event};
+use metastore_disk_model::{Disk, Event};
 
 /// The initial disk and its changes.
 #[derive(Clone, Debug)]

@@ -33,10 +33,6 @@ pub(crate) struct Joining {
     is_leaving: bool,
     /// Receives the id of the member after a request. It is closed when the member that executes the request is killed.
     response: Option<oneshot::Receiver<Result<u64, Error>>>,
-    /// The id of the member, as soon as a response contains it.
-    id: Option<u64>,
-    /// None before the member was started, and after it was removed.
-    member: Option<Member>,
 }
 
 impl Joining {
@@ -45,8 +41,6 @@ impl Joining {
             next: Step::Add,
             is_leaving: false,
             response: None,
-            id: None,
-            member: None,
         }
     }
 
@@ -73,8 +67,11 @@ impl Joining {
         if self.is_leaving && !self.has_ended() {
             self.next = Step::Remove;
         }
-        let failure = self.member.as_ref().and_then(Member::failure);
-        if let Some(failure) = failure.filter(|_| !self.is_leaving) {
+        let failure = cluster.joining_member().and_then(Member::failure);
+        // The member can start again between its removal and the response.
+        let is_expected =
+            |failure: &String| self.is_leaving && failure.contains("permanently removed");
+        if let Some(failure) = failure.filter(|failure| !is_expected(failure)) {
             bail!("the member that joins has failed: {failure}");
         }
         self.request(cluster)
@@ -85,8 +82,7 @@ impl Joining {
         self.next = match self.next {
             Step::Add => {
                 story::add_sentence(&format!("member{address} was added as a learner."));
-                self.id = Some(id);
-                self.member = Some(cluster.start_joining_member(id)?);
+                cluster.start_joining_member(id)?;
                 Step::Promote
             }
             Step::Promote => {
@@ -101,23 +97,12 @@ impl Joining {
             }
             Step::Remove => {
                 story::add_sentence(&format!("member{address} was removed."));
-                // It could not be deleted while there is a handle.
-                self.member = None;
                 cluster.delete_removed_member()?;
                 Step::End
             }
             next => next,
         };
         Ok(())
-    }
-
-    /// Returns the member if it executes requests, which a learner and a removed member do not.
-    fn voter(&self) -> Option<(Address, Node)> {
-        let member = self.member.as_ref().filter(|member| member.is_ready())?;
-        let node = member.node()?;
-        let members = node.view().members();
-        let is_voter = !members.get(self.id?)?.is_learner;
-        is_voter.then_some((member.address, node))
     }
 
     /// Sends the next request to one of the members that serve clients.
@@ -127,11 +112,14 @@ impl Joining {
             return Ok(());
         }
         let mut nodes = cluster.nodes();
-        nodes.extend(self.voter());
+        nodes.extend(joined_voter(cluster));
         let Some((address, node)) = nodes.choose(&mut rand::rng()).cloned() else {
             return Ok(());
         };
-        let (id, urls) = (self.id, vec![peer_url(cluster.joining_address())]);
+        let (id, urls) = (
+            cluster.joining_id(),
+            vec![peer_url(cluster.joining_address())],
+        );
         let (sender, receiver) = oneshot::channel();
         cluster.world.runtime(address)?.spawn(async move {
             let result = execute(&node, step, id, urls).await;
@@ -141,6 +129,15 @@ impl Joining {
         self.response = Some(receiver);
         Ok(())
     }
+}
+
+/// Returns the member that has joined if it executes requests, which a learner and a removed member do not.
+fn joined_voter(cluster: &Cluster) -> Option<(Address, Node)> {
+    let address = cluster.joining_address();
+    let node = cluster.ready_node(address)?;
+    let members = node.view().members();
+    let is_voter = !members.get(cluster.joining_id()?)?.is_learner;
+    is_voter.then_some((address, node))
 }
 
 /// Executes a step, unless an earlier request has done it whose response was lost. Returns the id of the member, or 0 if

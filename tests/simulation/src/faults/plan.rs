@@ -3,30 +3,19 @@
 //! Each entry has its own beginning and end, so any part of a list is a list too.
 
 use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
-use rand::rngs::StdRng;
-use rand::seq::SliceRandom as _;
-use rand::{RngExt as _, SeedableRng as _};
 
 use crate::network::Address;
-
-/// The maximum number of faults at the same time.
-const MAX_CONCURRENT: usize = 2;
-/// The maximum time between the end of a fault and the beginning of the next one.
-const MAX_PAUSE_MILLIS: u64 = 5_000;
-/// How long connections are reset after a member has missed a part of the log.
-const INTERRUPTED_SNAPSHOT_MILLIS: u64 = 1_000;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// The member is killed, and starts again.
+    /// The member is killed, and starts again. With a value, this only happens after so many steps on its disk, which fails
+    /// then. A step creates, changes or removes a name, or syncs a directory.
     Kill,
-    /// The member's host has no power.
+    /// The member's host has no power. The value is as for [`Self::Kill`].
     PowerFailure,
     /// The member is stopped, and then continues. Its clocks run meanwhile.
     Freeze,
@@ -34,11 +23,13 @@ pub(crate) enum Kind {
     Suspend,
     /// The member's disk is full.
     FullDisk,
+    /// Each sync of the member takes up to so many milliseconds longer.
+    SlowDisk,
     /// The member does not run, and the log grows so much that the others purge a part of it.
     Lag,
     /// No message from the member reaches another one, whose number is the value.
     Cut,
-    /// The member and the other members cannot reach each other.
+    /// The member and the other members cannot reach each other. With a value, that member is on its side.
     Isolate,
     /// All messages from and to the member take up to so many milliseconds longer.
     Delay,
@@ -52,62 +43,28 @@ pub(crate) enum Kind {
     CalendarStop,
     /// The member becomes the leader. This takes no time.
     Transfer,
-    /// Another member is added as a learner, promoted and removed. The list has the member 0.
+    /// Another member is added as a learner, promoted and removed. The list has the member 0. For other faults, it has the
+    /// number after the last initial member.
     Join,
 }
 
-/// What a fault affects. Two faults at the same time affect another part or another member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
-    Process,
-    Network,
-    Clock,
-    Cluster,
-}
-
 impl Kind {
-    /// Returns how often this kind is selected, compared with the others.
-    fn weight(self) -> u32 {
-        match self {
-            // These cause elections, and repeated or lost requests.
-            Self::Kill | Self::PowerFailure | Self::Freeze | Self::Cut | Self::Isolate => 4,
-            Self::Transfer => 3,
-            // Members only slow down, or reject a part of the requests.
-            Self::Suspend | Self::FullDisk | Self::Delay | Self::Reset | Self::ClockRate => 2,
-            // Each takes many seconds or much work of the processor.
-            Self::Join | Self::Lag => 2,
-            // Few decisions depend on the calendar.
-            Self::CalendarJump | Self::CalendarStop => 1,
-        }
-    }
-
-    fn duration_millis(self) -> Range<u64> {
-        match self {
-            Self::Transfer => 0..1,
-            // The others check every second whether they can purge a part of the log.
-            Self::Lag => 4_000..8_000,
-            // Afterwards, the member can be a learner, a voter or the leader.
-            Self::Join => 1_000..15_000,
-            _ => 100..8_000,
-        }
-    }
-
-    fn part(self) -> Part {
-        match self {
+    /// Returns whether this fault affects the process. A member has one of these at a time, and cannot start on a full
+    /// disk.
+    fn affects_process(self) -> bool {
+        matches!(
+            self,
             Self::Kill
-            | Self::PowerFailure
-            | Self::Freeze
-            | Self::Suspend
-            | Self::FullDisk
-            | Self::Lag => Part::Process,
-            Self::Cut | Self::Isolate | Self::Delay | Self::Reset => Part::Network,
-            Self::ClockRate | Self::CalendarJump | Self::CalendarStop => Part::Clock,
-            Self::Transfer | Self::Join => Part::Cluster,
-        }
+                | Self::PowerFailure
+                | Self::Freeze
+                | Self::Suspend
+                | Self::FullDisk
+                | Self::Lag
+        )
     }
 
     /// Returns whether a cluster of one member cannot have this fault.
-    fn needs_other_members(self) -> bool {
+    pub(super) fn needs_other_members(self) -> bool {
         [Self::Cut, Self::Isolate, Self::Transfer, Self::Lag].contains(&self)
     }
 }
@@ -158,29 +115,45 @@ impl Fault {
         Ok(fault)
     }
 
-    /// Returns whether a cluster of so many members can have this fault.
+    /// Returns whether a cluster of so many initial members can have this fault.
     pub(crate) fn fits(&self, members: usize) -> bool {
-        let is_member = |address: Address| (1..=members).contains(&address);
-        match self.kind {
-            Kind::Join => self.member == 0,
-            Kind::Cut => {
-                let other = self.other_member();
-                is_member(self.member) && is_member(other) && other != self.member
-            }
-            Kind::ClockRate => is_member(self.member) && (500..=2_000).contains(&self.value),
-            Kind::Delay => is_member(self.member) && (1..=60_000).contains(&self.value),
-            kind => is_member(self.member) && (members > 1 || !kind.needs_other_members()),
-        }
+        let is_member = |address: Address| (1..=members + 1).contains(&address);
+        let has_other_member = is_member(self.other_member()) && self.other_member() != self.member;
+        let is_initial = self.member <= members;
+        let fits = match self.kind {
+            Kind::Join => return self.member == 0,
+            Kind::Cut => has_other_member,
+            Kind::Isolate => self.value == 0 || has_other_member,
+            Kind::ClockRate => (500..=2_000).contains(&self.value),
+            Kind::Delay | Kind::SlowDisk => (1..=60_000).contains(&self.value),
+            Kind::Kill | Kind::PowerFailure => self.value >= 0,
+            Kind::FullDisk | Kind::Lag | Kind::Transfer => is_initial,
+            Kind::Freeze | Kind::Suspend | Kind::Reset => true,
+            Kind::CalendarJump | Kind::CalendarStop => true,
+        };
+        let lacks_others = members == 1 && is_initial && self.kind.needs_other_members();
+        fits && is_member(self.member) && !lacks_others
     }
 
-    /// Returns the member that receives no messages of [`Kind::Cut`].
+    /// Returns the other member of [`Kind::Cut`] and [`Kind::Isolate`].
     pub(crate) fn other_member(&self) -> Address {
         usize::try_from(self.value).unwrap_or(0)
     }
 
-    fn conflicts_with(&self, other: &Self) -> bool {
-        let is_same = self.member == other.member && self.kind.part() == other.kind.part();
-        is_same && self.begin < other.end && other.begin < self.end
+    /// Returns after how many steps on its disk the member ends; none if this fault does not wait for the disk.
+    pub(crate) fn disk_steps(&self) -> Option<u64> {
+        let is_crash = [Kind::Kill, Kind::PowerFailure].contains(&self.kind);
+        (is_crash && self.value > 0).then_some(self.value.unsigned_abs())
+    }
+
+    /// Returns whether two faults are at the same time, but cannot be.
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
+        let is_same = match self.kind {
+            Kind::Cut => other.kind == Kind::Cut && other.value == self.value,
+            kind if kind.affects_process() => other.kind.affects_process(),
+            kind => other.kind == kind,
+        };
+        is_same && self.member == other.member && self.begin < other.end && other.begin < self.end
     }
 
     /// Returns what happens at the beginning, as a sentence.
@@ -192,9 +165,15 @@ impl Fault {
             Kind::Freeze => format!("member{member} is frozen."),
             Kind::Suspend => format!("The host of member{member} is suspended."),
             Kind::FullDisk => format!("The disk of member{member} is full."),
+            Kind::SlowDisk => format!("Syncs of member{member} take up to {value} ms longer."),
             Kind::Lag => format!("member{member} is killed, and the log grows by 1.5 MiB."),
             Kind::Cut => format!("Messages from member{member} do not reach member{value}."),
-            Kind::Isolate => format!("member{member} cannot reach the other members."),
+            Kind::Isolate if *value == 0 => {
+                format!("member{member} cannot reach the other members.")
+            }
+            Kind::Isolate => {
+                format!("member{member} and member{value} cannot reach the other members.")
+            }
             Kind::Delay => format!("Messages of member{member} take up to {value} ms longer."),
             Kind::Reset => format!("The connections of member{member} are reset repeatedly."),
             Kind::ClockRate => {
@@ -214,6 +193,7 @@ impl Fault {
             Kind::Kill | Kind::PowerFailure | Kind::Lag => format!("member{member} starts again."),
             Kind::Freeze | Kind::Suspend => format!("member{member} continues."),
             Kind::FullDisk => format!("The disk of member{member} has free space again."),
+            Kind::SlowDisk => format!("The disk of member{member} is fast again."),
             Kind::Cut | Kind::Isolate | Kind::Delay | Kind::Reset => {
                 format!("The network of member{member} works again.")
             }
@@ -226,118 +206,9 @@ impl Fault {
     }
 }
 
-/// Returns the faults of a seed, ordered by their beginning. All of them end within `time`.
-pub(crate) fn generate(seed: u64, members: usize, time: Duration) -> Vec<Fault> {
-    let random = &mut StdRng::seed_from_u64(!seed);
-    let limit = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let kinds = select_kinds(random, members);
-    let mut faults: Vec<Fault> = Vec::new();
-    for _ in 0..MAX_CONCURRENT {
-        let mut begin = random.random_range(0..MAX_PAUSE_MILLIS);
-        while begin < limit {
-            let kind = select_kind(random, &kinds);
-            let duration = random.random_range(kind.duration_millis());
-            let end = (begin + duration).min(limit);
-            let fault = new_fault(random, kind, members, (begin, end));
-            add(&mut faults, fault);
-            if kind == Kind::Lag {
-                // The member needs a snapshot now, whose transfer is interrupted.
-                let resets = Fault {
-                    kind: Kind::Reset,
-                    begin: end,
-                    end: (end + INTERRUPTED_SNAPSHOT_MILLIS).min(limit),
-                    ..fault
-                };
-                add(&mut faults, resets);
-            }
-            begin = end + random.random_range(0..MAX_PAUSE_MILLIS);
-        }
-    }
-    faults.sort_by_key(|fault| fault.begin);
-    faults
-}
-
-fn add(faults: &mut Vec<Fault>, fault: Fault) {
-    if !faults.iter().any(|other| other.conflicts_with(&fault)) {
-        faults.push(fault);
-    }
-}
-
-/// Selects the kinds for a simulation. With one or few kinds, a cluster reaches other states than with all of them.
-fn select_kinds(random: &mut StdRng, members: usize) -> Vec<Kind> {
-    let all = Kind::value_variants().iter().copied();
-    let mut kinds: Vec<Kind> = all
-        .filter(|kind| members > 1 || !kind.needs_other_members())
-        .collect();
-    kinds.shuffle(random);
-    let count = [1, 3, kinds.len(), kinds.len()][random.random_range(0..4)];
-    kinds.truncate(count);
-    kinds
-}
-
-fn select_kind(random: &mut StdRng, kinds: &[Kind]) -> Kind {
-    let all: u32 = kinds.iter().map(|kind| kind.weight()).sum();
-    let mut at = random.random_range(0..all);
-    for kind in kinds {
-        if at < kind.weight() {
-            return *kind;
-        }
-        at -= kind.weight();
-    }
-    Kind::Kill
-}
-
-fn new_fault(random: &mut StdRng, kind: Kind, members: usize, (begin, end): (u64, u64)) -> Fault {
-    let member = random.random_range(1..=members);
-    let (member, value) = match kind {
-        Kind::Cut => {
-            let distance = random.random_range(1..members);
-            (member, ((member - 1 + distance) % members + 1) as i64)
-        }
-        Kind::Delay => (member, random.random_range(100..2_000)),
-        Kind::ClockRate => (member, [950, 990, 1_010, 1_050][random.random_range(0..4)]),
-        Kind::CalendarJump => (member, random.random_range(-3_600..3_600)),
-        Kind::Join => (0, 0),
-        _ => (member, 0),
-    };
-    Fault {
-        kind,
-        member,
-        value,
-        begin,
-        end,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const MINUTE: Duration = Duration::from_secs(60);
-
-    #[test]
-    fn a_list_can_be_written_and_parsed() {
-        for seed in 0..100 {
-            let members = [1, 3, 5][seed as usize % 3];
-            let faults = generate(seed, members, MINUTE);
-            assert_eq!(faults, generate(seed, members, MINUTE));
-            for fault in faults {
-                assert!(fault.fits(members) && fault.end <= 60_000, "{fault}");
-                let parsed = Fault::parse(&fault.to_string());
-                assert_eq!(parsed.expect("what was written"), fault);
-            }
-        }
-    }
-
-    #[test]
-    fn the_seeds_have_all_kinds_of_faults() {
-        let faults: Vec<Fault> = (0..100)
-            .flat_map(|seed| generate(seed, 3, MINUTE))
-            .collect();
-        for kind in Kind::value_variants() {
-            assert!(faults.iter().any(|fault| fault.kind == *kind), "{kind:?}");
-        }
-    }
 
     #[test]
     fn other_text_is_rejected() {

@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 const PAGE: usize = 4096;
+static ZEROS: [u8; PAGE] = [0; PAGE];
 /// The unit that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;
 
@@ -16,14 +17,16 @@ pub(super) enum Change {
     Resize(u64),
 }
 
+/// The bytes of a file.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Content {
+pub struct Content {
     pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
     bytes: u64,
 }
 
 impl Content {
-    pub(super) fn bytes(&self) -> u64 {
+    /// Returns the length.
+    pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
@@ -47,7 +50,7 @@ impl Content {
     }
 
     fn write_page(&mut self, number: u64, page_offset: usize, data: &[u8]) {
-        let is_zero = data.iter().all(|byte| *byte == 0);
+        let is_zero = *data == ZEROS[..data.len()];
         if is_zero && (data.len() == PAGE || !self.pages.contains_key(&number)) {
             self.pages.remove(&number);
             return;
@@ -68,7 +71,8 @@ impl Content {
         self.bytes = bytes;
     }
 
-    pub(super) fn read(&self, offset: u64, size: usize) -> Vec<u8> {
+    /// Returns at most `size` bytes from `offset` on.
+    pub fn read(&self, offset: u64, size: usize) -> Vec<u8> {
         let end = self.bytes.min(offset.saturating_add(size as u64));
         if offset >= end {
             return Vec::new();

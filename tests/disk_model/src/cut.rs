@@ -159,11 +159,8 @@ mod tests {
             .take(count)
             .for_each(|event| disk.apply(event));
         let disk = disk.cut(loss, &mut StdRng::seed_from_u64(1));
-        let names = disk
-            .directory(ROOT)
-            .map(|root| root.now.clone())
-            .unwrap_or_default();
-        let content = |number| disk.file(number).map(|file| file.now.read(0, 4096));
+        let names = disk.names(ROOT).cloned().unwrap_or_default();
+        let content = |number| disk.content(number).map(|content| content.read(0, 4096));
         names
             .into_iter()
             .map(|(name, number)| {
@@ -196,14 +193,27 @@ mod tests {
     }
 
     #[test]
+    fn a_deleted_file_is_kept_until_its_deletion_is_durable() {
+        let mut disk = Disk::default();
+        events().iter().for_each(|event| disk.apply(event));
+        let (parent, name) = (ROOT, OsString::from("a"));
+        disk.apply(&Event::Remove { parent, name });
+        disk.remove_unreachable();
+        assert!(disk.content(2).is_some());
+        disk.apply(&Event::SyncDirectory(ROOT));
+        disk.remove_unreachable();
+        assert!(disk.content(2).is_none());
+    }
+
+    #[test]
     fn the_growth_of_a_file_survives_without_holes() {
         for seed in 0..200 {
             let mut disk = Disk::default();
             events().iter().for_each(|event| disk.apply(event));
             let cut = disk.cut(Loss::Random, &mut StdRng::seed_from_u64(seed));
             let content = cut
-                .file(2)
-                .map(|file| file.now.read(0, 4096))
+                .content(2)
+                .map(|content| content.read(0, 4096))
                 .unwrap_or_default();
             assert!(content.len() >= 1024 && content.len() % SECTOR == 0);
             assert!(content[1024..].iter().all(|byte| *byte == 3), "seed {seed}");

@@ -1,6 +1,6 @@
 //! The model of a disk: the current data, the durable data, and the pending changes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
@@ -9,40 +9,63 @@ use std::sync::Arc;
 
 use super::content::{Change, Content};
 
-/// A file or directory. Number 1 is the root. Numbers are never reused, so that processes can continue to use a
-/// deleted file that they have opened.
-pub(super) type Number = u64;
-pub(super) const ROOT: Number = 1;
+/// A file or directory. Numbers are never reused, so that processes can continue to use a deleted file that they have
+/// opened.
+pub type Number = u64;
+/// The root directory.
+pub const ROOT: Number = 1;
+/// The entries of a directory.
+pub type Names = BTreeMap<OsString, Number>;
 
-/// A recorded change or sync.
+/// A change or a sync.
 #[derive(Clone, Debug)]
-pub(super) enum Event {
+pub enum Event {
+    /// An empty file or directory is created.
     Create {
+        /// The directory that contains it.
         parent: Number,
+        /// Its name there.
         name: OsString,
+        /// The result of [`Disk::next_number`].
         number: Number,
+        /// Whether it is a directory.
         is_directory: bool,
     },
+    /// A name is removed.
     Remove {
+        /// The directory that contains it.
         parent: Number,
+        /// The name.
         name: OsString,
     },
+    /// A file or directory gets another name.
     Rename {
+        /// Its directory and name before.
         from: (Number, OsString),
+        /// Its directory and name afterwards.
         to: (Number, OsString),
     },
+    /// Bytes are written.
     Write {
+        /// The file.
         number: Number,
+        /// The position of the first byte.
         offset: u64,
+        /// The bytes.
         data: Arc<[u8]>,
     },
+    /// A file is truncated, or extended with zeros.
     Resize {
+        /// The file.
         number: Number,
+        /// Its new length.
         bytes: u64,
     },
+    /// The content of a file becomes durable.
     SyncFile(Number),
     /// The pending changes can still be read, but will never be durable, even if a later sync succeeds.
     SyncFailed(Number),
+    /// The names in a directory become durable.
     SyncDirectory(Number),
 }
 
@@ -51,8 +74,8 @@ pub(super) type Naming = Vec<(OsString, Option<Number>)>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
-    pub(super) now: BTreeMap<OsString, Number>,
-    pub(super) durable: BTreeMap<OsString, Number>,
+    pub(super) now: Names,
+    pub(super) durable: Names,
     pub(super) pending: Vec<Naming>,
 }
 
@@ -86,7 +109,17 @@ impl Default for Disk {
 }
 
 impl Disk {
-    pub(super) fn directory(&self, number: Number) -> Option<&Directory> {
+    /// Returns the number of the next new file or directory.
+    pub fn next_number(&self) -> Number {
+        self.next
+    }
+
+    /// Returns the names that processes see in a directory; none if this is no directory.
+    pub fn names(&self, number: Number) -> Option<&Names> {
+        Some(&self.directory(number)?.now)
+    }
+
+    fn directory(&self, number: Number) -> Option<&Directory> {
         match self.nodes.get(&number)? {
             Node::Directory(directory) => Some(directory),
             Node::File(_) => None,
@@ -100,19 +133,21 @@ impl Disk {
         }
     }
 
-    pub(super) fn file(&self, number: Number) -> Option<&File> {
+    /// Returns the bytes that processes see in a file; none if this is no file.
+    pub fn content(&self, number: Number) -> Option<&Content> {
         match self.nodes.get(&number)? {
-            Node::File(file) => Some(file),
+            Node::File(file) => Some(&file.now),
             Node::Directory(_) => None,
         }
     }
 
-    pub(super) fn child(&self, parent: Number, name: &OsStr) -> Option<Number> {
+    /// Returns the file or directory with this name.
+    pub fn child(&self, parent: Number, name: &OsStr) -> Option<Number> {
         self.directory(parent)?.now.get(name).copied()
     }
 
-    /// Applies an event. Events about missing files are ignored, because the mount has checked them.
-    pub(super) fn apply(&mut self, event: &Event) {
+    /// Applies an event. Events about missing files are ignored.
+    pub fn apply(&mut self, event: &Event) {
         match event {
             Event::Create {
                 parent,
@@ -186,6 +221,21 @@ impl Disk {
         }
     }
 
+    /// Releases the memory of files and directories that have no name, and cannot have one after a power failure.
+    pub fn remove_unreachable(&mut self) {
+        let (mut reachable, mut unvisited) = (HashSet::new(), vec![ROOT]);
+        while let Some(number) = unvisited.pop() {
+            if reachable.insert(number)
+                && let Some(directory) = self.directory(number)
+            {
+                let pending = directory.pending.iter().flatten();
+                unvisited.extend(pending.filter_map(|(_, number)| *number));
+                unvisited.extend(directory.durable.values());
+            }
+        }
+        self.nodes.retain(|number, _| reachable.contains(number));
+    }
+
     /// Writes the current content of the disk into a directory.
     pub fn lay_out(&self, directory: &Path) -> io::Result<()> {
         self.lay_out_directory(ROOT, directory)
@@ -210,7 +260,7 @@ impl Disk {
     }
 
     /// Returns the size of all files.
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         let files = self.nodes.values().filter_map(|node| match node {
             Node::File(file) => Some(file.now.bytes()),
             Node::Directory(_) => None,
@@ -219,7 +269,7 @@ impl Disk {
     }
 }
 
-pub(super) fn set_names(names: &mut BTreeMap<OsString, Number>, naming: &Naming) {
+pub(super) fn set_names(names: &mut Names, naming: &Naming) {
     for (name, number) in naming {
         match number {
             Some(number) => names.insert(name.clone(), *number),
