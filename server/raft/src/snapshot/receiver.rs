@@ -76,12 +76,13 @@ impl SnapshotReceiver {
     /// Deletes a partial snapshot whose transfer was interrupted long ago. To be called regularly; may block on the
     /// disk.
     pub(crate) fn expire(&self) {
-        if !self.is_busy() {
+        // The next transfer uses the same path, so it has to wait until the engine is closed.
+        if let Ok(_guard) = self.busy.try_lock() {
             let is_old = |partial: &mut PartialSnapshot| {
                 partial.last_chunk_at.elapsed() > PARTIAL_SNAPSHOT_TTL
             };
             let expired = self.partial.lock().take_if(is_old);
-            // Its engine is closed after the lock was released.
+            // The raft thread must not wait for `partial` meanwhile.
             drop(expired);
         }
     }
