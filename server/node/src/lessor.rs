@@ -6,7 +6,7 @@
 //! are invalid in any other.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use metastore_raft::NotPrimaryLessor;
@@ -19,17 +19,11 @@ use crate::lease_time::LeaseTime;
 struct TimedLease {
     ttl: i64,
     deadline: Instant,
-    /// Whether its remaining TTL is being written to the log.
-    checkpointing: bool,
 }
 
 impl TimedLease {
     fn new(ttl: i64, deadline: Instant) -> Self {
-        Self {
-            ttl,
-            deadline,
-            checkpointing: false,
-        }
+        Self { ttl, deadline }
     }
 }
 
@@ -42,6 +36,11 @@ struct Clock {
     leases: Option<HashMap<i64, TimedLease>>,
     /// Times at which leases may have expired. Each lease has at least one entry that is not later than its deadline.
     due: BinaryHeap<Reverse<(Instant, i64)>>,
+    /// The leases whose revocation was proposed in `term`. A leader that loses its quorum and regains it is promoted again
+    /// in the same term, and its proposals can still be committed.
+    revoking: HashSet<i64>,
+    /// The leases whose remaining TTL is being written to the log in `term`.
+    checkpointing: HashSet<i64>,
 }
 
 /// The deadlines of all leases on the leader.
@@ -78,7 +77,8 @@ fn seconds_rounded_up(remaining: Duration) -> i64 {
 
 impl Lessor {
     /// Starts the TTL of every lease. This member must be the leader of `term`. Each lease is extended by `extension`,
-    /// because its client may have needed that time to find the new leader.
+    /// because its client may have needed that time to find the new leader. A lease that has expired in this term stays
+    /// expired.
     pub(crate) fn promote(
         &self,
         term: u64,
@@ -89,6 +89,11 @@ impl Lessor {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
         lessor.due.clear();
+        let mut revoking = std::mem::take(&mut lessor.revoking);
+        if lessor.term != term {
+            revoking.clear();
+            lessor.checkpointing.clear();
+        }
         lessor.term = term;
         let mut leases = HashMap::new();
         for lease in states {
@@ -97,7 +102,11 @@ impl Lessor {
             } else {
                 lease.ttl
             };
-            let deadline = now + seconds(remaining) + extension;
+            let mut deadline = now + seconds(remaining) + extension;
+            if revoking.contains(&lease.id) {
+                lessor.revoking.insert(lease.id);
+                deadline = now;
+            }
             leases.insert(lease.id, TimedLease::new(lease.ttl, deadline));
             lessor.due.push(Reverse((deadline, lease.id)));
         }
@@ -114,6 +123,7 @@ impl Lessor {
     /// Adds a lease that was granted.
     pub(crate) fn granted(&self, now: Instant, id: i64, ttl: i64) {
         let mut lessor = self.lessor.lock();
+        lessor.revoking.remove(&id);
         let deadline = lessor.time.at(now) + seconds(ttl);
         let Some(leases) = &mut lessor.leases else {
             return;
@@ -124,7 +134,9 @@ impl Lessor {
 
     /// Removes a lease that was revoked.
     pub(crate) fn revoked(&self, id: i64) {
-        if let Some(leases) = &mut self.lessor.lock().leases {
+        let mut lessor = self.lessor.lock();
+        lessor.revoking.remove(&id);
+        if let Some(leases) = &mut lessor.leases {
             leases.remove(&id);
         }
     }
@@ -138,6 +150,7 @@ impl Lessor {
             term,
             leases: Some(leases),
             due,
+            revoking,
             ..
         } = &mut *lessor
         else {
@@ -159,6 +172,7 @@ impl Lessor {
                 due.push(Reverse((lease.deadline, id)));
             } else {
                 expired.push(id);
+                revoking.insert(id);
                 due.push(Reverse((now + retry_after, id)));
             }
         }
@@ -201,20 +215,22 @@ impl Lessor {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
         let term = lessor.term;
-        let Some(leases) = &mut lessor.leases else {
+        let Some(leases) = &lessor.leases else {
             return InTerm::default();
         };
         let mut remainders = Vec::new();
         for id in ids {
-            let Some(lease) = leases.get_mut(id) else {
+            let Some(lease) = leases.get(id) else {
                 continue;
             };
             let remaining = seconds_rounded_up(lease.deadline.saturating_duration_since(now));
             if remaining > 0 && remaining < lease.ttl {
-                lease.checkpointing = true;
                 remainders.push((*id, remaining));
             }
         }
+        lessor
+            .checkpointing
+            .extend(remainders.iter().map(|(id, _)| *id));
         InTerm {
             term,
             leases: remainders,
@@ -224,13 +240,8 @@ impl Lessor {
     /// Allows renewals again after the checkpoint was written or has failed.
     pub(crate) fn end_checkpoint(&self, ids: &[i64]) {
         let mut lessor = self.lessor.lock();
-        let Some(leases) = &mut lessor.leases else {
-            return;
-        };
         for id in ids {
-            if let Some(lease) = leases.get_mut(id) {
-                lease.checkpointing = false;
-            }
+            lessor.checkpointing.remove(id);
         }
     }
 
@@ -240,13 +251,14 @@ impl Lessor {
     pub(crate) fn renew(&self, now: Instant, id: i64, ttl: i64) -> Result<i64, NotPrimaryLessor> {
         let mut lessor = self.lessor.lock();
         let now = lessor.time.at(now);
+        let is_checkpointing = lessor.checkpointing.contains(&id);
         let Clock { leases, due, .. } = &mut *lessor;
         let leases = leases.as_mut().ok_or(NotPrimaryLessor)?;
         let lease = leases.entry(id).or_insert_with(|| {
             due.push(Reverse((now + seconds(ttl), id)));
             TimedLease::new(ttl, now + seconds(ttl))
         });
-        if lease.deadline <= now || lease.checkpointing {
+        if lease.deadline <= now || is_checkpointing {
             return Err(NotPrimaryLessor);
         }
         // The extension after a change of the leader is kept.
@@ -407,6 +419,28 @@ mod tests {
         let deadlines = lessor.deadlines(renewed_at, [(7, 10), (8, 1)].into_iter());
         let expected = vec![(after(renewed_at, 10), 7), (after(renewed_at, 1), 8)];
         assert_eq!(deadlines, Some(expected));
+    }
+
+    #[test]
+    fn proposals_prevent_renewals_after_another_promotion_in_their_term() {
+        let now = Instant::now();
+        let lessor = leading(now);
+        lessor.granted(now, 7, 2);
+        lessor.granted(now, 8, 10);
+        assert_eq!(run(&lessor, now, 2), [7]);
+        let later = after(now, 2);
+        assert_eq!(lessor.begin_checkpoint(later, &[8]).leases, [(8, 8)]);
+        let renew_after_promotion = |term| {
+            let leases = [(7, 2), (8, 10)];
+            let remaining = 0;
+            let states = leases.map(|(id, ttl)| LeaseState { id, ttl, remaining });
+            lessor.demote();
+            lessor.promote(term, later, Duration::ZERO, states.into_iter());
+            leases.map(|(id, ttl)| lessor.renew(later, id, ttl).is_ok())
+        };
+        assert_eq!(renew_after_promotion(TERM), [false, false]);
+        assert_eq!(lessor.expired(later, 10, AGAIN).leases, [7]);
+        assert_eq!(renew_after_promotion(TERM + 1), [true, true]);
     }
 
     #[test]
