@@ -9,7 +9,7 @@ use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::checks::history_recorder::HistoryRecorder;
-use crate::member::{Member, Origin};
+use crate::member::{Member, MemberOrigin};
 use crate::network::Address;
 use crate::panics;
 use crate::world::World;
@@ -72,8 +72,8 @@ impl Cluster {
     /// Starts a member with the files that it has, unless it runs or was removed.
     pub(crate) fn start_member(&mut self, address: Address) -> Result<()> {
         let origin = match address == self.joining_address() {
-            true => self.joining_id.map(Origin::Added),
-            false => Some(Origin::Initial(self.addresses().len())),
+            true => self.joining_id.map(MemberOrigin::Added),
+            false => Some(MemberOrigin::Initial(self.addresses().len())),
         };
         if let Some(origin) = origin.filter(|_| self.member(address).is_none()) {
             let runtime = self.world.start(address)?;

@@ -21,7 +21,7 @@ use rand::seq::IndexedRandom as _;
 use rustix::io::Errno;
 
 use crate::trace;
-pub(crate) use files::Change;
+pub(crate) use files::FileChange;
 use files::Files;
 
 /// The maximum time that a sync takes on a disk that is not slow. After this time, each sync notices a failure.
@@ -126,7 +126,7 @@ pub(crate) fn contains(file: BorrowedFd<'_>, offset: u64, bytes: &[u8]) -> io::R
 }
 
 /// Records a change that the running process has made.
-pub(crate) fn record(change: Change<'_>) -> io::Result<()> {
+pub(crate) fn record(change: FileChange<'_>) -> io::Result<()> {
     let record = |disk: &mut Disk| {
         let is_step = disk.files.record(change)?;
         if is_step && let Some(steps) = &mut disk.faults.steps_until_failure {
@@ -154,7 +154,7 @@ pub(crate) fn sync(file: BorrowedFd<'_>) -> io::Result<()> {
     }
     match faults.ignores_syncs {
         true => Ok(()),
-        false => record(Change::Synced(file)),
+        false => record(FileChange::Synced(file)),
     }
 }
 

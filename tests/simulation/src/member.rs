@@ -34,7 +34,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(7);
 
 /// How a member became a part of its cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Origin {
+pub(crate) enum MemberOrigin {
     /// It is one of so many initial members.
     Initial(usize),
     /// It was added with this id. Its address follows those of the other members.
@@ -56,7 +56,7 @@ impl Member {
     pub(crate) fn start(
         (network, runtime): (&Network, &Handle),
         address: Address,
-        origin: Origin,
+        origin: MemberOrigin,
         directory: &Path,
     ) -> Self {
         let member = Self {
@@ -92,7 +92,12 @@ impl Member {
         self.failure.lock().clone()
     }
 
-    async fn run(&self, network: &Network, origin: Origin, location: &Location) -> Result<()> {
+    async fn run(
+        &self,
+        network: &Network,
+        origin: MemberOrigin,
+        location: &Location,
+    ) -> Result<()> {
         let directory = DataDirectory::open(location)?;
         let options = options(network, self.address, origin, &directory);
         let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
@@ -192,13 +197,13 @@ fn api_options(registry: Registry) -> metastore_api::Options {
 fn options(
     network: &Network,
     address: Address,
-    origin: Origin,
+    origin: MemberOrigin,
     directory: &DataDirectory,
 ) -> Options {
     let network = network.clone();
     let (member_id, members) = match origin {
-        Origin::Initial(members) => (address as u64, members),
-        Origin::Added(id) => (id, address),
+        MemberOrigin::Initial(members) => (address as u64, members),
+        MemberOrigin::Added(id) => (id, address),
     };
     let member = |at: Address| InitialMember {
         id: if at == address { member_id } else { at as u64 },
@@ -210,7 +215,7 @@ fn options(
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],
-        joins: matches!(origin, Origin::Added(_)),
+        joins: matches!(origin, MemberOrigin::Added(_)),
         force_new: false,
         member_rules: MemberRules {
             strict: true,

@@ -16,7 +16,7 @@ use rustix::fs::{AtFlags, CWD, fstat, statat};
 
 /// A change that a system call has made.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Change<'a> {
+pub(crate) enum FileChange<'a> {
     /// A file or directory exists now, and may have existed before.
     Created {
         path: &'a Path,
@@ -119,7 +119,7 @@ impl Files {
     }
 
     /// Applies a change to the model. Returns whether it affects a directory.
-    pub(super) fn record(&mut self, change: Change<'_>) -> io::Result<bool> {
+    pub(super) fn record(&mut self, change: FileChange<'_>) -> io::Result<bool> {
         let Some(event) = self.event(change)? else {
             return Ok(false);
         };
@@ -134,9 +134,9 @@ impl Files {
     }
 
     /// Returns the event for the model; none if nothing has changed.
-    fn event(&mut self, change: Change<'_>) -> io::Result<Option<Event>> {
+    fn event(&mut self, change: FileChange<'_>) -> io::Result<Option<Event>> {
         Ok(Some(match change {
-            Change::Created { path, is_directory } => {
+            FileChange::Created { path, is_directory } => {
                 let (parent, name) = self.entry(CWD, path)?;
                 if self.model.child(parent, &name).is_some() {
                     return Ok(None);
@@ -150,15 +150,15 @@ impl Files {
                     is_directory,
                 }
             }
-            Change::Removed(directory, path) => {
+            FileChange::Removed(directory, path) => {
                 let (parent, name) = self.entry(directory, path)?;
                 Event::Remove { parent, name }
             }
-            Change::Renamed { from, to } => Event::Rename {
+            FileChange::Renamed { from, to } => Event::Rename {
                 from: self.entry(CWD, from)?,
                 to: self.entry(CWD, to)?,
             },
-            Change::Written {
+            FileChange::Written {
                 file,
                 offset,
                 bytes,
@@ -167,14 +167,14 @@ impl Files {
                 offset,
                 data: bytes.into(),
             },
-            Change::Resized(file) => {
+            FileChange::Resized(file) => {
                 let status = fstat(file)?;
                 Event::Resize {
                     number: self.number(status.st_ino)?,
                     bytes: status.st_size.cast_unsigned(),
                 }
             }
-            Change::Synced(file) => {
+            FileChange::Synced(file) => {
                 let number = self.number(fstat(file)?.st_ino)?;
                 match self.model.names(number) {
                     Some(_) => Event::SyncDirectory(number),

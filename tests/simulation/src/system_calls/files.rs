@@ -14,7 +14,7 @@ use libc::{
 };
 
 use super::is_simulated;
-use crate::disk::{self, Change};
+use crate::disk::{self, FileChange};
 use crate::trace;
 
 const BLOCK_BYTES: c_ulong = 4_096;
@@ -64,8 +64,8 @@ unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> 
         // SAFETY: the caller passes a path, and the file was just opened.
         let (path, file) = unsafe { (to_path(path), BorrowedFd::borrow_raw(file as c_int)) };
         let is_directory = false;
-        disk::record(Change::Created { path, is_directory })?;
-        disk::record(Change::Resized(file))
+        disk::record(FileChange::Created { path, is_directory })?;
+        disk::record(FileChange::Resized(file))
     };
     intercept(disk::check_works, call, record) as c_int
 }
@@ -74,7 +74,7 @@ unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> 
 unsafe extern "C" fn mkdir(path: *const c_char, mode: mode_t) -> c_int {
     // SAFETY: the caller passes a path.
     let call = || unsafe { syscall(libc::SYS_mkdirat, AT_FDCWD, path, mode) };
-    let created = Change::Created {
+    let created = FileChange::Created {
         // SAFETY: as above.
         path: unsafe { to_path(path) },
         is_directory: true,
@@ -88,7 +88,7 @@ unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
     let call = || unsafe { syscall(libc::SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0) };
     // SAFETY: as above.
     let (from, to) = unsafe { (to_path(from), to_path(to)) };
-    let renamed = Change::Renamed { from, to };
+    let renamed = FileChange::Renamed { from, to };
     intercept(disk::check_works, call, |_| disk::record(renamed)) as c_int
 }
 
@@ -103,7 +103,7 @@ unsafe extern "C" fn unlinkat(directory: c_int, path: *const c_char, flags: c_in
     // SAFETY: the caller passes a path.
     let call = || unsafe { syscall(libc::SYS_unlinkat, directory, path, flags) };
     // SAFETY: the caller passes an open directory, and a path.
-    let removed = unsafe { Change::Removed(BorrowedFd::borrow_raw(directory), to_path(path)) };
+    let removed = unsafe { FileChange::Removed(BorrowedFd::borrow_raw(directory), to_path(path)) };
     intercept(disk::check_works, call, |_| disk::record(removed)) as c_int
 }
 
@@ -118,7 +118,7 @@ unsafe extern "C" fn write(file: c_int, buffer: *const c_void, length: size_t) -
     let record = |count: c_long| {
         // SAFETY: the caller passes an open file.
         let file = unsafe { BorrowedFd::borrow_raw(file) };
-        disk::record(Change::Written {
+        disk::record(FileChange::Written {
             file,
             offset: rustix::fs::tell(file)? - count.cast_unsigned(),
             // SAFETY: at most `length` bytes were written.
@@ -143,13 +143,13 @@ unsafe extern "C" fn pwrite64(
     // SAFETY: the caller passes an open file.
     let file = unsafe { BorrowedFd::borrow_raw(file) };
     let offset = offset.cast_unsigned();
-    // Members fill new segments with zeros, which would take a tenth of the time of a simulation.
+    // Members fill new segments with zeros, which the allocated file contains already.
     let is_unchanged = || disk::contains(file, offset, bytes).unwrap_or(false);
     if is_simulated() && disk::check_works().is_ok() && is_unchanged() {
         return length as ssize_t;
     }
     let record = |count: c_long| {
-        disk::record(Change::Written {
+        disk::record(FileChange::Written {
             file,
             offset,
             bytes: &bytes[..count as usize],
@@ -168,7 +168,7 @@ unsafe extern "C" fn fallocate64(
     // SAFETY: the call reads and writes no memory of this process.
     let call = || unsafe { syscall(libc::SYS_fallocate, file, mode, offset, length) };
     // SAFETY: the caller passes an open file.
-    let resized = Change::Resized(unsafe { BorrowedFd::borrow_raw(file) });
+    let resized = FileChange::Resized(unsafe { BorrowedFd::borrow_raw(file) });
     intercept(disk::check_space, call, |_| disk::record(resized)) as c_int
 }
 
