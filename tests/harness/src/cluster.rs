@@ -235,12 +235,17 @@ impl Cluster {
         &mut self.members[index]
     }
 
-    /// Kills every member but one.
+    /// Kills every member but one. All of them are paused first, because the others would begin an election as soon as the
+    /// leader has exited.
     pub fn kill_all_but(&mut self, survivor: usize) -> Result<()> {
-        for (index, member) in self.members.iter_mut().enumerate() {
-            if index != survivor {
-                member.kill()?;
-            }
+        let others: Vec<_> = (0..self.members.len())
+            .filter(|index| *index != survivor)
+            .collect();
+        for &index in &others {
+            self.members[index].pause()?;
+        }
+        for &index in &others {
+            self.members[index].kill()?;
         }
         Ok(())
     }
