@@ -1,5 +1,6 @@
 //! The members of a simulated cluster.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::checks::history_recorder::HistoryRecorder;
-use crate::member::{Member, MemberOrigin};
+use crate::member::{Identity, Member};
 use crate::network::Address;
 use crate::panics;
 use crate::world::World;
@@ -23,10 +24,14 @@ const LARGE_VALUE_BYTES: usize = 64 << 10;
 pub(crate) struct Cluster {
     pub(crate) world: World,
     pub(crate) history: HistoryRecorder,
-    /// The initial members, and then the one that joins; none while a member does not run.
-    members: Vec<Option<Member>>,
-    /// The id of the member that joins, from its addition until its removal.
-    joining_id: Option<u64>,
+    /// The member that joins or is being replaced.
+    pub(crate) changing: Option<Address>,
+    /// The addresses of the initial members.
+    addresses: Range<Address>,
+    /// All members of the cluster, from their addition until their removal.
+    identities: BTreeMap<Address, Identity>,
+    /// The members that were started and not killed.
+    members: BTreeMap<Address, Member>,
 }
 
 impl Cluster {
@@ -36,74 +41,83 @@ impl Cluster {
         let mut cluster = Self {
             world: World::new(seed, members + 1)?,
             history: HistoryRecorder::default(),
-            members: vec![None; members + 1],
-            joining_id: None,
+            changing: None,
+            addresses: 1..members + 1,
+            identities: BTreeMap::new(),
+            members: BTreeMap::new(),
         };
-        for address in cluster.addresses() {
+        let ids: BTreeMap<_, _> = cluster.addresses().map(|at| (at, at as u64)).collect();
+        for (&address, &id) in &ids {
+            let identity = Identity {
+                id,
+                joins: false,
+                members: ids.clone(),
+            };
+            cluster.identities.insert(address, identity);
             cluster.start_member(address)?;
         }
         Ok(cluster)
     }
 
-    /// Returns the addresses of the initial members.
-    pub(crate) fn addresses(&self) -> Range<Address> {
-        1..self.joining_address()
+    /// Returns the addresses of the initial members, except for one that is being replaced.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = Address> + use<> {
+        let (addresses, changing) = (self.addresses.clone(), self.changing);
+        addresses.filter(move |address| Some(*address) != changing)
     }
 
     /// Returns the address of the member that joins later.
     pub(crate) fn joining_address(&self) -> Address {
-        self.members.len()
+        self.addresses.end
     }
 
-    /// Returns the id of the member that joins, unless it was not added or was removed.
-    pub(crate) fn joining_id(&self) -> Option<u64> {
-        self.joining_id
+    /// Returns the id of a member, unless it was not added or was removed.
+    pub(crate) fn id(&self, address: Address) -> Option<u64> {
+        self.identities.get(&address).map(|identity| identity.id)
     }
 
-    /// Returns the member that joins, if it runs.
-    pub(crate) fn joining_member(&self) -> Option<&Member> {
-        self.member(self.joining_address())
-    }
-
-    fn member(&self, address: Address) -> Option<&Member> {
-        self.members[address - 1].as_ref()
+    /// Returns a member, unless it does not run.
+    pub(crate) fn member(&self, address: Address) -> Option<&Member> {
+        self.members.get(&address)
     }
 
     /// Starts a member with the files that it has, unless it runs or was removed.
     pub(crate) fn start_member(&mut self, address: Address) -> Result<()> {
-        let origin = match address == self.joining_address() {
-            true => self.joining_id.map(MemberOrigin::Added),
-            false => Some(MemberOrigin::Initial(self.addresses().len())),
-        };
-        if let Some(origin) = origin.filter(|_| self.member(address).is_none()) {
+        let identity = self.identities.get(&address).cloned();
+        if let Some(identity) = identity.filter(|_| self.member(address).is_none()) {
             let runtime = self.world.start(address)?;
             let process = (&self.world.network, &runtime);
-            let member = Member::start(process, address, origin, World::directory(address));
-            self.members[address - 1] = Some(member);
+            let member = Member::start(process, address, identity, World::directory(address));
+            self.members.insert(address, member);
         }
         Ok(())
     }
 
     /// Ends a member; see [`World::kill`].
     pub(crate) fn kill_member(&mut self, address: Address, has_power_failure: bool) -> Result<()> {
-        self.members[address - 1] = None;
+        self.members.remove(&address);
         self.world.kill(address, has_power_failure)
     }
 
     /// Starts the member that was added as `id`.
-    pub(crate) fn start_joining_member(&mut self, id: u64) -> Result<()> {
-        self.joining_id = Some(id);
-        self.start_member(self.joining_address())
+    pub(crate) fn start_added_member(&mut self, address: Address, id: u64) -> Result<()> {
+        let others = self.identities.iter().map(|(at, other)| (*at, other.id));
+        let identity = Identity {
+            id,
+            joins: true,
+            members: others.chain([(address, id)]).collect(),
+        };
+        self.identities.insert(address, identity);
+        self.start_member(address)
     }
 
     /// Ends the member that was removed, and deletes its files.
-    pub(crate) fn delete_removed_member(&mut self) -> Result<()> {
-        self.joining_id = None;
-        self.kill_member(self.joining_address(), false)?;
-        self.world.replace_disk(self.joining_address())
+    pub(crate) fn delete_removed_member(&mut self, address: Address) -> Result<()> {
+        self.identities.remove(&address);
+        self.kill_member(address, false)?;
+        self.world.replace_disk(address)
     }
 
-    /// Returns the initial members that run.
+    /// Returns the members at [`Self::addresses`] that run.
     pub(crate) fn members(&self) -> Vec<Member> {
         let members = self.addresses().filter_map(|address| self.member(address));
         members.cloned().collect()
@@ -116,7 +130,7 @@ impl Cluster {
         member.node().filter(|_| is_ready)
     }
 
-    /// Returns the initial members that serve clients; see [`Self::ready_node`].
+    /// Returns the members at [`Self::addresses`] that serve clients; see [`Self::ready_node`].
     pub(crate) fn nodes(&self) -> Vec<(Address, Node)> {
         let node = |address| Some((address, self.ready_node(address)?));
         self.addresses().filter_map(node).collect()
@@ -145,8 +159,11 @@ impl Cluster {
         }
     }
 
-    /// Lets the leader transfer leadership, if the member with this id does not lead already.
-    pub(crate) fn transfer_leadership(&self, id: u64) -> Result<()> {
+    /// Lets the leader transfer leadership, if that member does not lead already.
+    pub(crate) fn transfer_leadership(&self, to: Address) -> Result<()> {
+        let Some(id) = self.id(to) else {
+            return Ok(());
+        };
         for (address, node) in self.nodes() {
             self.world.runtime(address)?.spawn(async move {
                 // All other members reject this.
@@ -182,7 +199,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs the cluster until all initial members that run serve clients.
+    /// Runs the cluster until all [`Self::members`] serve clients.
     pub(crate) fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let members = self.members();
         let are_ready = || members.iter().all(Member::is_ready);
@@ -193,11 +210,11 @@ impl Cluster {
         ended
     }
 
-    /// Returns an error if an initial member has failed, or there was a panic.
+    /// Returns an error if one of [`Self::members`] has failed, or there was a panic.
     pub(crate) fn check_no_failure(&self) -> Result<()> {
         panics::check()?;
-        for (member, address) in self.members.iter().zip(self.addresses()) {
-            if let Some(failure) = member.as_ref().and_then(Member::failure) {
+        for address in self.addresses() {
+            if let Some(failure) = self.member(address).and_then(Member::failure) {
                 bail!("member{address} has failed: {failure}");
             }
         }
@@ -208,7 +225,7 @@ impl Cluster {
 impl Drop for Cluster {
     /// Kills all members, because the thread of a member cannot end in the middle of a sync.
     fn drop(&mut self) {
-        self.members.fill(None);
+        self.members.clear();
         for address in 1..=self.joining_address() {
             if let Err(error) = self.world.kill(address, false) {
                 tracing::warn!(%error, address, "failed to end a member");

@@ -1,10 +1,10 @@
 //! Faults of members, their hosts and the network.
 //!
 //! A plan determines them, so the same plan and the same seed do the same. Each fault ends. Afterwards, all members must
-//! serve clients again, and the cluster gets its initial members.
+//! serve clients again, and the cluster gets its initial size.
 
 mod generation;
-mod joining;
+mod membership;
 mod plan;
 
 use std::time::Duration;
@@ -14,16 +14,16 @@ use anyhow::{Result, ensure};
 use crate::cluster::Cluster;
 use crate::disk::DiskFaults;
 use crate::story;
-pub(crate) use generation::generate;
-use joining::Joining;
+pub(crate) use generation::{begin_at_first_start, generate};
+use membership::MembershipChange;
 pub(crate) use plan::Fault;
 use plan::Kind;
 
 /// Interval at which members are checked, and the members of the cluster changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long it takes to remove a member. A request that was sent during a fault may have to time out first, and etcd's
-/// rules require connections that have worked for a while.
-const REMOVAL_LIMIT: Duration = Duration::from_secs(60);
+/// How long it takes to remove or replace a member. A request that was sent during a fault may have to time out first, and
+/// etcd's rules require connections that have worked for a while.
+const CHANGE_LIMIT: Duration = Duration::from_secs(60);
 /// What a correct monotonic clock advances in 1,000 ms.
 const CORRECT_RATE: u32 = 1_000;
 
@@ -33,7 +33,7 @@ pub(crate) struct Faults {
     current: Vec<Fault>,
     /// The faults that begin when the disk of their member fails.
     waiting: Vec<Fault>,
-    joining: Option<Joining>,
+    change: Option<MembershipChange>,
     count: usize,
 }
 
@@ -43,7 +43,7 @@ impl Faults {
             planned,
             current: Vec::new(),
             waiting: Vec::new(),
-            joining: None,
+            change: None,
             count: 0,
         }
     }
@@ -98,22 +98,22 @@ impl Faults {
             }
             cluster.check_no_failure()?;
             cluster.record_history();
-            if let Some(joining) = &mut self.joining {
-                joining.advance(cluster)?;
+            if let Some(change) = &mut self.change {
+                change.advance(cluster)?;
             }
-            self.joining.take_if(|joining| joining.has_ended());
+            self.change.take_if(|change| change.has_ended());
         }
         Ok(())
     }
 
-    /// Waits until the member that has joined is removed.
+    /// Waits until the last change of the members has ended.
     pub(crate) fn finish(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let limit = cluster.world.elapsed() + REMOVAL_LIMIT;
-        while self.joining.is_some() {
+        let limit = cluster.world.elapsed() + CHANGE_LIMIT;
+        while self.change.is_some() {
             let now = cluster.world.elapsed();
             ensure!(
                 now < limit,
-                "not within {REMOVAL_LIMIT:?}: a member is removed"
+                "not within {CHANGE_LIMIT:?}: a member is removed or replaced"
             );
             self.run_until(cluster, now + POLL_INTERVAL)?;
         }
@@ -122,8 +122,8 @@ impl Faults {
 
     fn begin(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
         let is_possible = match fault.kind {
-            // The previous one may not have been removed yet.
-            Kind::Join => self.joining.is_none(),
+            // The previous change may not have ended yet.
+            Kind::Join | Kind::Replace => self.change.is_none(),
             // A member cannot start on a full disk.
             Kind::FullDisk => {
                 let mut nodes = cluster.nodes().into_iter();
@@ -149,8 +149,9 @@ impl Faults {
                 cluster.grow_log()?;
             }
             Kind::Freeze | Kind::Suspend => cluster.world.stop(fault.member),
-            Kind::Transfer => cluster.transfer_leadership(fault.member as u64)?,
-            Kind::Join => self.joining = Some(Joining::new()),
+            Kind::Transfer => cluster.transfer_leadership(fault.member)?,
+            Kind::Join => self.change = Some(MembershipChange::join(cluster)),
+            Kind::Replace => self.change = Some(MembershipChange::replace(cluster, fault.member)),
             _ => set_condition(cluster, fault, true),
         }
         Ok(())
@@ -174,10 +175,10 @@ impl Faults {
             Kind::Kill | Kind::PowerFailure | Kind::Lag => cluster.start_member(fault.member)?,
             Kind::Freeze => cluster.world.resume(fault.member, false),
             Kind::Suspend => cluster.world.resume(fault.member, true),
-            Kind::Transfer => {}
+            Kind::Transfer | Kind::Replace => {}
             Kind::Join => {
-                if let Some(joining) = &mut self.joining {
-                    joining.leave();
+                if let Some(change) = &mut self.change {
+                    change.leave();
                 }
             }
             _ => set_condition(cluster, fault, false),
@@ -226,6 +227,7 @@ fn set_condition(cluster: &mut Cluster, fault: Fault, is_faulty: bool) {
         | Kind::Freeze
         | Kind::Suspend
         | Kind::Transfer
-        | Kind::Join => {}
+        | Kind::Join
+        | Kind::Replace => {}
     }
 }

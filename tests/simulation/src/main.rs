@@ -65,6 +65,9 @@ struct Arguments {
     /// Adds only these faults, separated by commas: kind:member:value@begin..end, with times in milliseconds
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = Fault::parse, requires = "seed")]
     fault_list: Option<Vec<Fault>>,
+    /// Begins with clients and faults when the members start, instead of when all serve clients
+    #[arg(long)]
+    from_first_start: bool,
     /// Adds an error on purpose, which the checks must find
     #[arg(long)]
     bug: Option<Bug>,
@@ -94,11 +97,14 @@ impl Arguments {
             }
             None => Vec::new(),
         };
+        let are_generated = self.faults && self.fault_list.is_none();
         Trial {
             seed,
             members,
             seconds: self.seconds,
             faults,
+            from_first_start: self.from_first_start
+                || (are_generated && faults::begin_at_first_start(seed)),
             bug: self.bug,
         }
     }
@@ -188,6 +194,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         members,
         time: Duration::from_secs(trial.seconds),
         faults: trial.faults.leak(),
+        from_first_start: trial.from_first_start,
         bug: trial.bug,
     };
     let log = Log {

@@ -1,9 +1,10 @@
 //! A member as the program `metastore` runs it, with simulated connections.
 
-use std::io;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use anyhow::{Result, bail};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -13,7 +14,8 @@ use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, 
 use metastore_data_dir::{DataDirectory, Location};
 use metastore_engine::Kind;
 use metastore_node::{
-    ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Options, PeerStream, Versions,
+    ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Options, PeerStream, StartError,
+    Versions,
 };
 use parking_lot::Mutex;
 use prometheus::Registry;
@@ -32,13 +34,40 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval of progress notices for idle watches. By default, it is ten minutes, longer than most simulations.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(7);
 
-/// How a member became a part of its cluster.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum MemberOrigin {
-    /// It is one of so many initial members.
-    Initial(usize),
-    /// It was added with this id. Its address follows those of the other members.
-    Added(u64),
+/// What a member knows about its cluster at its first start.
+#[derive(Clone, Debug)]
+pub(crate) struct Identity {
+    pub(crate) id: u64,
+    /// Whether the member was added to a running cluster.
+    pub(crate) joins: bool,
+    /// The ids of all members.
+    pub(crate) members: BTreeMap<Address, u64>,
+}
+
+/// Why a member does not run.
+#[derive(Clone, Debug)]
+pub(crate) enum MemberFailure {
+    /// It did not start, because it was removed from its cluster.
+    Removed,
+    Other(String),
+}
+
+impl From<anyhow::Error> for MemberFailure {
+    fn from(error: anyhow::Error) -> Self {
+        match error.downcast_ref() {
+            Some(StartError::Raft(metastore_raft::StartError::Removed(_))) => Self::Removed,
+            _ => Self::Other(format!("{error:#}")),
+        }
+    }
+}
+
+impl fmt::Display for MemberFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Removed => f.write_str("it was removed from the cluster"),
+            Self::Other(error) => f.write_str(error),
+        }
+    }
 }
 
 /// A member.
@@ -47,7 +76,7 @@ pub(crate) struct Member {
     pub(crate) address: Address,
     /// None until the member has joined its group.
     node: Arc<Mutex<Option<Node>>>,
-    failure: Arc<Mutex<Option<String>>>,
+    failure: Arc<Mutex<Option<MemberFailure>>>,
     is_ready: Arc<Mutex<bool>>,
 }
 
@@ -56,7 +85,7 @@ impl Member {
     pub(crate) fn start(
         (network, runtime): (&Network, &Handle),
         address: Address,
-        origin: MemberOrigin,
+        identity: Identity,
         directory: &Path,
     ) -> Self {
         let member = Self {
@@ -70,8 +99,8 @@ impl Member {
         };
         let (started, network) = (member.clone(), network.clone());
         runtime.spawn(async move {
-            if let Err(error) = started.run(&network, origin, &location).await {
-                *started.failure.lock() = Some(format!("{error:#}"));
+            if let Err(error) = started.run(&network, &identity, &location).await {
+                *started.failure.lock() = Some(error.into());
             }
         });
         member
@@ -88,18 +117,13 @@ impl Member {
     }
 
     /// Returns why the member has failed.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<MemberFailure> {
         self.failure.lock().clone()
     }
 
-    async fn run(
-        &self,
-        network: &Network,
-        origin: MemberOrigin,
-        location: &Location,
-    ) -> Result<()> {
+    async fn run(&self, network: &Network, identity: &Identity, location: &Location) -> Result<()> {
         let directory = DataDirectory::open(location)?;
-        let options = options(network, self.address, origin, &directory);
+        let options = options(network, self.address, identity, &directory);
         let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await?;
         directory.record_log_path()?;
@@ -197,31 +221,27 @@ fn api_options(registry: Registry) -> metastore_api::Options {
 fn options(
     network: &Network,
     address: Address,
-    origin: MemberOrigin,
+    identity: &Identity,
     directory: &DataDirectory,
 ) -> Options {
     let network = network.clone();
-    let (member_id, members) = match origin {
-        MemberOrigin::Initial(members) => (address as u64, members),
-        MemberOrigin::Added(id) => (id, address),
-    };
-    let member = |at: Address| InitialMember {
-        id: if at == address { member_id } else { at as u64 },
+    let member = |(&at, &id): (&Address, &u64)| InitialMember {
+        id,
         name: format!("member{at}"),
         peer_urls: vec![peer_url(at)],
     };
     Options {
-        member_id,
+        member_id: identity.id,
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],
-        joins: matches!(origin, MemberOrigin::Added(_)),
+        joins: identity.joins,
         force_new: false,
         member_rules: MemberRules {
             strict: true,
             learners_max: 1,
         },
-        initial_members: (1..=members).map(member).collect(),
+        initial_members: identity.members.iter().map(member).collect(),
         state_directory: directory.state().to_owned(),
         log_directory: directory.log().to_owned(),
         engine: Kind::Memory,

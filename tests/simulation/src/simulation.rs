@@ -38,6 +38,8 @@ pub(crate) struct Plan {
     /// How long clients send requests.
     pub(crate) time: Duration,
     pub(crate) faults: &'static [Fault],
+    /// Whether clients and faults begin before the members have formed a cluster.
+    pub(crate) from_first_start: bool,
     pub(crate) bug: Option<Bug>,
 }
 
@@ -56,7 +58,9 @@ pub(crate) struct Summary {
 /// Runs a simulation on the calling thread, which must be new.
 pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     let mut cluster = Cluster::start(plan.seed, plan.members)?;
-    cluster.wait_ready(RECOVERY_LIMIT)?;
+    if !plan.from_first_start {
+        cluster.wait_ready(RECOVERY_LIMIT)?;
+    }
     if plan.bug == Some(Bug::IgnoredSyncs) {
         for address in cluster.addresses() {
             let world = &cluster.world;
@@ -68,6 +72,8 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     faults.run(&mut cluster, plan.time)?;
     wait_served(&mut cluster)?;
     faults.finish(&mut cluster)?;
+    // The last member that was replaced may still be starting.
+    cluster.wait_ready(RECOVERY_LIMIT)?;
     let mut conditions = Conditions::default();
     if !plan.faults.is_empty() {
         conditions.faults_ended = cluster.world.elapsed();

@@ -18,6 +18,7 @@ pub(crate) struct Trial {
     pub(crate) members: usize,
     pub(crate) seconds: u64,
     pub(crate) faults: Vec<Fault>,
+    pub(crate) from_first_start: bool,
     pub(crate) bug: Option<Bug>,
 }
 
@@ -32,6 +33,9 @@ impl Trial {
         if !self.faults.is_empty() {
             let faults: Vec<String> = self.faults.iter().map(ToString::to_string).collect();
             arguments.push(format!("--fault-list={}", faults.join(",")));
+        }
+        if self.from_first_start {
+            arguments.push("--from-first-start".to_owned());
         }
         if let Some(bug) = self.bug.and_then(|bug| bug.to_possible_value()) {
             arguments.push(format!("--bug={}", bug.get_name()));

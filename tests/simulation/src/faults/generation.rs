@@ -19,10 +19,12 @@ use crate::network::Address;
 const MAX_PAUSES_MILLIS: [u64; 2] = [300, 6_000];
 /// How long a member that starts again has another fault, which interrupts its start or its snapshot.
 const INTERRUPTION_MILLIS: u64 = 1_500;
+/// How long a member with a slow disk needs for its start and a snapshot.
+const SLOW_SNAPSHOT_MILLIS: u64 = 8_000;
 /// About how many steps on the disk a member needs for a flush, and for its first start or a snapshot.
 const FLUSH_STEPS: i64 = 6;
 const SNAPSHOT_STEPS: i64 = 30;
-/// The faults of a member that joins.
+/// The faults of a member that joins or is replaced.
 const JOINING_KINDS: [Kind; 7] = [
     Kind::Kill,
     Kind::PowerFailure,
@@ -33,6 +35,11 @@ const JOINING_KINDS: [Kind; 7] = [
     Kind::Reset,
 ];
 
+/// Returns whether the faults of a seed begin with the first start of the members, before they have formed a cluster.
+pub(crate) fn begin_at_first_start(seed: u64) -> bool {
+    seed.is_multiple_of(4)
+}
+
 /// Returns the faults of a seed, ordered by their beginning. All of them end within `time`.
 pub(crate) fn generate(seed: u64, members: usize, time: Duration) -> Vec<Fault> {
     let mut generator = Generator {
@@ -41,6 +48,9 @@ pub(crate) fn generate(seed: u64, members: usize, time: Duration) -> Vec<Fault> 
         limit: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         faults: Vec::new(),
     };
+    if begin_at_first_start(seed) {
+        generator.add_first_crashes();
+    }
     let kinds = generator.select_kinds();
     for _ in 0..generator.select(&[1, 2, 2, 3]) {
         generator.add_sequence(&kinds);
@@ -59,7 +69,7 @@ fn weight(kind: Kind) -> usize {
         Kind::Suspend | Kind::FullDisk | Kind::SlowDisk => 2,
         Kind::Delay | Kind::Reset | Kind::ClockRate => 2,
         // Each takes many seconds or much work of the processor.
-        Kind::Join | Kind::Lag => 2,
+        Kind::Join | Kind::Replace | Kind::Lag => 2,
         // Few decisions depend on the calendar.
         Kind::CalendarJump | Kind::CalendarStop => 1,
     }
@@ -135,6 +145,8 @@ impl Generator {
     fn durations(&mut self, kind: Kind) -> Range<u64> {
         match kind {
             Kind::Transfer => 0..1,
+            // Without other faults, the new member is a voter after about this time.
+            Kind::Replace => 500..2_000,
             // The others check every second whether they can purge a part of the log.
             Kind::Lag => 4_000..8_000,
             // Afterwards, the member can be a learner, a voter or the leader.
@@ -180,13 +192,9 @@ impl Generator {
             }
             // The member needs a snapshot now, whose transfer or installation is interrupted.
             (Kind::Lag, 0 | 1) => self.add_crash(fault.member, fault.end, SNAPSHOT_STEPS),
+            (Kind::Lag, 2) => self.add_after(fault, &[Kind::Reset], INTERRUPTION_MILLIS),
             (Kind::Lag, _) => {
-                self.add(Fault {
-                    kind: Kind::Reset,
-                    begin: fault.end,
-                    end: fault.end + INTERRUPTION_MILLIS,
-                    ..fault
-                });
+                self.add_after(fault, &[Kind::Reset, Kind::SlowDisk], SLOW_SNAPSHOT_MILLIS);
             }
             // The member reaches few others or none, but still receives their messages.
             (Kind::Cut, 0 | 1) => {
@@ -195,8 +203,18 @@ impl Generator {
                     self.add(Fault { value, ..fault });
                 }
             }
-            (Kind::Join, _) => self.add_joining_faults(fault),
+            (Kind::Join, _) => self.add_joining_faults(self.members + 1, fault),
+            (Kind::Replace, _) => self.add_joining_faults(fault.member, fault),
             _ => {}
+        }
+    }
+
+    /// Adds faults of the same member that begin when this one ends.
+    fn add_after(&mut self, fault: Fault, kinds: &[Kind], millis: u64) {
+        for &kind in kinds {
+            let next = self.new_fault(kind, fault.member, fault.end);
+            let end = fault.end + millis;
+            self.add(Fault { end, ..next });
         }
     }
 
@@ -212,8 +230,16 @@ impl Generator {
         self.add(crash);
     }
 
-    fn add_joining_faults(&mut self, join: Fault) {
-        let member = self.members + 1;
+    /// Adds the end of about half of the members during their first start.
+    fn add_first_crashes(&mut self) {
+        for member in 1..=self.members {
+            if self.random.random() {
+                self.add_crash(member, 0, SNAPSHOT_STEPS);
+            }
+        }
+    }
+
+    fn add_joining_faults(&mut self, member: Address, join: Fault) {
         if self.random.random() {
             self.add_crash(member, join.begin, SNAPSHOT_STEPS);
         }

@@ -46,6 +46,9 @@ pub(crate) enum Kind {
     /// Another member is added as a learner, promoted and removed. The list has the member 0. For other faults, it has the
     /// number after the last initial member.
     Join,
+    /// The member is removed. Then a new one with the same address is added as a learner, and promoted. This does not
+    /// depend on the end of the fault.
+    Replace,
 }
 
 impl Kind {
@@ -65,7 +68,10 @@ impl Kind {
 
     /// Returns whether a cluster of one member cannot have this fault.
     pub(super) fn needs_other_members(self) -> bool {
-        [Self::Cut, Self::Isolate, Self::Transfer, Self::Lag].contains(&self)
+        matches!(
+            self,
+            Self::Cut | Self::Isolate | Self::Transfer | Self::Lag | Self::Replace
+        )
     }
 }
 
@@ -76,7 +82,7 @@ pub(crate) struct Fault {
     pub(crate) member: Address,
     /// The meaning depends on the kind.
     pub(crate) value: i64,
-    /// In milliseconds since all members serve clients.
+    /// In milliseconds since all members serve clients, or since their first start.
     pub(crate) begin: u64,
     pub(crate) end: u64,
 }
@@ -127,7 +133,7 @@ impl Fault {
             Kind::ClockRate => (500..=2_000).contains(&self.value),
             Kind::Delay | Kind::SlowDisk => (1..=60_000).contains(&self.value),
             Kind::Kill | Kind::PowerFailure => self.value >= 0,
-            Kind::FullDisk | Kind::Lag | Kind::Transfer => is_initial,
+            Kind::FullDisk | Kind::Lag | Kind::Transfer | Kind::Replace => is_initial,
             Kind::Freeze | Kind::Suspend | Kind::Reset => true,
             Kind::CalendarJump | Kind::CalendarStop => true,
         };
@@ -183,6 +189,7 @@ impl Fault {
             Kind::CalendarStop => format!("The calendar of member{member} stands still."),
             Kind::Transfer => format!("The leader transfers leadership to member{member}."),
             Kind::Join => "Another member is being added.".to_owned(),
+            Kind::Replace => format!("member{member} is being replaced."),
         }
     }
 
@@ -200,7 +207,7 @@ impl Fault {
             Kind::ClockRate | Kind::CalendarJump | Kind::CalendarStop => {
                 format!("The clock of member{member} is correct again.")
             }
-            Kind::Transfer => return None,
+            Kind::Transfer | Kind::Replace => return None,
             Kind::Join => "The other member is being removed.".to_owned(),
         })
     }

@@ -1,6 +1,6 @@
-//! A member that joins the cluster for a while: it is added as a learner, promoted and removed.
+//! Changes of the members: one joins the cluster for a while, or an initial one is replaced.
 //!
-//! Any member executes the requests, as `server/api` does for a user. Each one is repeated until it succeeds. The member is
+//! Any member executes the requests, as `server/api` does for a user. Each one is repeated until it succeeds. A member is
 //! killed as soon as its removal has a response.
 
 use anyhow::{Result, bail};
@@ -11,47 +11,61 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::cluster::Cluster;
-use crate::member::{Member, peer_url};
+use crate::member::{Member, MemberFailure, peer_url};
 use crate::network::Address;
 use crate::story;
 
-/// What happens to the member next.
+/// What happens to the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
+    /// It is added as a learner, and starts with an empty disk.
     Add,
     Promote,
     /// Nothing, until the member is to be removed.
     Stay,
     Remove,
-    /// Nothing, because the member was removed.
-    End,
 }
 
-/// The member that joins.
-pub(crate) struct Joining {
-    next: Step,
+/// The change that is in progress.
+pub(crate) struct MembershipChange {
+    address: Address,
+    remaining: &'static [Step],
     is_leaving: bool,
     /// Receives the id of the member after a request. It is closed when the member that executes the request is killed.
     response: Option<oneshot::Receiver<Result<u64, Error>>>,
 }
 
-impl Joining {
-    pub(crate) fn new() -> Self {
+impl MembershipChange {
+    /// Begins to add another member, which stays until [`Self::leave`].
+    pub(crate) fn join(cluster: &mut Cluster) -> Self {
+        let steps = &[Step::Add, Step::Promote, Step::Stay, Step::Remove];
+        Self::begin(cluster, cluster.joining_address(), steps)
+    }
+
+    /// Begins to replace an initial member with a new one at the same address, as the operator does after the loss of a
+    /// volume.
+    pub(crate) fn replace(cluster: &mut Cluster, address: Address) -> Self {
+        Self::begin(cluster, address, &[Step::Remove, Step::Add, Step::Promote])
+    }
+
+    fn begin(cluster: &mut Cluster, address: Address, steps: &'static [Step]) -> Self {
+        cluster.changing = Some(address);
         Self {
-            next: Step::Add,
+            address,
+            remaining: steps,
             is_leaving: false,
             response: None,
         }
     }
 
-    /// Lets the member be removed.
+    /// Lets the member that joins be removed.
     pub(crate) fn leave(&mut self) {
         self.is_leaving = true;
     }
 
-    /// Returns whether the member was removed.
+    /// Returns whether all steps have succeeded.
     pub(crate) fn has_ended(&self) -> bool {
-        self.next == Step::End
+        self.remaining.is_empty()
     }
 
     /// Handles the response to the last request, and sends the next one. Must be called regularly.
@@ -65,25 +79,31 @@ impl Joining {
             self.response = None;
         }
         if self.is_leaving && !self.has_ended() {
-            self.next = Step::Remove;
+            self.remaining = &[Step::Remove];
         }
-        let failure = cluster.joining_member().and_then(Member::failure);
-        // The member can start again between its removal and the response.
-        let is_expected =
-            |failure: &String| self.is_leaving && failure.contains("permanently removed");
-        if let Some(failure) = failure.filter(|failure| !is_expected(failure)) {
-            bail!("the member that joins has failed: {failure}");
+        let Some(&step) = self.remaining.first() else {
+            cluster.changing = None;
+            return Ok(());
+        };
+        match cluster.member(self.address).and_then(Member::failure) {
+            // The member can start again between its removal and the response.
+            Some(MemberFailure::Removed) if step == Step::Remove => {}
+            Some(failure) => bail!("member{} has failed: {failure}", self.address),
+            None => {}
         }
-        self.request(cluster)
+        self.request(step, cluster)
     }
 
     fn succeed(&mut self, id: u64, cluster: &mut Cluster) -> Result<()> {
-        let address = cluster.joining_address();
-        self.next = match self.next {
+        let address = self.address;
+        let Some((step, remaining)) = self.remaining.split_first() else {
+            return Ok(());
+        };
+        self.remaining = remaining;
+        match step {
             Step::Add => {
                 story::add_sentence(&format!("member{address} was added as a learner."));
-                cluster.start_joining_member(id)?;
-                Step::Promote
+                cluster.start_added_member(address, id)?;
             }
             Step::Promote => {
                 story::add_sentence(&format!("member{address} was promoted."));
@@ -91,35 +111,29 @@ impl Joining {
                     story::add_sentence(&format!(
                         "The leader transfers leadership to member{address}."
                     ));
-                    cluster.transfer_leadership(id)?;
+                    cluster.transfer_leadership(address)?;
                 }
-                Step::Stay
             }
+            Step::Stay => {}
             Step::Remove => {
                 story::add_sentence(&format!("member{address} was removed."));
-                cluster.delete_removed_member()?;
-                Step::End
+                cluster.delete_removed_member(address)?;
             }
-            next => next,
-        };
+        }
         Ok(())
     }
 
     /// Sends the next request to one of the members that serve clients.
-    fn request(&mut self, cluster: &Cluster) -> Result<()> {
-        let step = self.next;
-        if [Step::Stay, Step::End].contains(&step) {
+    fn request(&mut self, step: Step, cluster: &Cluster) -> Result<()> {
+        if step == Step::Stay {
             return Ok(());
         }
         let mut nodes = cluster.nodes();
-        nodes.extend(joined_voter(cluster));
+        nodes.extend(voter(cluster, self.address));
         let Some((address, node)) = nodes.choose(&mut rand::rng()).cloned() else {
             return Ok(());
         };
-        let (id, urls) = (
-            cluster.joining_id(),
-            vec![peer_url(cluster.joining_address())],
-        );
+        let (id, urls) = (cluster.id(self.address), vec![peer_url(self.address)]);
         let (sender, receiver) = oneshot::channel();
         cluster.world.runtime(address)?.spawn(async move {
             let result = execute(&node, step, id, urls).await;
@@ -131,12 +145,11 @@ impl Joining {
     }
 }
 
-/// Returns the member that has joined if it executes requests, which a learner and a removed member do not.
-fn joined_voter(cluster: &Cluster) -> Option<(Address, Node)> {
-    let address = cluster.joining_address();
+/// Returns a member if it executes requests, which a learner and a removed member do not.
+fn voter(cluster: &Cluster, address: Address) -> Option<(Address, Node)> {
     let node = cluster.ready_node(address)?;
     let members = node.view().members();
-    let is_voter = !members.get(cluster.joining_id()?)?.is_learner;
+    let is_voter = !members.get(cluster.id(address)?)?.is_learner;
     is_voter.then_some((address, node))
 }
 
@@ -150,9 +163,9 @@ async fn execute(
 ) -> Result<u64, Error> {
     node.read_barrier().await?;
     let members = node.view().members();
-    let joining = members.iter().find(|member| member.peer_urls == urls);
-    let joining = joining.map(|member| (member.id, member.is_learner));
-    match (step, joining) {
+    let listed = members.iter().find(|member| member.peer_urls == urls);
+    let listed = listed.map(|member| (member.id, member.is_learner));
+    match (step, listed) {
         (Step::Add, None) => {
             let (id, _) = node.add_member(urls, true).await?;
             Ok(id)
@@ -170,6 +183,6 @@ async fn execute(
             Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
             Err(error) => Err(error),
         },
-        (_, joining) => Ok(joining.map_or(0, |(id, _)| id)),
+        (_, listed) => Ok(listed.map_or(0, |(id, _)| id)),
     }
 }
