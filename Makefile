@@ -23,11 +23,13 @@ test:
 directions:
 	@scripts/check-directions.sh
 
-## scripts: test the scripts on machines without the required packages, the workflows of GitHub, and the patches in tests/simulation/bugs
+## scripts: test the scripts on machines without the required packages, the workflows of GitHub, the patches in tests/simulation/bugs,
+## and the list of decoders for libFuzzer
 scripts:
 	@scripts/test-scripts.sh
 	@scripts/check-workflows.sh
 	@tests/simulation/bugs.sh --check
+	@fuzz/run.sh --check
 
 ## documents: check that all pages exist in both languages and have no broken links
 documents:

@@ -26,6 +26,8 @@ static DECODERS: &[Decoder] = &[
     metastore_api::fuzzing::GRPC,
     metastore_api::fuzzing::HTTP_REQUEST,
     metastore_api::fuzzing::TOKEN,
+    metastore_archive::fuzzing::BACKUP,
+    metastore_archive::fuzzing::DESCRIPTION,
     metastore_bbolt::fuzzing::DATABASE,
     metastore_data_dir::change_archive::fuzzing::ARCHIVE,
     metastore_data_dir::fuzzing::MEMBER,

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the decoders with libFuzzer, which prefers mutations that reach new code:
 #   fuzz/run.sh [DECODER...]
+#   fuzz/run.sh --check      only checks that decoders.rs lists all decoders, and that Cargo.lock is up to date
 #   METASTORE_SOAK_SECONDS   duration for each decoder (600)
 # All decoders run without arguments, one on each core. Input that reached new code is stored in the cache and used again. An input that
 # fails is stored, too, and `METASTORE_FUZZ_INPUT=<file> scripts/cargo.sh test -p <crate> fuzzing` decodes it again. A copy in
@@ -8,6 +9,15 @@
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 cd "$root"
+
+if [ "${1:-}" = --check ]; then
+  defined="$(grep -rhoP --include=fuzzing.rs '^pub const \K\w+(?=: Decoder)' server operator | sort)"
+  listed="$(grep -oP '::fuzzing::\K\w+' fuzz/decoders.rs | sort)"
+  diff <(echo "$defined") <(echo "$listed") >&2 || die "fuzz/decoders.rs must list the decoders of all modules \`fuzzing\`"
+  cargo tree --quiet --manifest-path fuzz/Cargo.toml --locked >/dev/null || die "please update fuzz/Cargo.lock"
+  echo "libFuzzer can run all $(wc -l <<<"$listed") decoders"
+  exit
+fi
 
 CARGO_FUZZ_VERSION=0.13.2
 scripts/install-build-tools.sh

@@ -3,18 +3,15 @@
 use std::fs;
 
 use futures::executor::block_on;
-use metastore_fuzzing::{CountingAllocator, Decoder, directory};
+use metastore_fuzzing::{Decoder, directory};
 use tokio::io::sink;
 
 use crate::compression::{BackupOrigin, FileDigest, compress, unpack};
 use crate::metastore::SnapshotStatus;
 use crate::save::{KeysHash, SavedBackup, read_saved};
 
-#[global_allocator]
-static ALLOCATOR: CountingAllocator = CountingAllocator;
-
 /// Reads the origin of a backup and decompresses it.
-const BACKUP: Decoder = Decoder {
+pub const BACKUP: Decoder = Decoder {
     name: "backup",
     generate: || vec![write_backup(None), write_backup(Some(&origin()))],
     decode: |input| {
@@ -26,7 +23,7 @@ const BACKUP: Decoder = Decoder {
 };
 
 /// Reads the description of a backup.
-const DESCRIPTION: Decoder = Decoder {
+pub const DESCRIPTION: Decoder = Decoder {
     name: "backup-description",
     generate: || vec![serde_json::to_vec(&description()).expect("encoded")],
     decode: |input| {
@@ -68,12 +65,20 @@ fn description() -> SavedBackup {
     SavedBackup::new(content, digest, Some(hash))
 }
 
-#[test]
-fn any_backup_is_decompressed_or_rejected() {
-    BACKUP.test();
-}
+#[cfg(test)]
+mod tests {
+    use metastore_fuzzing::CountingAllocator;
 
-#[test]
-fn any_description_of_a_backup_is_read_or_rejected() {
-    DESCRIPTION.test();
+    #[global_allocator]
+    static ALLOCATOR: CountingAllocator = CountingAllocator;
+
+    #[test]
+    fn any_backup_is_decompressed_or_rejected() {
+        super::BACKUP.test();
+    }
+
+    #[test]
+    fn any_description_of_a_backup_is_read_or_rejected() {
+        super::DESCRIPTION.test();
+    }
 }

@@ -11,9 +11,10 @@ use metastore_proto::etcdserverpb::{
 };
 use prost::Message;
 
+use crate::member_change::ChangeContext;
 use crate::message::{
-    ConfState, HardState, InternalRaftRequest, Metadata, RaftEntry, Record, Request, RequestHeader,
-    SnapshotRecord,
+    ConfChange, ConfState, HardState, InternalRaftRequest, Metadata, RaftEntry, Record, Request,
+    RequestHeader, SnapshotRecord, change, entry_kind,
 };
 use crate::record::kind;
 use crate::testing::SegmentWriter;
@@ -104,10 +105,12 @@ fn generate() -> Vec<Vec<u8>> {
     second.message(kind::SNAPSHOT, &snapshot);
     // Replaces an entry that was not committed.
     second.message(kind::ENTRY, &entry(2, 3, Vec::new()));
+    second.message(kind::ENTRY, &member_change(4, change::ADD_LEARNER));
+    second.message(kind::ENTRY, &member_change(5, change::REMOVE));
     let state = HardState {
         term: 2,
         vote: 7,
-        commit: 3,
+        commit: 5,
     };
     second.message(kind::STATE, &state);
     let single = join_parts(&[first.bytes()]);
@@ -130,6 +133,18 @@ fn entry(term: u64, index: u64, data: Vec<u8>) -> RaftEntry {
         index,
         data: data.into(),
         ..RaftEntry::default()
+    }
+}
+
+fn member_change(index: u64, kind: i32) -> RaftEntry {
+    let change = ConfChange { kind, member_id: 9 };
+    let context = ChangeContext {
+        member: r#"{"id":9,"peerURLs":["http://a:2380"],"isLearner":true}"#.into(),
+    };
+    let data = [change.encode_to_vec(), context.encode_to_vec()].concat();
+    RaftEntry {
+        kind: entry_kind::CONFIGURATION_CHANGE,
+        ..entry(2, index, data)
     }
 }
 

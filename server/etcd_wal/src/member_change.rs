@@ -12,9 +12,9 @@ use crate::message::{ConfChange, change};
 
 /// The part of a change that raft does not read.
 #[derive(Clone, PartialEq, Message)]
-struct ChangeContext {
+pub(crate) struct ChangeContext {
     #[prost(bytes = "bytes", tag = "4")]
-    member: Bytes,
+    pub(crate) member: Bytes,
 }
 
 /// The member (`ConfigChangeContext` in `server/etcdserver/api/membership/cluster.go`).
