@@ -39,13 +39,8 @@ impl Content {
 
     pub(super) fn write(&mut self, offset: u64, data: &[u8]) {
         self.bytes = self.bytes.max(offset + data.len() as u64);
-        let (mut position, mut remaining) = (offset, data);
-        while !remaining.is_empty() {
-            let page_offset = (position % PAGE as u64) as usize;
-            let (part, next) = remaining.split_at(remaining.len().min(PAGE - page_offset));
-            self.write_page(position / PAGE as u64, page_offset, part);
-            position += part.len() as u64;
-            remaining = next;
+        for (number, page_offset, part) in split_into_pages(offset, data) {
+            self.write_page(number, page_offset, part);
         }
     }
 
@@ -69,6 +64,15 @@ impl Content {
             }
         }
         self.bytes = bytes;
+    }
+
+    /// Returns whether the file has these bytes at `offset`.
+    pub fn contains(&self, offset: u64, data: &[u8]) -> bool {
+        offset + data.len() as u64 <= self.bytes
+            && split_into_pages(offset, data).all(|(number, page_offset, part)| {
+                let page = self.pages.get(&number).map_or(&ZEROS, Arc::as_ref);
+                page[page_offset..].starts_with(part)
+            })
     }
 
     /// Returns at most `size` bytes from `offset` on.
@@ -104,6 +108,16 @@ impl Content {
     }
 }
 
+/// Splits the bytes at `offset` into a part for each page: its number, the offset in it, and the bytes.
+fn split_into_pages(mut offset: u64, mut data: &[u8]) -> impl Iterator<Item = (u64, usize, &[u8])> {
+    std::iter::from_fn(move || {
+        let (number, page_offset) = (offset / PAGE as u64, (offset % PAGE as u64) as usize);
+        let part = data.split_off(..data.len().min(PAGE - page_offset))?;
+        offset += part.len() as u64;
+        (!part.is_empty()).then_some((number, page_offset, part))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,6 +131,16 @@ mod tests {
         assert_eq!(content.read(5000, 10_000), vec![7; 4000]);
         content.write(6000, &[0; 3000]);
         assert_eq!(content.read(5999, 2), vec![7, 0]);
+    }
+
+    #[test]
+    fn bytes_are_compared_across_pages_and_only_up_to_the_end() {
+        let mut content = Content::default();
+        content.write(8191, &[7, 8]);
+        assert!(content.contains(0, &[0; 8191]));
+        assert!(content.contains(8190, &[0, 7, 8]));
+        assert!(!content.contains(8190, &[0, 7, 7]));
+        assert!(!content.contains(8192, &[8, 0]));
     }
 
     #[test]

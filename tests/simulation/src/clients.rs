@@ -16,7 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use clap::ValueEnum;
 use parking_lot::Mutex;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -34,8 +37,9 @@ use sessions::Contest;
 const KINDS: usize = 2;
 
 /// What clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ClientKind {
+    Registers,
     Leases,
     Locks,
     Elections,
@@ -44,14 +48,14 @@ enum Kind {
     Watches,
 }
 
-static ALL_KINDS: [Kind; 6] = [
-    Kind::Leases,
-    Kind::Locks,
-    Kind::Elections,
-    Kind::Kubernetes,
-    Kind::Readers,
-    Kind::Watches,
-];
+/// Returns the clients of a seed.
+pub(crate) fn select(seed: u64) -> Vec<ClientKind> {
+    let mut others = ClientKind::value_variants().to_vec();
+    others.retain(|kind| *kind != ClientKind::Registers);
+    let selected = others.sample(&mut StdRng::seed_from_u64(seed.rotate_left(32)), KINDS);
+    let kinds = [ClientKind::Registers].into_iter().chain(selected.copied());
+    kinds.collect()
+}
 
 /// What all clients share.
 #[derive(Clone)]
@@ -98,9 +102,9 @@ pub(crate) struct Clients {
 impl Clients {
     /// Starts the clients of a cluster that has `members` at first.
     pub(crate) fn start(
-        network: &Network,
-        runtime: &Handle,
+        (network, runtime): (&Network, &Handle),
         members: usize,
+        kinds: &'static [ClientKind],
         reads_stale_data: bool,
     ) -> Self {
         let (sender, stopped) = watch::channel(None);
@@ -117,7 +121,7 @@ impl Clients {
         };
         let result = clients.result.clone();
         runtime.spawn(async move {
-            let ended = run(&context, reads_stale_data).await;
+            let ended = run(&context, kinds, reads_stale_data).await;
             *result.lock() = Some(ended);
         });
         clients
@@ -140,28 +144,25 @@ impl Clients {
     }
 }
 
-/// Runs the clients that the seed selects.
-async fn run(context: &Context, reads_stale_data: bool) -> Result<()> {
+/// Runs the clients of these kinds.
+async fn run(context: &Context, kinds: &[ClientKind], reads_stale_data: bool) -> Result<()> {
     let mut clients = JoinSet::new();
-    clients.spawn(registers::run(context.clone(), reads_stale_data));
-    for kind in select_kinds() {
+    for kind in kinds {
         tracing::info!(?kind, "clients start");
         match kind {
-            Kind::Leases => leases::start(context, &mut clients),
-            Kind::Locks => sessions::start(context, &mut clients, Contest::Lock),
-            Kind::Elections => sessions::start(context, &mut clients, Contest::Election),
-            Kind::Kubernetes => kubernetes::start(context, &mut clients),
-            Kind::Readers => readers::start(context, &mut clients),
-            Kind::Watches => watches::start(context, &mut clients),
+            ClientKind::Registers => {
+                clients.spawn(registers::run(context.clone(), reads_stale_data));
+            }
+            ClientKind::Leases => leases::start(context, &mut clients),
+            ClientKind::Locks => sessions::start(context, &mut clients, Contest::Lock),
+            ClientKind::Elections => sessions::start(context, &mut clients, Contest::Election),
+            ClientKind::Kubernetes => kubernetes::start(context, &mut clients),
+            ClientKind::Readers => readers::start(context, &mut clients),
+            ClientKind::Watches => watches::start(context, &mut clients),
         }
     }
     while let Some(ended) = clients.join_next().await {
         ended.context("a client has panicked")??;
     }
     Ok(())
-}
-
-fn select_kinds() -> Vec<Kind> {
-    let selected = ALL_KINDS.sample(&mut rand::rng(), KINDS);
-    selected.copied().collect()
 }

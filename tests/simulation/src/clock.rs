@@ -47,12 +47,17 @@ impl Clock {
 
     /// Returns the value of the monotonic clock at a time of the simulation.
     pub(crate) fn monotonic_at(self, time: Duration) -> Duration {
-        self.monotonic + time.saturating_sub(self.since) * self.rate / CORRECT_RATE
+        self.monotonic + scale(time.saturating_sub(self.since), self.rate, CORRECT_RATE)
     }
 
     /// Returns the time of the simulation at which the monotonic clock has a value.
     fn time_at(self, monotonic: Duration) -> Duration {
-        self.since + monotonic.saturating_sub(self.monotonic) * CORRECT_RATE / self.rate
+        self.since
+            + scale(
+                monotonic.saturating_sub(self.monotonic),
+                CORRECT_RATE,
+                self.rate,
+            )
     }
 
     /// Returns the clock whose monotonic clock advances `rate` ms in 1,000 ms from `now` on.
@@ -96,6 +101,14 @@ impl Clock {
             calendar_shift_seconds: self.calendar_shift_seconds,
             ..Self::CORRECT
         }
+    }
+}
+
+/// Multiplies a time by a fraction. Most clocks are correct, and need no division.
+fn scale(time: Duration, numerator: u32, denominator: u32) -> Duration {
+    match numerator == denominator {
+        true => time,
+        false => time * numerator / denominator,
     }
 }
 

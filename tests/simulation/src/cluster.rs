@@ -10,7 +10,7 @@ use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::checks::history_recorder::HistoryRecorder;
-use crate::member::{Identity, Member};
+use crate::member::{Member, MemberConfig};
 use crate::network::Address;
 use crate::panics;
 use crate::world::World;
@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
     /// The addresses of the initial members.
     addresses: Range<Address>,
     /// All members of the cluster, from their addition until their removal.
-    identities: BTreeMap<Address, Identity>,
+    configs: BTreeMap<Address, MemberConfig>,
     /// The members that were started and not killed.
     members: BTreeMap<Address, Member>,
 }
@@ -43,17 +43,17 @@ impl Cluster {
             history: HistoryRecorder::default(),
             changing: None,
             addresses: 1..members + 1,
-            identities: BTreeMap::new(),
+            configs: BTreeMap::new(),
             members: BTreeMap::new(),
         };
         let ids: BTreeMap<_, _> = cluster.addresses().map(|at| (at, at as u64)).collect();
         for (&address, &id) in &ids {
-            let identity = Identity {
+            let config = MemberConfig {
                 id,
                 joins: false,
                 members: ids.clone(),
             };
-            cluster.identities.insert(address, identity);
+            cluster.configs.insert(address, config);
             cluster.start_member(address)?;
         }
         Ok(cluster)
@@ -72,7 +72,7 @@ impl Cluster {
 
     /// Returns the id of a member, unless it was not added or was removed.
     pub(crate) fn id(&self, address: Address) -> Option<u64> {
-        self.identities.get(&address).map(|identity| identity.id)
+        self.configs.get(&address).map(|config| config.id)
     }
 
     /// Returns a member, unless it does not run.
@@ -82,11 +82,11 @@ impl Cluster {
 
     /// Starts a member with the files that it has, unless it runs or was removed.
     pub(crate) fn start_member(&mut self, address: Address) -> Result<()> {
-        let identity = self.identities.get(&address).cloned();
-        if let Some(identity) = identity.filter(|_| self.member(address).is_none()) {
+        let config = self.configs.get(&address).cloned();
+        if let Some(config) = config.filter(|_| self.member(address).is_none()) {
             let runtime = self.world.start(address)?;
             let process = (&self.world.network, &runtime);
-            let member = Member::start(process, address, identity, World::directory(address));
+            let member = Member::start(process, address, config, World::directory(address));
             self.members.insert(address, member);
         }
         Ok(())
@@ -100,19 +100,19 @@ impl Cluster {
 
     /// Starts the member that was added as `id`.
     pub(crate) fn start_added_member(&mut self, address: Address, id: u64) -> Result<()> {
-        let others = self.identities.iter().map(|(at, other)| (*at, other.id));
-        let identity = Identity {
+        let others = self.configs.iter().map(|(at, other)| (*at, other.id));
+        let config = MemberConfig {
             id,
             joins: true,
             members: others.chain([(address, id)]).collect(),
         };
-        self.identities.insert(address, identity);
+        self.configs.insert(address, config);
         self.start_member(address)
     }
 
     /// Ends the member that was removed, and deletes its files.
     pub(crate) fn delete_removed_member(&mut self, address: Address) -> Result<()> {
-        self.identities.remove(&address);
+        self.configs.remove(&address);
         self.kill_member(address, false)?;
         self.world.replace_disk(address)
     }

@@ -26,7 +26,7 @@ use files::Files;
 
 /// The maximum time that a sync takes on a disk that is not slow. After this time, each sync notices a failure.
 pub(crate) const MAX_SYNC_TIME: Duration = Duration::from_millis(20);
-const USUAL_SYNC_TIME: Duration = Duration::from_millis(2);
+const USUAL_SYNC_TIME: Duration = Duration::from_millis(4);
 /// One of so many syncs takes longer.
 const SLOW_SYNC_INTERVAL: u32 = 20;
 
@@ -66,11 +66,14 @@ fn with_disk<T>(process: &str, work: impl FnOnce(&mut Disk) -> T) -> Option<T> {
     DISKS.with_borrow_mut(|disks| disks.get_mut(process).map(work))
 }
 
-/// Gives a process an empty disk without faults.
+/// Gives a process an empty disk, which is as slow as the previous one.
 pub(crate) fn create(process: &'static str) -> Result<()> {
     let disk = Disk {
         files: Files::create(process.as_ref())?,
-        faults: DiskFaults::default(),
+        faults: DiskFaults {
+            sync_delay: faults(process).sync_delay,
+            ..DiskFaults::default()
+        },
     };
     DISKS.with_borrow_mut(|disks| disks.insert(process, disk));
     Ok(())

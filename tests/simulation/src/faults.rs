@@ -14,7 +14,7 @@ use anyhow::{Result, ensure};
 use crate::cluster::Cluster;
 use crate::disk::DiskFaults;
 use crate::story;
-pub(crate) use generation::{begin_at_first_start, generate};
+pub(crate) use generation::{generate, is_from_first_start};
 use membership::MembershipChange;
 pub(crate) use plan::Fault;
 use plan::Kind;
@@ -66,11 +66,7 @@ impl Faults {
             self.run_until(cluster, begin + Duration::from_millis(at))?;
             match (begins, fault.disk_steps()) {
                 (true, None) => self.begin(cluster, fault)?,
-                (true, steps) => {
-                    let fail = |disk: &mut DiskFaults| disk.steps_until_failure = steps;
-                    cluster.world.change_disk(fault.member, fail);
-                    self.waiting.push(fault);
-                }
+                (true, Some(_)) => self.waiting.push(fault),
                 (false, _) => self.end(cluster, fault)?,
             }
         }
@@ -89,6 +85,12 @@ impl Faults {
 
     fn run_until(&mut self, cluster: &mut Cluster, end: Duration) -> Result<()> {
         while cluster.world.elapsed() < end {
+            for fault in &self.waiting {
+                // The count begins again if the member has got a new disk.
+                cluster.world.change_disk(fault.member, |disk| {
+                    disk.steps_until_failure = disk.steps_until_failure.or(fault.disk_steps());
+                });
+            }
             let left = end - cluster.world.elapsed();
             cluster.world.run(left.min(POLL_INTERVAL));
             let has_failed = |fault: &mut Fault| cluster.world.disk(fault.member).has_failed();

@@ -32,11 +32,16 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Parser;
 use tracing::Level;
 
+use clients::ClientKind;
 use faults::Fault;
 use seeds::Seeds;
 use simulation::{Bug, Plan, Summary, simulate};
 use trace::Log;
 use trial::Trial;
+
+/// The allocator of members, which is also faster than glibc's.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A simulation that takes longer in real time has an endless loop in which no simulated time passes.
 const REAL_TIME_LIMIT: Duration = Duration::from_secs(600);
@@ -59,6 +64,9 @@ struct Arguments {
     /// Number of members; by default, the seed selects one, three or five
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9))]
     members: Option<u8>,
+    /// Kinds of clients, separated by commas; by default, the seed selects them
+    #[arg(long, value_name = "KINDS", value_delimiter = ',')]
+    clients: Option<Vec<ClientKind>>,
     /// Adds faults that follow from the seed: members are killed, messages do not arrive, disks are full, ...
     #[arg(long)]
     faults: bool,
@@ -97,14 +105,16 @@ impl Arguments {
             }
             None => Vec::new(),
         };
+        let clients = self.clients.clone();
         let are_generated = self.faults && self.fault_list.is_none();
         Trial {
             seed,
             members,
             seconds: self.seconds,
+            clients: clients.unwrap_or_else(|| clients::select(seed)),
             faults,
             from_first_start: self.from_first_start
-                || (are_generated && faults::begin_at_first_start(seed)),
+                || (are_generated && faults::is_from_first_start(seed)),
             bug: self.bug,
         }
     }
@@ -193,6 +203,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         seed,
         members,
         time: Duration::from_secs(trial.seconds),
+        clients: trial.clients.leak(),
         faults: trial.faults.leak(),
         from_first_start: trial.from_first_start,
         bug: trial.bug,

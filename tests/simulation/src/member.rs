@@ -36,7 +36,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(7);
 
 /// What a member knows about its cluster at its first start.
 #[derive(Clone, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct MemberConfig {
     pub(crate) id: u64,
     /// Whether the member was added to a running cluster.
     pub(crate) joins: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Identity {
 /// Why a member does not run.
 #[derive(Clone, Debug)]
 pub(crate) enum MemberFailure {
-    /// It did not start, because it was removed from its cluster.
+    /// It has learned that it was removed from its cluster, at its start or later.
     Removed,
     Other(String),
 }
@@ -85,7 +85,7 @@ impl Member {
     pub(crate) fn start(
         (network, runtime): (&Network, &Handle),
         address: Address,
-        identity: Identity,
+        config: MemberConfig,
         directory: &Path,
     ) -> Self {
         let member = Self {
@@ -99,9 +99,8 @@ impl Member {
         };
         let (started, network) = (member.clone(), network.clone());
         runtime.spawn(async move {
-            if let Err(error) = started.run(&network, &identity, &location).await {
-                *started.failure.lock() = Some(error.into());
-            }
+            let ended = started.run(&network, &config, &location).await;
+            *started.failure.lock() = Some(ended.unwrap_or_else(MemberFailure::from));
         });
         member
     }
@@ -121,34 +120,40 @@ impl Member {
         self.failure.lock().clone()
     }
 
-    async fn run(&self, network: &Network, identity: &Identity, location: &Location) -> Result<()> {
+    async fn run(
+        &self,
+        network: &Network,
+        config: &MemberConfig,
+        location: &Location,
+    ) -> Result<MemberFailure> {
         let directory = DataDirectory::open(location)?;
-        let options = options(network, self.address, identity, &directory);
+        let options = options(network, self.address, config, &directory);
         let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await?;
         directory.record_log_path()?;
         *self.node.lock() = Some(node.clone());
         serve_members(network, self.address, &node);
+        let serve = async {
+            node.wait_ready(&name, &client_urls).await;
+            self.serve(network, &node).await
+        };
         tokio::select! {
-            () = node.wait_ready(&name, &client_urls) => {}
+            () = node.wait_removed() => Ok(MemberFailure::Removed),
             failure = node.wait_failed() => bail!("{failure:?}"),
+            Err(error) = serve => Err(error),
         }
+    }
+
+    /// Serves clients until a metric exceeds its limit.
+    async fn serve(&self, network: &Network, node: &Node) -> Result<()> {
         let registry = Registry::new();
         let api = ClientApi::new(node.clone(), api_options(registry.clone()))?;
         serve_clients(network, self.address, api);
         *self.is_ready.lock() = true;
-        tokio::select! {
-            failure = node.wait_failed() => bail!("{failure:?}"),
-            checked = check_metrics(&registry) => checked,
+        loop {
+            sleep(METRICS_INTERVAL).await;
+            metrics::check(&registry.gather())?;
         }
-    }
-}
-
-/// Returns an error as soon as a metric exceeds its limit.
-async fn check_metrics(registry: &Registry) -> Result<()> {
-    loop {
-        sleep(METRICS_INTERVAL).await;
-        metrics::check(&registry.gather())?;
     }
 }
 
@@ -221,7 +226,7 @@ fn api_options(registry: Registry) -> metastore_api::Options {
 fn options(
     network: &Network,
     address: Address,
-    identity: &Identity,
+    config: &MemberConfig,
     directory: &DataDirectory,
 ) -> Options {
     let network = network.clone();
@@ -231,17 +236,17 @@ fn options(
         peer_urls: vec![peer_url(at)],
     };
     Options {
-        member_id: identity.id,
+        member_id: config.id,
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],
-        joins: identity.joins,
+        joins: config.joins,
         force_new: false,
         member_rules: MemberRules {
             strict: true,
             learners_max: 1,
         },
-        initial_members: identity.members.iter().map(member).collect(),
+        initial_members: config.members.iter().map(member).collect(),
         state_directory: directory.state().to_owned(),
         log_directory: directory.log().to_owned(),
         engine: Kind::Memory,

@@ -22,9 +22,9 @@ use pipe::Pipe;
 pub(crate) use pipe::Stream;
 
 /// The minimum time between sending and receiving a message.
-pub(crate) const MIN_DELAY: Duration = Duration::from_millis(2);
+pub(crate) const MIN_DELAY: Duration = Duration::from_millis(4);
 /// The maximum time for most messages.
-const USUAL_DELAY: Duration = Duration::from_millis(5);
+const USUAL_DELAY: Duration = Duration::from_millis(7);
 /// One of so many messages is lost once, and needs another [`RESEND_DELAY`].
 const LOSS_INTERVAL: u32 = 1_000;
 const RESEND_DELAY: Duration = Duration::from_millis(200);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use parking_lot::Mutex;
 
+use crate::system_calls::processor_time;
 use crate::trial::Trial;
 
 /// The result of each simulation is only printed for so many seeds.
@@ -119,7 +120,6 @@ pub(crate) fn run(
         Ok(())
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    let begin = Instant::now();
     thread::scope(|scope| -> Result<()> {
         let threads: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
         for thread in threads {
@@ -134,7 +134,7 @@ pub(crate) fn run(
         faults,
         responses,
     } = totals.into_inner();
-    let speed = seconds / begin.elapsed().as_secs_f64() / cores as f64;
+    let speed = seconds / processor_time().as_secs_f64();
     println!(
         "soak: {simulations} simulations without an error: {:.1} hours of a cluster, {speed:.0} in an hour of a core, {faults} faults, {responses} responses",
         seconds / 3_600.0

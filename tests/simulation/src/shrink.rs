@@ -57,6 +57,7 @@ fn shrink(trial: &Trial, kind: &str) -> io::Result<Option<Trial>> {
         search.remove_faults()?;
         search.reduce_time()?;
         search.remove_members()?;
+        search.remove_clients()?;
         if search.smallest == before {
             return Ok(Some(before));
         }
@@ -124,6 +125,17 @@ impl Search<'_> {
             smaller.faults.retain(|fault| fault.fits(members));
             if self.accept(smaller)? {
                 break;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_clients(&mut self) -> io::Result<()> {
+        for kind in self.smallest.clients.clone() {
+            let mut smaller = self.smallest.clone();
+            smaller.clients.retain(|other| *other != kind);
+            if !smaller.clients.is_empty() {
+                self.accept(smaller)?;
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use metastore_node::Node;
 use parking_lot::Mutex;
 
 use crate::checks::Conditions;
-use crate::clients::{CLIENTS, Clients, probe};
+use crate::clients::{CLIENTS, ClientKind, Clients, probe};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::member::{ELECTION, Member};
@@ -37,6 +37,7 @@ pub(crate) struct Plan {
     pub(crate) members: usize,
     /// How long clients send requests.
     pub(crate) time: Duration,
+    pub(crate) clients: &'static [ClientKind],
     pub(crate) faults: &'static [Fault],
     /// Whether clients and faults begin before the members have formed a cluster.
     pub(crate) from_first_start: bool,
@@ -71,9 +72,10 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     let mut faults = Faults::new(plan.faults);
     faults.run(&mut cluster, plan.time)?;
     wait_served(&mut cluster)?;
-    faults.finish(&mut cluster)?;
-    // The last member that was replaced may still be starting.
-    cluster.wait_ready(RECOVERY_LIMIT)?;
+    if cluster.changing.is_some() {
+        faults.finish(&mut cluster)?;
+        wait_served(&mut cluster)?;
+    }
     let mut conditions = Conditions::default();
     if !plan.faults.is_empty() {
         conditions.faults_ended = cluster.world.elapsed();
@@ -106,20 +108,18 @@ fn start_clients(cluster: &Cluster, plan: Plan) -> Result<Clients> {
     let reads_stale_data = plan.bug == Some(Bug::StaleReads);
     let network = &cluster.world.network;
     Ok(Clients::start(
-        network,
-        runtime,
+        (network, runtime),
         plan.members,
+        plan.clients,
         reads_stale_data,
     ))
 }
 
-/// Waits until each member has executed a write and a read. Learners do not execute them.
+/// Waits until each member has executed a write and a read.
 fn wait_served(cluster: &mut Cluster) -> Result<()> {
     let end = cluster.world.elapsed() + RECOVERY_LIMIT;
     cluster.wait_ready(RECOVERY_LIMIT)?;
-    let is_voter = |member: &Member| member.node().is_some_and(|node| !node.status().is_learner);
-    let mut members = cluster.members();
-    members.retain(is_voter);
+    let members = cluster.members();
     let runtime = cluster.world.runtime(CLIENTS)?;
     let start = |member: &Member| probe::start(&cluster.world.network, runtime, member.address);
     let probes: Vec<_> = members.iter().map(start).collect();

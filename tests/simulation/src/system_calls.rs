@@ -2,7 +2,8 @@
 //!
 //! This program defines the functions of libc that return the time and random bytes, and change files. So everything
 //! on the thread uses them, also std, tokio and openraft: the order of the elements of a `HashMap`, for example, follows
-//! from the seed. Other threads still call the kernel, except for the free space of a disk.
+//! from the seed. Other threads still call the kernel, except for the free space of a disk. So does the allocator for its
+//! clock.
 
 #![allow(unsafe_code)]
 
@@ -19,6 +20,13 @@ use crate::clock;
 const FIRST_UPTIME: Duration = Duration::from_secs(1_000);
 /// The time of the system's start since 1970: a day in 2026.
 const BOOT_TIME: Duration = Duration::from_secs(1_780_000_000);
+
+/// The clocks that are not simulated. Only the allocator reads the coarse one, and it must not call tokio.
+const REAL_CLOCKS: [clockid_t; 3] = [
+    libc::CLOCK_PROCESS_CPUTIME_ID,
+    libc::CLOCK_THREAD_CPUTIME_ID,
+    libc::CLOCK_MONOTONIC_COARSE,
+];
 
 thread_local! {
     /// The time since the system's start outside of any runtime; none on threads without a simulation.
@@ -48,15 +56,20 @@ pub(crate) fn set_elapsed(elapsed: Duration) {
     UPTIME.set(Some(FIRST_UPTIME + elapsed));
 }
 
-/// Returns the processor time of this program.
+/// Returns the processor time of this program, and of its children that have ended.
 pub(crate) fn processor_time() -> Duration {
-    let mut time = timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
+    let time_of = |processes| {
+        // SAFETY: all fields are numbers.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: the pointer is valid.
+        unsafe { libc::getrusage(processes, &raw mut usage) };
+        [usage.ru_utime, usage.ru_stime].map(|time| {
+            let micros = Duration::from_micros(time.tv_usec.unsigned_abs());
+            Duration::from_secs(time.tv_sec.unsigned_abs()) + micros
+        })
     };
-    // SAFETY: the pointer is valid.
-    unsafe { clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
+    let times = [libc::RUSAGE_SELF, libc::RUSAGE_CHILDREN].map(time_of);
+    times.into_iter().flatten().sum()
 }
 
 /// Returns the time since the beginning of the simulation, by the clock of the running process.
@@ -100,12 +113,8 @@ fn next_random() -> u64 {
 /// `time` must point to a writable value.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
-    let is_cpu_time = [
-        libc::CLOCK_PROCESS_CPUTIME_ID,
-        libc::CLOCK_THREAD_CPUTIME_ID,
-    ];
-    let uptime = uptime().filter(|_| !is_cpu_time.contains(&clock));
-    let Some(uptime) = uptime else {
+    let uptime = (!REAL_CLOCKS.contains(&clock)).then(uptime);
+    let Some(uptime) = uptime.flatten() else {
         // SAFETY: the caller fulfils the conditions of the system call.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) as c_int };
     };

@@ -3,8 +3,9 @@
 use std::io;
 use std::process::{Command, Stdio};
 
-use clap::ValueEnum as _;
+use clap::ValueEnum;
 
+use crate::clients::ClientKind;
 use crate::faults::Fault;
 use crate::simulation::Bug;
 
@@ -17,6 +18,8 @@ pub(crate) struct Trial {
     pub(crate) seed: u64,
     pub(crate) members: usize,
     pub(crate) seconds: u64,
+    /// At least one kind.
+    pub(crate) clients: Vec<ClientKind>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) from_first_start: bool,
     pub(crate) bug: Option<Bug>,
@@ -25,10 +28,12 @@ pub(crate) struct Trial {
 impl Trial {
     /// Returns the arguments with which this program repeats the simulation.
     pub(crate) fn arguments(&self) -> Vec<String> {
+        let clients: Vec<String> = self.clients.iter().map(value_name).collect();
         let mut arguments = vec![
             format!("--seed={}", self.seed),
             format!("--members={}", self.members),
             format!("--seconds={}", self.seconds),
+            format!("--clients={}", clients.join(",")),
         ];
         if !self.faults.is_empty() {
             let faults: Vec<String> = self.faults.iter().map(ToString::to_string).collect();
@@ -37,8 +42,8 @@ impl Trial {
         if self.from_first_start {
             arguments.push("--from-first-start".to_owned());
         }
-        if let Some(bug) = self.bug.and_then(|bug| bug.to_possible_value()) {
-            arguments.push(format!("--bug={}", bug.get_name()));
+        if let Some(bug) = &self.bug {
+            arguments.push(format!("--bug={}", value_name(bug)));
         }
         arguments
     }
@@ -68,6 +73,12 @@ impl Trial {
         let errors = String::from_utf8_lossy(&ended.stderr);
         Ok(Err(format!("{result}{errors}")))
     }
+}
+
+/// Returns a value as it is written on the command line.
+fn value_name(value: &impl ValueEnum) -> String {
+    let value = value.to_possible_value();
+    value.map_or_else(String::new, |value| value.get_name().to_owned())
 }
 
 /// Returns the kind of the error in the output of a failed simulation: its first words without numbers, or the place of

@@ -16,7 +16,7 @@ fn a_member_that_is_killed_at_any_moment_of_its_start_can_start_again() {
     const STOPPED_MILLIS: u64 = 50;
     let mut faults = Vec::new();
     let mut begin = 1_000;
-    for running_millis in (2..100).step_by(2) {
+    for running_millis in (4..200).step_by(4) {
         faults.push(format!("kill:1:0@{begin}..{}", begin + STOPPED_MILLIS));
         begin += STOPPED_MILLIS + running_millis;
     }

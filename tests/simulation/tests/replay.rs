@@ -29,6 +29,9 @@ fn the_same_seed_does_the_same() {
         let [first, again, other] =
             ["7", "7", "8"].map(|seed| trace(&[&arguments[..], &[seed]].concat()));
         assert_eq!(first, again, "{members} members");
+        // This seed has faults during the first start.
+        let other_again = trace(&[&arguments[..], &["8"]].concat());
+        assert_eq!(other, other_again, "{members} members");
         assert_ne!(first, other, "{members} members");
         let with_story = trace(&[&arguments[..], &["7", "--story"]].concat());
         assert_eq!(first, with_story, "{members} members");

@@ -30,6 +30,7 @@ fn the_smallest_failure_can_be_repeated() {
         panic!("two commands are expected: {report}");
     };
     assert!(smallest.len() <= first.len(), "{report}");
+    assert!(smallest.contains("--clients=registers "), "{report}");
     let (ended, error) = run(smallest.split(' ').skip(1));
     assert!(!ended.status.success(), "{smallest}");
     assert!(error.contains("is not linearizable"), "{error}");

@@ -20,6 +20,8 @@ pub(crate) struct Watch {
     pub(crate) next: i64,
     /// The compacted revision because of which a member ended the watch; 0 if none did.
     pub(crate) compacted: i64,
+    /// Whether another watch on the same stream has received events after its end.
+    pub(crate) has_events_after_cancel: bool,
     pub(crate) responses: Vec<Received>,
 }
 
@@ -52,6 +54,10 @@ impl Watch {
 /// Fails if a guarantee was violated. Revisions before the history are not compared with it.
 pub(crate) fn check(watch: &Watch, history: &StoreHistory) -> Result<()> {
     check_order(watch)?;
+    ensure!(
+        !watch.has_events_after_cancel,
+        "received events of a cancelled watch"
+    );
     ensure!(
         watch.compacted == 0 || watch.next < watch.compacted,
         "received the end of a watch from revision {} on, because {} is compacted",
@@ -146,6 +152,17 @@ mod tests {
         let history = StoreHistory::new(1, Vec::new(), events());
         let error = check(&watch, &history).err();
         error.map(|error| error.to_string())
+    }
+
+    #[test]
+    fn events_of_a_cancelled_watch_are_found() {
+        let watch = Watch {
+            has_events_after_cancel: true,
+            ..Watch::default()
+        };
+        let history = StoreHistory::new(1, Vec::new(), events());
+        let error = check(&watch, &history).expect_err("a violation");
+        assert_eq!(error.to_string(), "received events of a cancelled watch");
     }
 
     #[test]

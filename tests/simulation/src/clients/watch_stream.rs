@@ -6,7 +6,8 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
-    RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    RangeRequest, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
+    WatchResponse,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -20,6 +21,9 @@ use crate::checks::watches::{Received, Watch};
 
 /// The client closes its connection after at most this time, even without faults.
 const MAX_SECONDS: u64 = 20;
+/// The id of the second watch that some streams have. It begins up to so many revisions earlier, and is cancelled soon.
+const SECOND_ID: i64 = 1_000;
+const SECOND_MAX_REVISIONS: i64 = 100;
 
 /// Why a watch has ended.
 pub(super) enum End {
@@ -57,6 +61,7 @@ async fn receive(
     let (requests, mut responses) = open(endpoints, create).await?;
     let seconds = rand::random_range(1..=MAX_SECONDS);
     let end = Instant::now() + Duration::from_secs(seconds);
+    let mut has_second_ended = false;
     loop {
         let response = tokio::select! {
             response = responses.message() => response?,
@@ -76,6 +81,18 @@ async fn receive(
             }
         };
         let response = response.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+        if response.watch_id == SECOND_ID {
+            watch.has_events_after_cancel |= has_second_ended && !response.events.is_empty();
+            has_second_ended |= response.canceled;
+            if !has_second_ended && rand::random() {
+                let cancel = WatchCancelRequest {
+                    watch_id: SECOND_ID,
+                };
+                // If other requests are still queued, the watch is cancelled later.
+                let _ = requests.try_send(request(RequestUnion::CancelRequest(cancel)));
+            }
+            continue;
+        }
         let revision = response.header.map_or(0, |header| header.revision);
         if response.canceled {
             return match response.compact_revision {
@@ -101,8 +118,16 @@ async fn open(
     endpoints: &Endpoints,
     create: WatchCreateRequest,
 ) -> Result<(mpsc::Sender<WatchRequest>, Streaming<WatchResponse>), Status> {
-    let (requests, outgoing) = mpsc::channel(2);
-    // The new channel has space for both.
+    let (requests, outgoing) = mpsc::channel(3);
+    // The new channel has space for all requests.
+    if create.start_revision > SECOND_MAX_REVISIONS && rand::random() {
+        let second = WatchCreateRequest {
+            watch_id: SECOND_ID,
+            start_revision: create.start_revision - rand::random_range(0..SECOND_MAX_REVISIONS),
+            ..create.clone()
+        };
+        let _ = requests.try_send(request(RequestUnion::CreateRequest(second)));
+    }
     let _ = requests.try_send(request(RequestUnion::CreateRequest(create)));
     let _ = requests.try_send(request(progress_request()));
     let mut stream = Request::new(ReceiverStream::new(outgoing));

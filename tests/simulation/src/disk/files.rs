@@ -115,7 +115,7 @@ impl Files {
         bytes: &[u8],
     ) -> io::Result<bool> {
         let content = self.model.content(self.number(fstat(file)?.st_ino)?);
-        Ok(content.is_some_and(|content| content.read(offset, bytes.len()) == bytes))
+        Ok(content.is_some_and(|content| content.contains(offset, bytes)))
     }
 
     /// Applies a change to the model. Returns whether it affects a directory.

@@ -23,9 +23,9 @@ const INTERRUPTION_MILLIS: u64 = 1_500;
 const SLOW_SNAPSHOT_MILLIS: u64 = 8_000;
 /// About how many steps on the disk a member needs for a flush, and for its first start or a snapshot.
 const FLUSH_STEPS: i64 = 6;
-const SNAPSHOT_STEPS: i64 = 30;
+const NEW_STATE_STEPS: i64 = 30;
 /// The faults of a member that joins or is replaced.
-const JOINING_KINDS: [Kind; 7] = [
+const NEW_MEMBER_KINDS: [Kind; 7] = [
     Kind::Kill,
     Kind::PowerFailure,
     Kind::Freeze,
@@ -36,7 +36,7 @@ const JOINING_KINDS: [Kind; 7] = [
 ];
 
 /// Returns whether the faults of a seed begin with the first start of the members, before they have formed a cluster.
-pub(crate) fn begin_at_first_start(seed: u64) -> bool {
+pub(crate) fn is_from_first_start(seed: u64) -> bool {
     seed.is_multiple_of(4)
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn generate(seed: u64, members: usize, time: Duration) -> Vec<Fault> 
         limit: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         faults: Vec::new(),
     };
-    if begin_at_first_start(seed) {
+    if is_from_first_start(seed) {
         generator.add_first_crashes();
     }
     let kinds = generator.select_kinds();
@@ -191,7 +191,7 @@ impl Generator {
                 self.add_crash(fault.member, fault.end, FLUSH_STEPS);
             }
             // The member needs a snapshot now, whose transfer or installation is interrupted.
-            (Kind::Lag, 0 | 1) => self.add_crash(fault.member, fault.end, SNAPSHOT_STEPS),
+            (Kind::Lag, 0 | 1) => self.add_crash(fault.member, fault.end, NEW_STATE_STEPS),
             (Kind::Lag, 2) => self.add_after(fault, &[Kind::Reset], INTERRUPTION_MILLIS),
             (Kind::Lag, _) => {
                 self.add_after(fault, &[Kind::Reset, Kind::SlowDisk], SLOW_SNAPSHOT_MILLIS);
@@ -203,8 +203,8 @@ impl Generator {
                     self.add(Fault { value, ..fault });
                 }
             }
-            (Kind::Join, _) => self.add_joining_faults(self.members + 1, fault),
-            (Kind::Replace, _) => self.add_joining_faults(fault.member, fault),
+            (Kind::Join, _) => self.add_new_member_faults(self.members + 1, fault),
+            (Kind::Replace, _) => self.add_new_member_faults(fault.member, fault),
             _ => {}
         }
     }
@@ -234,18 +234,18 @@ impl Generator {
     fn add_first_crashes(&mut self) {
         for member in 1..=self.members {
             if self.random.random() {
-                self.add_crash(member, 0, SNAPSHOT_STEPS);
+                self.add_crash(member, 0, NEW_STATE_STEPS);
             }
         }
     }
 
-    fn add_joining_faults(&mut self, member: Address, join: Fault) {
+    fn add_new_member_faults(&mut self, member: Address, change: Fault) {
         if self.random.random() {
-            self.add_crash(member, join.begin, SNAPSHOT_STEPS);
+            self.add_crash(member, change.begin, NEW_STATE_STEPS);
         }
         for _ in 0..self.random.random_range(0..3) {
-            let kind = self.select(&JOINING_KINDS);
-            let begin = self.random.random_range(join.begin..=join.end);
+            let kind = self.select(&NEW_MEMBER_KINDS);
+            let begin = self.random.random_range(change.begin..=change.end);
             let fault = self.new_fault(kind, member, begin);
             self.add(fault);
         }
@@ -280,7 +280,7 @@ mod tests {
         for kind in Kind::value_variants() {
             assert!(faults.iter().any(|fault| fault.kind == *kind), "{kind:?}");
         }
-        for kind in JOINING_KINDS {
+        for kind in NEW_MEMBER_KINDS {
             let mut joining = faults.iter().filter(|fault| fault.member == 4);
             assert!(joining.any(|fault| fault.kind == kind), "{kind:?}");
         }

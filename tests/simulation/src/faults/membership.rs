@@ -1,7 +1,7 @@
 //! Changes of the members: one joins the cluster for a while, or an initial one is replaced.
 //!
 //! Any member executes the requests, as `server/api` does for a user. Each one is repeated until it succeeds. A member is
-//! killed as soon as its removal has a response.
+//! killed as soon as it learns of its removal, or the removal has a response.
 
 use anyhow::{Result, bail};
 use metastore_node::{Error, Node};
@@ -70,6 +70,14 @@ impl MembershipChange {
 
     /// Handles the response to the last request, and sends the next one. Must be called regularly.
     pub(crate) fn advance(&mut self, cluster: &mut Cluster) -> Result<()> {
+        match cluster.member(self.address).and_then(Member::failure) {
+            // The member can also start again between its removal and the response.
+            Some(MemberFailure::Removed) if self.remaining.first() == Some(&Step::Remove) => {
+                cluster.kill_member(self.address, false)?;
+            }
+            Some(failure) => bail!("member{} has failed: {failure}", self.address),
+            None => {}
+        }
         if let Some(response) = &mut self.response {
             match response.try_recv() {
                 Err(TryRecvError::Empty) => return Ok(()),
@@ -85,12 +93,6 @@ impl MembershipChange {
             cluster.changing = None;
             return Ok(());
         };
-        match cluster.member(self.address).and_then(Member::failure) {
-            // The member can start again between its removal and the response.
-            Some(MemberFailure::Removed) if step == Step::Remove => {}
-            Some(failure) => bail!("member{} has failed: {failure}", self.address),
-            None => {}
-        }
         self.request(step, cluster)
     }
 

@@ -144,7 +144,8 @@ unsafe extern "C" fn pwrite64(
     let file = unsafe { BorrowedFd::borrow_raw(file) };
     let offset = offset.cast_unsigned();
     // Members fill new segments with zeros, which the allocated file contains already.
-    let is_unchanged = || disk::contains(file, offset, bytes).unwrap_or(false);
+    let is_unchanged =
+        || bytes.starts_with(&[0; 8]) && disk::contains(file, offset, bytes).unwrap_or(false);
     if is_simulated() && disk::check_works().is_ok() && is_unchanged() {
         return length as ssize_t;
     }
