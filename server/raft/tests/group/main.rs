@@ -9,4 +9,5 @@ mod member_removal;
 mod network;
 mod partition;
 mod slow_entry;
+mod snapshot_transfer;
 mod terms;

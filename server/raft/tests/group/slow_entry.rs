@@ -16,11 +16,11 @@ use crate::member::{Member, until, within};
 use crate::network::Network;
 
 /// How long a read is observed that must wait.
-const WAIT: Duration = Duration::from_millis(300);
+pub(crate) const WAIT: Duration = Duration::from_millis(300);
 
 /// Keeps a member from finishing a deletion.
 #[derive(Default)]
-struct Gate {
+pub(crate) struct Gate {
     state: Mutex<GateState>,
     changed: Condvar,
 }
@@ -36,7 +36,7 @@ impl Gate {
         self.state.lock().is_reached
     }
 
-    fn open(&self) {
+    pub(crate) fn open(&self) {
         self.state.lock().is_open = true;
         self.changed.notify_all();
     }
@@ -73,8 +73,9 @@ async fn delete_all(raft: RaftNode) -> Result<(), ProposeError> {
 }
 
 /// Members that are applying a deletion.
-struct DeletingMembers {
-    members: Vec<(Member, Arc<Gate>)>,
+pub(crate) struct DeletingMembers {
+    pub(crate) network: Network,
+    pub(crate) members: Vec<(Member, Arc<Gate>)>,
     /// The response to the client of the first member.
     response: JoinHandle<Result<(), ProposeError>>,
     _directory: TempDir,
@@ -82,7 +83,7 @@ struct DeletingMembers {
 
 /// Starts members of which each has caught up, and lets the first one delete all keys. Returns when all members are
 /// applying the deletion.
-async fn start_deletion(ids: &[u64]) -> DeletingMembers {
+pub(crate) async fn start_deletion(ids: &[u64]) -> DeletingMembers {
     let temp_dir = tempfile::tempdir().expect("a directory");
     let (network, mut members) = (Network::new(), Vec::new());
     for &id in ids {
@@ -108,6 +109,7 @@ async fn start_deletion(ids: &[u64]) -> DeletingMembers {
     })
     .await;
     DeletingMembers {
+        network,
         members,
         response,
         _directory: temp_dir,
