@@ -51,13 +51,10 @@ fn a_disk_can_fail_at_any_step_of_a_purge() {
 #[test]
 fn a_leader_that_regains_its_quorum_does_not_renew_a_lease_that_it_is_revoking() {
     simulate(&[
-        "--seed=529",
+        "--seed=735",
         "--members=3",
-        "--seconds=39",
-        "--fault-list=transfer:3:0@23..23,cut:3:2@83..5580,power-failure:3:0@1722..2939,cut:1:2@3859..6253",
-        "--fault-list=cut:3:1@6510..9876,isolate:1:0@10112..16512,clock-rate:1:1050@11316..11491,transfer:3:0@11613..11613",
-        "--fault-list=lag:1:0@16630..24290,cut:1:3@24039..31184,cut:1:2@24039..31184,power-failure:1:11@24290..25790",
-        "--fault-list=clock-rate:3:990@24378..27745,cut:3:2@31152..32194,cut:3:1@31152..32194,cut:3:2@32202..38030",
-        "--fault-list=isolate:1:0@36403..38338",
+        "--seconds=8",
+        "--clients=registers,leases",
+        "--fault-list=suspend:3:0@262..7960,cut:2:1@2458..7903",
     ]);
 }
