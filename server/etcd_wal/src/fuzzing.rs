@@ -105,12 +105,11 @@ fn generate() -> Vec<Vec<u8>> {
     second.message(kind::SNAPSHOT, &snapshot);
     // Replaces an entry that was not committed.
     second.message(kind::ENTRY, &entry(2, 3, Vec::new()));
-    second.message(kind::ENTRY, &member_change(4, change::ADD_LEARNER));
-    second.message(kind::ENTRY, &member_change(5, change::REMOVE));
+    second.message(kind::ENTRY, &add_learner(4));
     let state = HardState {
         term: 2,
         vote: 7,
-        commit: 5,
+        commit: 4,
     };
     second.message(kind::STATE, &state);
     let single = join_parts(&[first.bytes()]);
@@ -136,8 +135,11 @@ fn entry(term: u64, index: u64, data: Vec<u8>) -> RaftEntry {
     }
 }
 
-fn member_change(index: u64, kind: i32) -> RaftEntry {
-    let change = ConfChange { kind, member_id: 9 };
+fn add_learner(index: u64) -> RaftEntry {
+    let change = ConfChange {
+        kind: change::ADD_LEARNER,
+        member_id: 9,
+    };
     let context = ChangeContext {
         member: r#"{"id":9,"peerURLs":["http://a:2380"],"isLearner":true}"#.into(),
     };
