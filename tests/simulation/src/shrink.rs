@@ -54,10 +54,11 @@ fn shrink(trial: &Trial, kind: &str) -> io::Result<Option<Trial>> {
     }
     loop {
         let before = search.smallest.clone();
+        // Other clients change the timing, which the errors of short simulations depend on most.
+        search.remove_clients()?;
         search.remove_faults()?;
         search.reduce_time()?;
         search.remove_members()?;
-        search.remove_clients()?;
         if search.smallest == before {
             return Ok(Some(before));
         }
