@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::put;
-use metastore_conformance::{Setup, check, check_with, expect};
+use metastore_conformance::{Session, Setup, check, check_with, expect};
 use metastore_harness::{TlsClientOptions, get_over_http2, get_over_tls};
 
 #[test]
@@ -94,11 +94,16 @@ async fn wait_for_storage_version(get_version: impl AsyncFn() -> Result<String>)
     }
 }
 
+/// Waits until the member of a session has its final cluster version and storage version.
+pub(crate) async fn wait_for_versions(t: &Session) -> Result<()> {
+    let get_version = async || Ok(metastore_harness::get(t.url(), "/version").await?.body);
+    wait_for_storage_version(get_version).await
+}
+
 #[test]
 fn the_version_page_reports_the_version() -> Result<()> {
     check(async |t| {
-        let get_version = async || Ok(metastore_harness::get(t.url(), "/version").await?.body);
-        wait_for_storage_version(get_version).await?;
+        wait_for_versions(t).await?;
         let response = t.http_get("/version").await?;
         expect(
             "versions",

@@ -9,6 +9,7 @@ use metastore_harness::{post, reference_binary};
 
 use super::{call, masked};
 use crate::downgrade::wait_for_cluster_version;
+use crate::http::wait_for_versions;
 use crate::snapshot::output;
 
 /// All paths of etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`, but for those that answer an empty request with a
@@ -63,7 +64,7 @@ const PATHS: [&str; 43] = [
 #[test]
 fn every_path_accepts_an_empty_request() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
+        wait_for_versions(t).await?;
         for path in PATHS {
             call(t, &format!("/v3/{path}"), "{}").await?;
         }
