@@ -15,7 +15,7 @@ if [ "${1:-}" = --check ]; then
   listed="$(grep -oP '::fuzzing::\K\w+' fuzz/decoders.rs | sort)"
   diff <(echo "$defined") <(echo "$listed") >&2 || die "fuzz/decoders.rs must list the decoders of all modules \`fuzzing\`"
   cargo tree --quiet --manifest-path fuzz/Cargo.toml --locked >/dev/null || die "please update fuzz/Cargo.lock"
-  echo "libFuzzer can run all $(wc -l <<<"$listed") decoders"
+  echo "fuzz/decoders.rs lists all $(wc -l <<<"$listed") decoders"
   exit
 fi
 
