@@ -117,7 +117,7 @@ pub const MASK: &[Masked] = &[
         "etcdserverpb.StatusResponse",
         "storageVersion",
         Rule::Ignored,
-        "etcd writes it some seconds after the start; a case of its own waits for it",
+        "etcd changes it some seconds after the cluster version; a case of its own compares it",
     ),
     masked(
         "etcdserverpb.StatusResponse",

@@ -231,6 +231,7 @@ pub(crate) async fn open(setup: &Setup, target: Target, size: usize) -> Result<S
     spec.client_tls = setup.client_tls;
     spec.peer_tls = setup.peer_tls;
     let mut cluster = Cluster::start(&spec).await?;
+    cluster.wait_for_versions().await?;
     let index = if size == 1 {
         0
     } else {

@@ -3,18 +3,24 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_proto::etcdserverpb::StatusRequest;
 use tempfile::TempDir;
 
 use crate::client::{self, Clients};
+use crate::handshake::{TlsClientOptions, get_over_http2};
+use crate::http;
 use crate::identity::{cluster_id, member_id};
 use crate::member::{Member, Target};
 use crate::ports::Port;
 use crate::tls::{CertificateAuthority, Identity};
 
 const TOKEN: &str = "metastore-test";
+/// The part of `/version` that a member reports after it has set both versions.
+const FINAL_VERSIONS: &str = r#""etcdcluster":"3.7.0","storage":"3.7.0""#;
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The specification of a cluster.
 #[derive(Clone, Debug)]
@@ -86,7 +92,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the members and waits until each serves clients.
+    /// Starts the members and waits until each serves clients. Members of etcd also have their final versions then,
+    /// because their snapshots and data directories contain them.
     pub async fn start(spec: &Spec) -> Result<Self> {
         let mut cluster = Self::prepare(spec)?;
         for member in &mut cluster.members {
@@ -95,7 +102,49 @@ impl Cluster {
         for member in &mut cluster.members {
             member.ready().await?;
         }
+        if spec.target == Target::Etcd {
+            cluster.wait_for_versions().await?;
+        }
         Ok(cluster)
+    }
+
+    /// Waits until all members have set the cluster version and the storage version. A new member serves clients
+    /// before that, usually for some milliseconds, and etcd sometimes for four seconds.
+    pub async fn wait_for_versions(&self) -> Result<()> {
+        let start = Instant::now();
+        for member in &self.members {
+            loop {
+                let page = self.version_page(member).await?;
+                if page.contains(FINAL_VERSIONS) {
+                    break;
+                }
+                ensure!(
+                    start.elapsed() < VERSIONS_TIMEOUT,
+                    "{} still reports {page}",
+                    member.name
+                );
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn version_page(&self, member: &Member) -> Result<String> {
+        let url = &member.client_url;
+        let response = match self.client_ca(member) {
+            None => http::get(url, "/version").await?,
+            Some(ca) => {
+                let identity = ca.issue("client", &["client"])?;
+                get_over_http2(url, "/version", TlsClientOptions::new(ca, Some(&identity))).await?
+            }
+        };
+        Ok(response.body)
+    }
+
+    /// Returns the CA if the member's client port uses TLS.
+    fn client_ca(&self, member: &Member) -> Option<&CertificateAuthority> {
+        let ca = self.ca.as_ref();
+        ca.filter(|_| member.client_url.starts_with("https"))
     }
 
     /// Selects ports, directories and flags without starting a member.
@@ -258,11 +307,7 @@ impl Cluster {
     /// Returns gRPC clients of one member, with a new client certificate if the port uses TLS.
     pub async fn clients(&self, index: usize) -> Result<Clients> {
         let member = self.members.get(index).context("no such member")?;
-        let ca = self
-            .ca
-            .as_ref()
-            .filter(|_| member.client_url.starts_with("https"));
-        let channel = match ca {
+        let channel = match self.client_ca(member) {
             None => client::connect(&member.client_url).await?,
             Some(ca) => {
                 let identity: Identity = ca.issue("client", &["client"])?;

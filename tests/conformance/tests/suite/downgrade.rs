@@ -43,7 +43,6 @@ pub(crate) async fn wait_for_cluster_version(t: &Session, version: &str) -> Resu
 #[test]
 fn only_the_previous_version_is_a_valid_downgrade_target() -> Result<()> {
     check(async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         for version in ["3.6", "3.6.0", "3.6.9"] {
             let response = downgrade(t, DowngradeAction::Validate, version).await?;
             expect("the cluster's version", response.version.as_str(), "3.7")?;
@@ -73,7 +72,6 @@ fn only_the_previous_version_is_a_valid_downgrade_target() -> Result<()> {
 #[test]
 fn a_cluster_has_the_older_version_until_the_downgrade_is_cancelled() -> Result<()> {
     check_with(&Setup::three(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         downgrade(t, DowngradeAction::Enable, "3.6").await?;
         wait_for_cluster_version(t, "3.6.0").await?;
         t.status().await?;

@@ -5,7 +5,6 @@ use metastore_conformance::{Session, Setup, check_with, expect};
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType};
 
-use crate::downgrade::wait_for_cluster_version;
 use crate::etcdctl::{etcdctl, etcdctl_with};
 
 /// Sorts the members in each line, because their order depends on random ids.
@@ -97,7 +96,6 @@ fn alarms_are_listed_and_disarmed() -> Result<()> {
 #[test]
 fn a_snapshot_is_saved() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         let file = t.cluster().await.directory().join("saved.db");
         let path = file.to_str().context("a path")?;
         let names = [(path, "saved.db")];

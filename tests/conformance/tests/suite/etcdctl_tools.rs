@@ -133,7 +133,6 @@ fn a_mirror_copies_existing_and_new_keys() -> Result<()> {
 #[test]
 fn downgrades_are_validated_enabled_and_cancelled() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         for arguments in [
             &["downgrade", "validate", "3.6"][..],
             &["downgrade", "validate", "3.6.0", "-w", "json"],

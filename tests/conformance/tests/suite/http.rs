@@ -1,10 +1,8 @@
 //! The HTTP endpoints of the client port.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::put;
-use metastore_conformance::{Session, Setup, check, check_with, expect};
+use metastore_conformance::{Setup, check, check_with, expect};
 use metastore_harness::{TlsClientOptions, get_over_http2, get_over_tls};
 
 #[test]
@@ -80,30 +78,9 @@ fn unknown_paths_are_not_found() -> Result<()> {
     })
 }
 
-/// Waits until the storage version is set. etcd sets the cluster version immediately, but the storage version some
-/// seconds after the start.
-async fn wait_for_storage_version(get_version: impl AsyncFn() -> Result<String>) -> Result<()> {
-    let start = Instant::now();
-    loop {
-        let version = get_version().await?;
-        if version.contains(r#""storage":"3.7.0""#) {
-            return Ok(());
-        }
-        ensure!(start.elapsed() < Duration::from_secs(30), "still {version}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
-
-/// Waits until the member of a session has its final cluster version and storage version.
-pub(crate) async fn wait_for_versions(t: &Session) -> Result<()> {
-    let get_version = async || Ok(metastore_harness::get(t.url(), "/version").await?.body);
-    wait_for_storage_version(get_version).await
-}
-
 #[test]
 fn the_version_page_reports_the_version() -> Result<()> {
     check(async |t| {
-        wait_for_versions(t).await?;
         let response = t.http_get("/version").await?;
         expect(
             "versions",
@@ -133,10 +110,6 @@ fn metrics_and_variables_have_etcds_content_types() -> Result<()> {
 fn the_peer_port_serves_version_and_members() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let peer = t.cluster().await.members()[t.index()].peer_url().to_owned();
-        wait_for_storage_version(async || {
-            Ok(metastore_harness::get(&peer, "/version").await?.body)
-        })
-        .await?;
         for path in ["/version", "/members", "/nothing", "/health"] {
             t.http_at(&peer, path).await?;
         }
@@ -199,10 +172,6 @@ fn http_1_and_http_2_pages_are_served_on_the_port_with_tls() -> Result<()> {
         let ca = cluster.ca().context("made for this cluster")?;
         let client = ca.issue("client", &["client"])?;
         let options = TlsClientOptions::new(ca, Some(&client));
-        wait_for_storage_version(async || {
-            Ok(get_over_http2(t.url(), "/version", options).await?.body)
-        })
-        .await?;
         for path in ["/health", "/version", "/livez", "/nothing"] {
             let http1 = get_over_tls(t.url(), path, options).await?;
             let http2 = get_over_http2(t.url(), path, options).await?;

@@ -15,7 +15,6 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::flags::restart_with;
-use crate::http::wait_for_versions;
 
 /// Fields whose values differ between runs: those of raft and of the storage, and random values.
 const MASKED: [&str; 8] = [
@@ -122,7 +121,6 @@ fn keys_are_written_and_read_as_json() -> Result<()> {
 #[test]
 fn leases_and_maintenance_are_available_as_json() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_versions(t).await?;
         for (path, body) in [
             ("/v3/lease/grant", r#"{"ID":"7","TTL":"1000"}"#),
             ("/v3/lease/grant", r#"{"ID":7,"TTL":1000}"#),

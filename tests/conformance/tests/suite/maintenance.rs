@@ -60,22 +60,8 @@ fn status_returns_the_quota_of_the_flag() -> Result<()> {
 #[test]
 fn the_storage_version_is_that_of_the_cluster() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        let unrecorded = t.unrecorded();
-        let start = Instant::now();
-        let version = loop {
-            let version = unrecorded.status().await?.storage_version;
-            // etcd reports older versions first.
-            if version == "3.7.0" {
-                break version;
-            }
-            ensure!(
-                start.elapsed() < Duration::from_secs(30),
-                "the storage version stays {version:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        };
-        t.record("Status.storageVersion once it is there", version);
-        Ok(())
+        let version = t.status().await?.storage_version;
+        expect("the storage version", version.as_str(), "3.7.0")
     })
 }
 

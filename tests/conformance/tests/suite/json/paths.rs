@@ -8,8 +8,6 @@ use metastore_conformance::{Setup, check_with, expect};
 use metastore_harness::{post, reference_binary};
 
 use super::{call, masked};
-use crate::downgrade::wait_for_cluster_version;
-use crate::http::wait_for_versions;
 use crate::snapshot::output;
 
 /// All paths of etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`, but for those that answer an empty request with a
@@ -64,7 +62,6 @@ const PATHS: [&str; 43] = [
 #[test]
 fn every_path_accepts_an_empty_request() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_versions(t).await?;
         for path in PATHS {
             call(t, &format!("/v3/{path}"), "{}").await?;
         }
@@ -89,7 +86,6 @@ fn members(body: &str) -> Result<String> {
 #[test]
 fn members_are_added_changed_and_removed() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         let learner = r#"{"peerURLs":["http://127.0.0.1:9"],"isLearner":true}"#;
         let added = post(t.url(), "/v3/cluster/member/add", &[], learner).await?;
         t.record_text("members with a learner", &members(&added.body)?);
@@ -117,7 +113,6 @@ fn members_are_added_changed_and_removed() -> Result<()> {
 #[test]
 fn leadership_is_transferred_and_downgrades_are_validated() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         let request = format!(r#"{{"targetID":"{}"}}"#, t.member_id());
         let unrecorded = t.unrecorded();
         let response = call(&unrecorded, "/v3/maintenance/transfer-leadership", &request).await?;
@@ -150,7 +145,6 @@ fn decode_part(line: &str) -> Result<(Vec<u8>, Vec<&str>)> {
 #[test]
 fn a_snapshot_in_json_lines_is_accepted_by_etcdutl() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        wait_for_cluster_version(t, "3.7.0").await?;
         // There are several parts.
         t.put(put("a", vec![b'x'; 500_000])).await?;
         let response = post(t.url(), "/v3/maintenance/snapshot", &[], "{}").await?;
