@@ -111,7 +111,7 @@ impl WatchStream {
     /// Requests progress until there is a response, because a server can ignore requests while a watch lags. Returns
     /// the revision. Any other response is an error.
     pub async fn progress(&mut self) -> Result<i64> {
-        for _ in 0..100 {
+        for _ in 0..25 {
             let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
             let request = Bytes::from(
                 WatchRequest {
@@ -121,7 +121,8 @@ impl WatchStream {
             );
             self.session.count(METHOD, &request, None);
             self.send_bytes(request).await?;
-            let wait = std::time::Duration::from_millis(500);
+            // If a server is only slow, it responds to both requests, and the next read gets the second response.
+            let wait = std::time::Duration::from_secs(2);
             if let Ok(reply) = tokio::time::timeout(wait, self.read()).await {
                 let reply = reply.context("the watch stream ended")?;
                 let response: WatchResponse = decode(&reply)?;
@@ -137,7 +138,7 @@ impl WatchStream {
                 return Ok(response.header.unwrap_or_default().revision);
             }
         }
-        bail!("no progress notification after 100 requests")
+        bail!("no progress notification after 25 requests")
     }
 
     /// Returns and records the next response.

@@ -318,21 +318,22 @@ fn a_keepalive_restores_the_full_ttl() -> Result<()> {
 #[test]
 fn an_expired_lease_deletes_its_keys() -> Result<()> {
     check(async |t| {
-        t.lease_grant(2, 7).await?;
         t.lease_grant(600, 8).await?;
+        t.put(leased("c", "1", 8)).await?;
+        let start = Instant::now();
+        t.lease_grant(2, 7).await?;
         t.put(leased("a", "1", 7)).await?;
         t.put(leased("b", "1", 7)).await?;
-        t.put(leased("c", "1", 8)).await?;
         let mut stream = t.watch();
         let mut request = watch("\0");
         request.range_end = "\0".into();
         request.prev_kv = true;
+        request.start_revision = 5;
         stream.created(request).await?;
-        let start = Instant::now();
         let response = stream.next().await?;
         let elapsed = start.elapsed();
         ensure!(
-            (1..=6).contains(&elapsed.as_secs()),
+            (2..=7).contains(&elapsed.as_secs()),
             "a lease of 2 s ran out after {elapsed:?}"
         );
         expect("events", response.events.len(), 2)?;

@@ -15,6 +15,7 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use crate::auth::matrix;
+use crate::metrics::load::eventually;
 use crate::metrics::page::Page;
 
 const NOT_FOUND: &str = "etcdserver: member not found";
@@ -83,10 +84,24 @@ async fn add_and_start(t: &Session, peers: &[usize], is_learner: bool) -> Result
     let response = retry_until_healthy(async || add(&unrecorded, &url, is_learner).await).await?;
     t.record("members after MemberAdd", format_members(&response.members));
     let id = response.member.context("the new member")?.id;
+    wait_until_listed(t, peers, id).await?;
     let mut cluster = t.cluster().await;
     cluster.member(index).set_id(id);
     cluster.member(index).start().await?;
     Ok((index, id))
+}
+
+/// Waits until all `peers` list a new member. A new etcd exits if the first peer that it asks does not know it.
+async fn wait_until_listed(t: &Session, peers: &[usize], id: u64) -> Result<()> {
+    for peer in peers {
+        let peer = t.at(*peer).await?.unrecorded();
+        eventually("all peers should list the new member", async || {
+            let listed = peer.member_list(MemberListRequest::default()).await?;
+            Ok(listed.members.iter().any(|member| member.id == id))
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 /// Repeats a request until the members have been connected for long enough.
@@ -316,6 +331,7 @@ fn a_failed_member_is_replaced_at_the_same_address() -> Result<()> {
         t.record("members after MemberAdd", format_members(&added.members));
         let new_id = added.member.context("the new member")?.id;
         ensure!(new_id != id, "a member that was removed has come back");
+        wait_until_listed(t, &remaining, new_id).await?;
         let mut cluster = t.cluster().await;
         cluster.set_initial_cluster(failed, &remaining);
         let member = cluster.member(failed);

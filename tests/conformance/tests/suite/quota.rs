@@ -7,6 +7,8 @@ use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, CompactionRequest};
 use tonic::Code;
 
+use crate::metrics::load::eventually;
+
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Writes until the quota is reached. The number of writes depends on the storage, so they are not recorded.
@@ -63,6 +65,15 @@ async fn disarm(t: &Session) -> Result<()> {
     Ok(())
 }
 
+/// Defragments a member until its store is small. Only the member that got a physical compaction waits for it.
+async fn shrink(t: &Session) -> Result<()> {
+    eventually("the store should be far below its quota", async || {
+        t.defragment().await?;
+        Ok(t.status().await?.db_size < 65_536)
+    })
+    .await
+}
+
 #[test]
 fn a_full_store_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> Result<()> {
     check_with(
@@ -110,7 +121,7 @@ fn a_full_store_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> 
                 })
                 .await?;
             for index in 0..t.size() {
-                unrecorded.at(index).await?.defragment().await?;
+                shrink(&unrecorded.at(index).await?).await?;
             }
             fails(
                 unrecorded.put(put("a", "1")).await,

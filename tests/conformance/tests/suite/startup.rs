@@ -185,6 +185,7 @@ fn a_member_exits_soon_after_sigterm_and_frees_its_ports() -> Result<()> {
 fn each_log_line_is_a_json_object_with_the_keys_of_etcd() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let lines = t.cluster().await.member(0).process()?.lines();
+        let is_etcd = t.cluster().await.target() == Target::Etcd;
         ensure!(lines.len() > 5, "{} lines", lines.len());
         for line in &lines {
             let keys = ["{\"level\":\"", "\"ts\":\"", "\"caller\":\"", "\"msg\":\""];
@@ -192,6 +193,10 @@ fn each_log_line_is_a_json_object_with_the_keys_of_etcd() -> Result<()> {
                 keys.iter().all(|key| line.contains(key)) && line.ends_with('}'),
                 "{line}"
             );
+            // The first attempt of a new etcd can be too early.
+            if is_etcd && line.contains("failed to update storage version") {
+                continue;
+            }
             ensure!(
                 !line.starts_with("{\"level\":\"error\"")
                     && !line.starts_with("{\"level\":\"fatal\""),

@@ -135,7 +135,8 @@ fn record(t: &Session, path: &str, response: &HttpResponse) {
 
 #[test]
 fn without_a_quorum_only_serializable_reads_succeed() -> Result<()> {
-    check_with(&Setup::three(), async |t| {
+    let setup = Setup::three().flags(&["--election-timeout=3000"]);
+    check_with(&setup, async |t| {
         t.put(put("a", "1")).await?;
         t.cluster().await.kill_all_but(t.index())?;
         // The members have not detected the loss of the leader or of the quorum yet, so writes are accepted and time

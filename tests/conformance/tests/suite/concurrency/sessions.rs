@@ -27,9 +27,9 @@ async fn is_held(guard: &MutexGuard) -> Result<bool> {
 #[test]
 fn a_session_outlives_the_ttl_of_its_lease() -> Result<()> {
     check(async |t| {
-        let session = Session::open(client(t).await?, Duration::from_secs(2)).await?;
+        let session = Session::open(client(t).await?, Duration::from_secs(4)).await?;
         let guard = Mutex::new(&session, "lock").lock().await?;
-        sleep(Duration::from_secs(7)).await;
+        sleep(Duration::from_secs(13)).await;
         ensure!(!session.is_lost() && is_held(&guard).await?);
         guard.unlock().await?;
         Ok(())
@@ -40,12 +40,12 @@ fn a_session_outlives_the_ttl_of_its_lease() -> Result<()> {
 fn a_session_keeps_an_existing_lease_alive() -> Result<()> {
     check(async |t| {
         let client = client(t).await?;
-        let grant = async || client.lease_client().grant(2, None).await;
+        let grant = async || client.lease_client().grant(4, None).await;
         let session = Session::with_lease(client.clone(), grant().await?.id()).await?;
         // Uses the former names of the method and of the guard.
         let former = Session::of_lease(client.clone(), grant().await?.id()).await?;
         let guard: Guard = Mutex::new(&former, "lock").lock().await?;
-        sleep(Duration::from_secs(7)).await;
+        sleep(Duration::from_secs(13)).await;
         ensure!(!session.is_lost() && !former.is_lost() && is_held(&guard).await?);
         guard.unlock().await?;
         Ok(())
