@@ -34,6 +34,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let output = std::env::var_os("OUT_DIR").ok_or("cargo names the folder")?;
     let pool = DescriptorPool::from_file_descriptor_set(described.clone())?;
     std::fs::write(
+        Path::new(&output).join("descriptors.bin"),
+        pool.encode_to_vec(),
+    )?;
+    std::fs::write(
         Path::new(&output).join("descriptions.rs"),
         describe::services(&pool),
     )?;

@@ -13,6 +13,9 @@ pub mod description;
 pub mod gzip;
 pub mod nesting;
 
+/// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
 /// A stored key and its events.
 pub mod mvccpb {
     include!(concat!(env!("OUT_DIR"), "/mvccpb.rs"));

@@ -22,6 +22,7 @@ mod trace;
 mod trial;
 mod world;
 
+use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -36,6 +37,7 @@ use clients::ClientKind;
 use faults::Fault;
 use seeds::Seeds;
 use simulation::{Bug, Plan, Summary, simulate};
+use story::Detail;
 use trace::Log;
 use trial::Trial;
 
@@ -88,12 +90,21 @@ struct Arguments {
     /// Describes in sentences what happened
     #[arg(long, requires = "seed")]
     story: bool,
+    /// Prints the whole story, with the content of each message
+    #[arg(long, requires = "seed", conflicts_with = "story")]
+    transcript: bool,
     /// If the simulation fails, searches for the smallest one with the same error, as for a range of seeds
     #[arg(long, requires = "seed")]
     shrink: bool,
 }
 
 impl Arguments {
+    /// Returns the form of the story, if one is requested.
+    fn story_detail(&self) -> Option<Detail> {
+        let transcript = self.transcript.then_some(Detail::Transcript);
+        transcript.or(self.story.then_some(Detail::Summary))
+    }
+
     /// Returns the simulation of a seed.
     fn trial(&self, seed: u64) -> Trial {
         let default_members = [1, 3, 5][(seed % 3) as usize];
@@ -212,7 +223,8 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         level: arguments.log.unwrap_or(Level::INFO),
         is_printed: arguments.log.is_some(),
     };
-    let has_story = arguments.story;
+    let detail = arguments.story_detail();
+    let (sender, events) = story::queue();
     let directory = tempfile::tempdir()?;
     std::env::set_current_dir(directory.path())?;
     thread::spawn(exit_after_limit);
@@ -221,8 +233,8 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         .name("simulation".to_owned())
         .spawn(move || {
             tracing::subscriber::set_global_default(log)?;
-            if has_story {
-                story::begin();
+            if detail.is_some() {
+                story::begin(sender);
             }
             let ended = catch_unwind(AssertUnwindSafe(|| simulate(plan)));
             // Other errors can be a consequence of a panic.
@@ -230,12 +242,13 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
             if let Err(error) = &ended {
                 story::add_sentence(&format!("The simulation fails: {error:#}"));
             }
-            for line in story::take() {
-                println!("{line}");
-            }
+            story::end();
             ended
-        });
-    let ended = simulation?.join().map_err(|_| anyhow!("a panic"));
+        })?;
+    if let Some(detail) = detail {
+        story::write(events, detail, &mut io::stdout()).context("printing the story")?;
+    }
+    let ended = simulation.join().map_err(|_| anyhow!("a panic"));
     let Summary {
         responses,
         faults,

@@ -4,7 +4,6 @@
 //! arrive later. When a connection is reset, its messages are lost, and the members send some of them twice. Every delay
 //! is at least [`MIN_DELAY`]; during that time, the processes do not affect each other.
 
-mod message_parser;
 mod pipe;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +17,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
 use crate::clock;
+use crate::story::Tap;
 use pipe::Pipe;
 pub(crate) use pipe::Stream;
 
@@ -108,14 +108,15 @@ impl Network {
         if self.is_cut(from, to) || self.is_cut(to, from) || self.is_unresponsive(from) {
             return None;
         }
-        let there = self.new_pipe(from, to);
-        let back = self.new_pipe(to, from);
+        let (tap_there, tap_back) = Tap::open(from, to).unzip();
+        let there = self.new_pipe(from, to, tap_there);
+        let back = self.new_pipe(to, from, tap_back);
         accept(Stream::new(there.clone(), back.clone()));
         Some(Ok(Stream::new(back, there)))
     }
 
-    fn new_pipe(&self, from: Address, to: Address) -> Arc<Pipe> {
-        let pipe = Arc::new(Pipe::new(self.clone(), from, to));
+    fn new_pipe(&self, from: Address, to: Address, tap: Option<Tap>) -> Arc<Pipe> {
+        let pipe = Arc::new(Pipe::new(self.clone(), from, to, tap));
         let mut state = self.0.lock();
         state.pipes.retain(|pipe| pipe.strong_count() > 0);
         state.pipes.push(Arc::downgrade(&pipe));

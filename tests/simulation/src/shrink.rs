@@ -31,6 +31,7 @@ pub(crate) fn report(trial: &Trial, output: &str) -> Result<()> {
     eprintln!("the smallest simulation with this error:");
     eprintln!("{}", first_lines(&story, STORY_LINES));
     eprintln!("to repeat it: {}", smallest.command()?);
+    eprintln!("with --transcript, this command prints all messages");
     bail!("seed {} has failed: {kind}", trial.seed)
 }
 

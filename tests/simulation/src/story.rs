@@ -1,103 +1,136 @@
-//! The story of a simulation: its faults, its leaders and a summary of the messages, in sentences.
+//! The story of a simulation: its faults, its leaders and its messages.
 //!
-//! A simulation does the same whether its story is written or not.
+//! The thread of the simulation only reports events, and another one decodes and prints them. So a simulation does the
+//! same whether its story is written or not: even a new `HashMap` would change its random numbers.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+mod connection;
+mod frames;
+mod grpc;
+mod message;
+mod summary;
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::clock;
 use crate::network::Address;
+use connection::{ConnectionParser, Direction};
+use summary::Summary;
 
-/// The number of lines of a story. The first ones are left out, because an error follows from the last ones.
-const MAX_LINES: usize = 50;
-/// The number of kinds of messages in a line.
-const MAX_KINDS: usize = 5;
-const MAX_LINE_CHARACTERS: usize = 200;
+/// A simulation waits while so many events are not printed.
+const MAX_QUEUED_EVENTS: usize = 1_000;
+const MAX_SENTENCE_CHARACTERS: usize = 200;
 
 thread_local! {
     /// None if the story is not written.
-    static STORY: RefCell<Option<Story>> = const { RefCell::new(None) };
+    static EVENTS: RefCell<Option<SyncSender<Event>>> = const { RefCell::new(None) };
+    /// The number of connections so far.
+    static CONNECTIONS: Cell<u64> = const { Cell::new(0) };
 }
 
-#[derive(Default)]
-struct Story {
-    lines: VecDeque<String>,
-    /// Number of lines that were left out.
-    omitted: usize,
-    /// The number of messages since the last line, by sender, receiver and kind.
-    messages: BTreeMap<(Address, Address, &'static str), usize>,
+/// How much a story says about messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// The most frequent kinds between two sentences. Only the end of the story is printed.
+    Summary,
+    /// Each message with its content.
+    Transcript,
 }
 
-impl Story {
-    fn push(&mut self, line: String) {
-        self.lines.push_back(line);
-        if self.lines.len() > MAX_LINES {
-            self.lines.pop_front();
-            self.omitted += 1;
+/// Something that happens in a simulation, with its time.
+pub(crate) enum Event {
+    Sentence(Duration, String),
+    Bytes(Duration, Tap, Bytes),
+}
+
+/// Reports the bytes of one direction of a connection.
+#[derive(Clone)]
+pub(crate) struct Tap {
+    connection: u64,
+    from: Address,
+    to: Address,
+    direction: Direction,
+    parser: Arc<Mutex<ConnectionParser>>,
+}
+
+impl Tap {
+    /// Returns the taps from the client and from the server of a new connection; none if the story is not written.
+    pub(crate) fn open(client: Address, server: Address) -> Option<(Self, Self)> {
+        if !is_written() {
+            return None;
         }
+        CONNECTIONS.set(CONNECTIONS.get() + 1);
+        let there = Self {
+            connection: CONNECTIONS.get(),
+            from: client,
+            to: server,
+            direction: Direction::FromClient,
+            parser: Arc::default(),
+        };
+        let back = Self {
+            from: server,
+            to: client,
+            direction: Direction::FromServer,
+            ..there.clone()
+        };
+        Some((there, back))
     }
 
-    /// Adds a line about the messages since the last line.
-    fn push_messages(&mut self) {
-        let messages = std::mem::take(&mut self.messages);
-        let mut messages: Vec<_> = messages.into_iter().collect();
-        messages.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        let texts = messages.iter().map(|((from, to, kind), count)| {
-            let (from, to) = (name(*from), name(*to));
-            format!("{from} to {to}: {count} × {kind}")
+    /// Reports bytes that are sent now.
+    pub(crate) fn record(&self, bytes: &[u8]) {
+        report(|now| Event::Bytes(now, self.clone(), Bytes::copy_from_slice(bytes)));
+    }
+
+    /// Returns the sender and the receiver: `clients to member2`.
+    fn route(&self) -> String {
+        let [from, to] = [self.from, self.to].map(|address| match address {
+            0 => "clients".to_owned(),
+            address => format!("member{address}"),
         });
-        let texts: Vec<String> = texts.take(MAX_KINDS).collect();
-        if !texts.is_empty() {
-            let rest = match messages.len() > texts.len() {
-                true => ", …",
-                false => "",
-            };
-            self.push(format!("            ({}{rest})", texts.join(", ")));
-        }
+        format!("{from} to {to}")
     }
 }
 
-fn name(address: Address) -> String {
-    match address {
-        0 => "clients".to_owned(),
-        address => format!("member{address}"),
-    }
+/// Creates the queue from [`begin`] to [`write`].
+pub(crate) fn queue() -> (SyncSender<Event>, Receiver<Event>) {
+    sync_channel(MAX_QUEUED_EVENTS)
 }
 
-/// Writes the story of the simulation on this thread from now on.
-pub(crate) fn begin() {
-    STORY.set(Some(Story::default()));
+/// Reports the events of the simulation on this thread until [`end`].
+pub(crate) fn begin(events: SyncSender<Event>) {
+    EVENTS.set(Some(events));
 }
 
-/// Returns whether the story is written.
-pub(crate) fn is_written() -> bool {
-    STORY.with_borrow(Option::is_some)
+/// Ends the story.
+pub(crate) fn end() {
+    EVENTS.set(None);
 }
 
-/// Adds a sentence about what happens now.
-pub(crate) fn add_sentence(sentence: &str) {
-    STORY.with_borrow_mut(|story| {
-        if let Some(story) = story {
-            story.push_messages();
-            // Errors can have many lines.
-            let sentence = sentence.lines().next().unwrap_or_default();
-            let sentence: String = sentence.chars().take(MAX_LINE_CHARACTERS).collect();
-            story.push(format!("{} {sentence}", format_time(clock::now())));
+fn is_written() -> bool {
+    EVENTS.with_borrow(Option::is_some)
+}
+
+fn report(event: impl FnOnce(Duration) -> Event) {
+    EVENTS.with_borrow(|events| {
+        if let Some(events) = events {
+            // If the story cannot be printed, `write` returns the error.
+            events.send(event(clock::now())).unwrap_or_default();
         }
     });
 }
 
-fn format_time(time: Duration) -> String {
-    format!("{:9.3} s", time.as_secs_f64())
-}
-
-/// Counts a message.
-pub(crate) fn count_message(from: Address, to: Address, kind: &'static str) {
-    STORY.with_borrow_mut(|story| {
-        if let Some(story) = story {
-            *story.messages.entry((from, to, kind)).or_default() += 1;
-        }
+/// Adds a sentence about what happens now.
+pub(crate) fn add_sentence(sentence: &str) {
+    report(|now| {
+        // Errors can have many lines.
+        let line = sentence.lines().next().unwrap_or_default();
+        Event::Sentence(now, line.chars().take(MAX_SENTENCE_CHARACTERS).collect())
     });
 }
 
@@ -121,15 +154,40 @@ fn new_term(line: &str) -> Option<&str> {
     }
 }
 
-/// Returns the lines of the story, and ends it.
-pub(crate) fn take() -> Vec<String> {
-    let Some(mut story) = STORY.take() else {
-        return Vec::new();
-    };
-    story.push_messages();
-    let omitted = format!("({} earlier lines are left out)", story.omitted);
-    let omitted = (story.omitted > 0).then_some(omitted);
-    omitted.into_iter().chain(story.lines).collect()
+/// Writes the story of a simulation on another thread, until that story ends.
+pub(crate) fn write(
+    events: Receiver<Event>,
+    detail: Detail,
+    output: &mut impl Write,
+) -> io::Result<()> {
+    let mut summary = Summary::default();
+    for event in events {
+        match event {
+            Event::Sentence(time, sentence) => match detail {
+                Detail::Summary => summary.add_line(format_line(time, &sentence)),
+                Detail::Transcript => writeln!(output, "{}", format_line(time, &sentence))?,
+            },
+            Event::Bytes(time, tap, bytes) => {
+                let messages = tap.parser.lock().parse(tap.direction, &bytes);
+                for message in messages {
+                    match detail {
+                        Detail::Summary => summary.count(tap.route(), &message),
+                        Detail::Transcript => {
+                            let (route, text) = (tap.route(), message.format(tap.connection));
+                            let line = format_line(time, &format!("  {route}: {text}"));
+                            writeln!(output, "{line}")?;
+                        }
+                    }
+                }
+            }
+        }
+    }
+    let mut lines = summary.into_lines().into_iter();
+    lines.try_for_each(|line| writeln!(output, "{line}"))
+}
+
+fn format_line(time: Duration, text: &str) -> String {
+    format!("{:9.3} s {text}", time.as_secs_f64())
 }
 
 #[cfg(test)]
@@ -149,20 +207,5 @@ mod tests {
         ] {
             assert_eq!(new_term(&line(other)), None);
         }
-    }
-
-    #[test]
-    fn a_story_is_bounded() {
-        begin();
-        for number in 0..1_000 {
-            count_message(1, 2, "append");
-            count_message(1, 2, "append");
-            add_sentence(&format!("Number {number}."));
-        }
-        let lines = take();
-        assert_eq!(lines.len(), MAX_LINES + 1);
-        assert!(lines[MAX_LINES].ends_with("Number 999."));
-        assert!(lines[MAX_LINES - 1].contains("member1 to member2: 2 × append"));
-        assert!(!is_written() && take().is_empty());
     }
 }

@@ -2,13 +2,14 @@
 
 use std::process::Command;
 
-/// Runs a simulation, which must not fail.
-fn simulate(arguments: &[&str]) {
+/// Runs a simulation, which must not fail. Returns its output.
+fn simulate(arguments: &[&str]) -> String {
     let program = env!("CARGO_BIN_EXE_metastore-simulation");
     let ended = Command::new(program).args(arguments).output();
     let ended = ended.expect("started");
     let error = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{arguments:?}: {error}");
+    String::from_utf8_lossy(&ended.stdout).into_owned()
 }
 
 #[test]
@@ -26,8 +27,18 @@ fn a_member_that_is_killed_at_any_moment_of_its_start_can_start_again() {
 
 #[test]
 fn clients_repeat_the_requests_that_a_learner_rejects() {
-    let faults = "--fault-list=join:0:0@51023..52000,kill:1:0@51599..52000";
-    simulate(&["--seed=181938930", "--members=1", "--seconds=52", faults]);
+    let mut transcripts = String::new();
+    for millis in (1_100..=1_700).step_by(100) {
+        let faults = format!("--fault-list=join:0:0@1000..3000,kill:1:0@{millis}..2500");
+        let cluster = ["--seed=1", "--members=1", "--seconds=3"];
+        let options = ["--clients=kubernetes", "--transcript", &faults];
+        transcripts += &simulate(&[cluster, options].concat());
+    }
+    let is_rejection = |line: &str| line.contains("KV/Range") && line.ends_with("for learner");
+    assert!(
+        transcripts.lines().any(is_rejection),
+        "no list has reached a learner"
+    );
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn the_same_seed_does_the_same() {
         let other_again = trace(&[&arguments[..], &["8"]].concat());
         assert_eq!(other, other_again, "{members} members");
         assert_ne!(first, other, "{members} members");
-        let with_story = trace(&[&arguments[..], &["7", "--story"]].concat());
+        let with_story = trace(&[&arguments[..], &["7", "--transcript"]].concat());
         assert_eq!(first, with_story, "{members} members");
     }
 }

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::message_parser::MessageParser;
 use super::{Address, Network};
-use crate::{clock, story, trace};
+use crate::story::Tap;
+use crate::{clock, trace};
 
 /// A writer waits while more bytes are on their way.
 const MAX_BYTES: usize = 1 << 20;
@@ -24,6 +24,8 @@ pub(super) struct Pipe {
     network: Network,
     from: Address,
     to: Address,
+    /// None if the story is not written.
+    tap: Option<Tap>,
     state: Mutex<PipeState>,
 }
 
@@ -35,8 +37,6 @@ struct PipeState {
     is_ended: bool,
     /// When the reader learns that the connection was reset.
     reset_at: Option<Duration>,
-    /// Only used for a story.
-    parser: MessageParser,
     /// The processes that have lost the connection and could not notify the other one.
     lost_by: Vec<Address>,
     /// When the writer learns that there is no reader any more.
@@ -46,12 +46,13 @@ struct PipeState {
 }
 
 impl Pipe {
-    pub(super) fn new(network: Network, from: Address, to: Address) -> Self {
+    pub(super) fn new(network: Network, from: Address, to: Address, tap: Option<Tap>) -> Self {
         let state = Mutex::default();
         Self {
             network,
             from,
             to,
+            tap,
             state,
         }
     }
@@ -89,9 +90,8 @@ impl Pipe {
         if state.is_ended || state.reset_at.is_some() {
             return;
         }
-        if story::is_written() {
-            let count = |kind| story::count_message(self.from, self.to, kind);
-            state.parser.parse(bytes, count);
+        if let Some(tap) = &self.tap {
+            tap.record(bytes);
         }
         if is_reset {
             state.reset_at = Some(arrival);
