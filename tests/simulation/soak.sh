@@ -22,11 +22,15 @@ say "compiling the simulation for a profile"
 build "-Cprofile-generate=$directory/counts"
 # A new profile recompiles all crates, so it is only recorded for a changed program.
 if [ "$built" -nt "$directory/all.profdata" ]; then
-  rm -rf "$directory"
+  rm -rf "$directory/counts"
   "$built" --faults --seeds 1000000..1000030 >/dev/null
   "$profdata" merge --output="$directory/all.profdata" "$directory/counts"
 fi
 say "compiling the simulation with the profile"
 build "-Cprofile-use=$directory/all.profdata"
 [ $# -gt 0 ] || set -- --faults --seeds "0..${METASTORE_SOAK_SEEDS:-100000}"
-exec "$built" "$@"
+# Each seed starts the program again, so a later build must not replace it.
+program="$directory/metastore-simulation-$(sha256sum "$built" | cut -c1-12)"
+[ -x "$program" ] || install "$built" "$program"
+# With `exec`, the processor time of the builds would count as that of the simulations.
+"$program" "$@"
