@@ -121,7 +121,7 @@ impl WatchStream {
             );
             self.session.count(METHOD, &request, None);
             self.send_bytes(request).await?;
-            // If a server is only slow, it responds to both requests, and the next read gets the second response.
+            // The wait is long, because a server that is only slow would also respond to the next request.
             let wait = std::time::Duration::from_secs(2);
             if let Ok(reply) = tokio::time::timeout(wait, self.read()).await {
                 let reply = reply.context("the watch stream ended")?;

@@ -270,7 +270,9 @@ const RARE_WRITES: [&str; 2] = [
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_database_is_rejected_because_the_log_may_contain_writes() -> Result<()> {
     let spec = Spec::new(Target::Etcd, 1).with_flags(RARE_WRITES);
-    let mut cluster = Cluster::start(&spec).await?;
+    // `Cluster::start` would wait for the storage version, which etcd only sets after a write to its database.
+    let mut cluster = Cluster::prepare(&spec)?;
+    cluster.member(0).start().await?;
     let mut clients = lazy_clients(cluster.members()[0].client_url())?;
     clients.kv.put(put("key", "value")).await?;
     cluster.member(0).kill()?;

@@ -291,7 +291,9 @@ fn only_allowed_origins_and_hosts_are_accepted() -> Result<()> {
         "--cors=http://good.example:80",
         "--host-whitelist=good.example",
     ];
-    check_with(&Setup::single().flags(&flags), async |t| {
+    check_with(&Setup::single(), async |t| {
+        // With these flags, the member would reject the requests of the harness after its first start.
+        let t = restart_with(t, &flags.map(str::to_owned)).await?;
         for (host, origin) in [
             ("good.example", "http://good.example:80"),
             ("good.example", "http://bad.example:80"),

@@ -120,7 +120,8 @@ fn a_full_store_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> 
                     physical: true,
                 })
                 .await?;
-            for index in 0..t.size() {
+            unrecorded.defragment().await?;
+            for index in (0..t.size()).filter(|index| *index != t.index()) {
                 shrink(&unrecorded.at(index).await?).await?;
             }
             fails(

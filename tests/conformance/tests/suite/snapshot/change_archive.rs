@@ -160,7 +160,7 @@ fn changes_of_another_cluster_are_not_appended_to_an_archive() -> Result<()> {
             wait_until_archived(&mut follower, after).await?;
             stop(follower).await?;
             let mut follower = follow(&cluster, after, &directory)?;
-            // The history ends with a compaction, which must not come before the watch.
+            // `write_history` compacts, which must not happen before the watch has begun.
             wait_until_archived(&mut follower, after).await?;
             write_history(&mut clients, 78).await?;
             let newest = content(&cluster, 0).await?.revision;
