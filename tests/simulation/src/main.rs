@@ -227,7 +227,10 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
     let (sender, events) = story::queue();
     let directory = tempfile::tempdir()?;
     std::env::set_current_dir(directory.path())?;
-    thread::spawn(exit_after_limit);
+    // A simulation waits for the reader of its transcript.
+    if !arguments.transcript {
+        thread::spawn(exit_after_limit);
+    }
     panics::record();
     let simulation = thread::Builder::new()
         .name("simulation".to_owned())
@@ -245,9 +248,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
             story::end();
             ended
         })?;
-    if let Some(detail) = detail {
-        story::write(events, detail, &mut io::stdout()).context("printing the story")?;
-    }
+    let printed = detail.map(|detail| story::write(events, detail, &mut io::stdout()));
     let ended = simulation.join().map_err(|_| anyhow!("a panic"));
     let Summary {
         responses,
@@ -258,6 +259,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
     } = ended
         .and_then(|ended| ended)
         .with_context(|| format!("seed {seed}, {members} members"))?;
+    printed.transpose().context("printing the story")?;
     let speed = elapsed.as_secs_f64() / system_calls::processor_time().as_secs_f64();
     println!(
         "seed {seed}: {members} members, {responses} responses, {faults} faults, revision {revision}, {:.1} s, {speed:.0} s per second of a processor, trace {trace:016x}",

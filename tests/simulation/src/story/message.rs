@@ -9,8 +9,6 @@ use prost_reflect::{
 
 /// Longer keys and values are shortened.
 const MAX_SHOWN_BYTES: usize = 60;
-/// Longer lists are shortened.
-const MAX_SHOWN_ITEMS: usize = 20;
 /// Fields that are always the same, or follow from the sender.
 const HIDDEN_FIELDS: [&str; 3] = [
     "commandpb.Entry.format",
@@ -32,7 +30,7 @@ pub(super) struct Method {
 
 pub(super) struct Message {
     pub(super) method: Method,
-    /// The same for a request and its responses, and different from other calls of the connection.
+    /// The same for a request and its responses. Each side of a connection numbers its own calls.
     call: u64,
     pub(super) content: Content,
 }
@@ -115,12 +113,8 @@ fn format_value(field: &FieldDescriptor, value: &Value) -> String {
     match (value, field.kind()) {
         (Value::Message(message), _) => format_message(message),
         (Value::List(items), _) => {
-            let shown = items.iter().take(MAX_SHOWN_ITEMS);
-            let mut texts: Vec<String> = shown.map(|item| format_value(field, item)).collect();
-            if items.len() > MAX_SHOWN_ITEMS {
-                texts.push(format!("… ({} items)", items.len()));
-            }
-            format!("[{}]", texts.join(" "))
+            let items = items.iter().map(|item| format_value(field, item));
+            format!("[{}]", items.collect::<Vec<_>>().join(" "))
         }
         (Value::EnumNumber(number), Kind::Enum(names)) => {
             let known = names.get_value(*number);
