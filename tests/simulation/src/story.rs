@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use crate::clock;
 use crate::network::Address;
 use connection::{ConnectionParser, Direction};
-use summary::Summary;
+use summary::StorySummary;
 
 /// A simulation waits while so many events are not printed.
 const MAX_QUEUED_EVENTS: usize = 1_000;
@@ -29,7 +29,7 @@ const MAX_SENTENCE_CHARACTERS: usize = 200;
 
 thread_local! {
     /// None if the story is not written.
-    static EVENTS: RefCell<Option<SyncSender<Event>>> = const { RefCell::new(None) };
+    static EVENTS: RefCell<Option<SyncSender<StoryEvent>>> = const { RefCell::new(None) };
     /// The number of connections so far.
     static CONNECTIONS: Cell<u64> = const { Cell::new(0) };
 }
@@ -44,7 +44,7 @@ pub(crate) enum Detail {
 }
 
 /// Something that happens in a simulation, with its time.
-pub(crate) enum Event {
+pub(crate) enum StoryEvent {
     Sentence(Duration, String),
     Bytes(Duration, Tap, Bytes),
 }
@@ -84,7 +84,7 @@ impl Tap {
 
     /// Reports bytes that are sent now.
     pub(crate) fn record(&self, bytes: &[u8]) {
-        report(|now| Event::Bytes(now, self.clone(), Bytes::copy_from_slice(bytes)));
+        report(|now| StoryEvent::Bytes(now, self.clone(), Bytes::copy_from_slice(bytes)));
     }
 
     /// Returns the sender and the receiver: `clients to member2`.
@@ -98,12 +98,12 @@ impl Tap {
 }
 
 /// Creates the queue from [`begin`] to [`write`].
-pub(crate) fn queue() -> (SyncSender<Event>, Receiver<Event>) {
+pub(crate) fn queue() -> (SyncSender<StoryEvent>, Receiver<StoryEvent>) {
     sync_channel(MAX_QUEUED_EVENTS)
 }
 
 /// Reports the events of the simulation on this thread until [`end`].
-pub(crate) fn begin(events: SyncSender<Event>) {
+pub(crate) fn begin(events: SyncSender<StoryEvent>) {
     EVENTS.set(Some(events));
 }
 
@@ -116,7 +116,7 @@ fn is_written() -> bool {
     EVENTS.with_borrow(Option::is_some)
 }
 
-fn report(event: impl FnOnce(Duration) -> Event) {
+fn report(event: impl FnOnce(Duration) -> StoryEvent) {
     EVENTS.with_borrow(|events| {
         if let Some(events) = events {
             // If the story cannot be printed, `write` returns the error.
@@ -130,7 +130,7 @@ pub(crate) fn add_sentence(sentence: &str) {
     report(|now| {
         // Errors can have many lines.
         let line = sentence.lines().next().unwrap_or_default();
-        Event::Sentence(now, line.chars().take(MAX_SENTENCE_CHARACTERS).collect())
+        StoryEvent::Sentence(now, line.chars().take(MAX_SENTENCE_CHARACTERS).collect())
     });
 }
 
@@ -156,18 +156,18 @@ fn new_term(line: &str) -> Option<&str> {
 
 /// Writes the story of a simulation on another thread, until that story ends.
 pub(crate) fn write(
-    events: Receiver<Event>,
+    events: Receiver<StoryEvent>,
     detail: Detail,
     output: &mut impl Write,
 ) -> io::Result<()> {
-    let mut summary = Summary::default();
+    let mut summary = StorySummary::default();
     for event in events {
         match event {
-            Event::Sentence(time, sentence) => match detail {
+            StoryEvent::Sentence(time, sentence) => match detail {
                 Detail::Summary => summary.add_line(format_line(time, &sentence)),
                 Detail::Transcript => writeln!(output, "{}", format_line(time, &sentence))?,
             },
-            Event::Bytes(time, tap, bytes) => {
+            StoryEvent::Bytes(time, tap, bytes) => {
                 let messages = tap.parser.lock().parse(tap.direction, &bytes);
                 for message in messages {
                     match detail {

@@ -7,7 +7,7 @@ use metastore_proto::peerpb::Refusal;
 use prost::Message as _;
 
 use super::connection::Direction;
-use super::message::{Content, Message, Method};
+use super::message::{Message, MessageBody, Method};
 
 const HEADER_BYTES: usize = 13;
 const APPEND: u8 = 1;
@@ -42,11 +42,11 @@ impl FrameParser {
     fn decode(&mut self, direction: Direction, mut frame: Bytes) -> Option<Message> {
         let (kind, number) = (frame.get_u8(), frame.get_u64_le());
         let content = match kind {
-            RESPONSE => Content::Response(frame),
-            ERROR => Content::Error(Refusal::decode(frame).ok()?.text),
+            RESPONSE => MessageBody::Response(frame),
+            ERROR => MessageBody::Error(Refusal::decode(frame).ok()?.text),
             _ => {
                 self.pending[direction as usize].insert(number, kind);
-                return Some(method(kind)?.message(number, Content::Request(frame)));
+                return Some(method(kind)?.message(number, MessageBody::Request(frame)));
             }
         };
         let pending = &mut self.pending[1 - direction as usize];

@@ -9,7 +9,7 @@ use loona_hpack::Decoder;
 use tonic::{Code, Status};
 
 use super::connection::Direction;
-use super::message::{Content, Message, Method};
+use super::message::{Message, MessageBody, Method};
 
 const FRAME_HEADER_BYTES: usize = 9;
 const MESSAGE_HEADER_BYTES: usize = 5;
@@ -43,7 +43,8 @@ impl GrpcParser {
                 HEADERS => messages.extend(self.read_headers(direction, stream, &frame)),
                 RESET_STREAM => {
                     let call = self.calls.remove(&stream);
-                    messages.extend(call.map(|call| call.method.message(stream, Content::Reset)));
+                    messages
+                        .extend(call.map(|call| call.method.message(stream, MessageBody::Reset)));
                 }
                 _ => {}
             }
@@ -58,8 +59,8 @@ impl GrpcParser {
         let buffer = &mut call.buffers[direction as usize];
         buffer.extend_from_slice(data);
         let content = match direction {
-            Direction::FromClient => Content::Request,
-            Direction::FromServer => Content::Response,
+            Direction::FromClient => MessageBody::Request,
+            Direction::FromServer => MessageBody::Response,
         };
         let bodies = std::iter::from_fn(|| take_message(buffer));
         let messages = bodies.map(|body| call.method.message(stream, content(body)));
@@ -81,7 +82,7 @@ impl GrpcParser {
         });
         let status = Status::from_header_map(&headers.collect::<HeaderMap>())?;
         let call = self.calls.remove(&stream)?;
-        let error = Content::Error(format!("{:?}: {}", status.code(), status.message()));
+        let error = MessageBody::Error(format!("{:?}: {}", status.code(), status.message()));
         (status.code() != Code::Ok).then(|| call.method.message(stream, error))
     }
 }

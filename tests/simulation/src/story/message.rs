@@ -32,10 +32,10 @@ pub(super) struct Message {
     pub(super) method: Method,
     /// The same for a request and its responses. Each side of a connection numbers its own calls.
     call: u64,
-    pub(super) content: Content,
+    pub(super) content: MessageBody,
 }
 
-pub(super) enum Content {
+pub(super) enum MessageBody {
     Request(Bytes),
     Response(Bytes),
     Error(String),
@@ -66,7 +66,7 @@ impl Method {
         })
     }
 
-    pub(super) fn message(&self, call: u64, content: Content) -> Message {
+    pub(super) fn message(&self, call: u64, content: MessageBody) -> Message {
         Message {
             method: self.clone(),
             call,
@@ -84,10 +84,10 @@ impl Message {
             response,
         } = &self.method;
         let content = match &self.content {
-            Content::Request(body) => format_encoded(request, body),
-            Content::Response(body) => format!("returns {}", format_encoded(response, body)),
-            Content::Error(error) => format!("fails: {}", error.escape_debug()),
-            Content::Reset => "is cancelled".to_owned(),
+            MessageBody::Request(body) => format_encoded(request, body),
+            MessageBody::Response(body) => format!("returns {}", format_encoded(response, body)),
+            MessageBody::Error(error) => format!("fails: {}", error.escape_debug()),
+            MessageBody::Reset => "is cancelled".to_owned(),
         };
         format!("{name} #{connection}.{} {content}", self.call)
     }

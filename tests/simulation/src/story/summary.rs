@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::message::{Content, Message};
+use super::message::{Message, MessageBody};
 
 /// The number of lines. The first ones are left out, because an error follows from the last ones.
 const MAX_LINES: usize = 50;
@@ -11,7 +11,7 @@ const MAX_LINES: usize = 50;
 const MAX_KINDS: usize = 5;
 
 #[derive(Default)]
-pub(super) struct Summary {
+pub(super) struct StorySummary {
     lines: VecDeque<String>,
     /// The number of lines that were left out.
     omitted: usize,
@@ -19,7 +19,7 @@ pub(super) struct Summary {
     counts: BTreeMap<(String, String), usize>,
 }
 
-impl Summary {
+impl StorySummary {
     /// Adds a line, after one about the messages since the previous line.
     pub(super) fn add_line(&mut self, line: String) {
         self.push_counts();
@@ -29,9 +29,9 @@ impl Summary {
     /// Counts a message if it is a request or an error.
     pub(super) fn count(&mut self, route: String, message: &Message) {
         let kind = match message.content {
-            Content::Request(_) => message.method.name.as_str(),
-            Content::Error(_) => "error",
-            Content::Response(_) | Content::Reset => return,
+            MessageBody::Request(_) => message.method.name.as_str(),
+            MessageBody::Error(_) => "error",
+            MessageBody::Response(_) | MessageBody::Reset => return,
         };
         *self.counts.entry((route, kind.to_owned())).or_default() += 1;
     }
@@ -79,9 +79,9 @@ mod tests {
     #[test]
     fn a_summary_is_bounded() {
         let method = Method::from_path("/etcdserverpb.KV/Put").expect("a method");
-        let request = method.message(1, Content::Request(Bytes::new()));
-        let response = method.message(1, Content::Response(Bytes::new()));
-        let mut summary = Summary::default();
+        let request = method.message(1, MessageBody::Request(Bytes::new()));
+        let response = method.message(1, MessageBody::Response(Bytes::new()));
+        let mut summary = StorySummary::default();
         for number in 0..1_000 {
             for message in [&request, &request, &response] {
                 summary.count("a to b".to_owned(), message);
