@@ -19,6 +19,7 @@ mod paths;
 mod ports;
 mod process;
 pub mod requests;
+mod seed;
 mod tls;
 
 pub use client::{Clients, connect, connect_tls};
@@ -38,4 +39,5 @@ pub use paths::{cache_directory, metastore_binary, reference_binary, released_bi
 pub use ports::Port;
 pub use process::{Exit, Process};
 pub use rustix::process::Signal;
+pub use seed::seed;
 pub use tls::{CertificateAuthority, Identity};
