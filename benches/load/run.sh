@@ -5,8 +5,8 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
-"$root/tests/reference/build.sh"
-# The member is built separately, in the same way as by `make run`.
+"$root/tests/reference/build.sh" benchmark
+# The member is built separately, in the same way as by `make build`.
 "$root/scripts/cargo.sh" build --locked --release --package metastore
 "$root/scripts/cargo.sh" build --locked --release --package metastore-load
 commit="$(git -C "$root" rev-parse --short=12 HEAD)"
