@@ -5,7 +5,7 @@
 archive() {
   local names compression=()
   mapfile -t names < <(ls "$2")
-  if [[ "$1" == *gz ]]; then compression=(--use-compress-program="gzip --no-name --best"); fi
+  if [[ "$1" == *gz ]]; then compression=(--use-compress-program="gzip --no-name -${GZIP_LEVEL:-9}"); fi
   mkdir -p "$(dirname "$1")"
   tar --create --file "$1" --directory "$2" --sort=name --mtime="@${SOURCE_DATE_EPOCH:-0}" --owner=0 --group=0 --numeric-owner \
     --format=ustar "${compression[@]}" -- "${names[@]}"

@@ -3,7 +3,9 @@
 # components (SBOM) and checksums. The same commit results in the same files, as long as the packages of Debian (base.sh) are the same.
 #   RELEASE_TARGETS    the architectures, by default "x86_64 aarch64". That of this machine must be one of them
 #   RELEASE_DIST       an empty directory that gets the files instead of dist/
-#   RELEASE_PROGRAMS   a directory with programs of this machine, which are packed instead of compiling any, for tests
+#   RELEASE_PROGRAMS   a directory with programs of this machine, which are packed instead of compiling any, for tests. It may
+#                      contain etcdctl
+#   RELEASE_BASE       a directory that base.sh has written for these programs, so that no network is needed
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/scripts/go.sh"
@@ -13,7 +15,6 @@ cd "$root"
 cache="$METASTORE_CACHE/release"
 helm="$METASTORE_CACHE/kubernetes/programs/helm"
 read -ra targets <<<"${RELEASE_TARGETS:-x86_64 aarch64}"
-if [ -n "${RELEASE_PROGRAMS:-}" ]; then targets=("$(uname -m)"); fi
 VERSION="$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)"
 SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)" || die "a release needs the Git repository, for the date of its last commit"
 export VERSION SOURCE_DATE_EPOCH REPOSITORY
@@ -30,6 +31,7 @@ main() {
   [ -n "${RELEASE_PROGRAMS:-}" ] || git diff --quiet HEAD || say "changes that are not committed are not in the programs"
   local target
   for target in "${targets[@]}"; do debian_name "$target" >/dev/null; done
+  if [ -n "${RELEASE_PROGRAMS:-}" ]; then targets=("$(uname -m)") GZIP_LEVEL=1; fi
   # If a tool cannot be installed, that is reported before the compilation, which takes long.
   release/install-tools.sh
   for target in "${targets[@]}"; do collect_programs "$target"; done
@@ -52,6 +54,7 @@ collect_programs() {
     # Programs of tests are large, because they contain debug information.
     if [ -n "${RELEASE_PROGRAMS:-}" ]; then strip --strip-debug "$scratch/$1/$program"; fi
   done
+  if [ -x "$programs/etcdctl" ]; then cp "$programs/etcdctl" "$scratch/$1/"; return; fi
   cache="$scratch/$1" GOARCH="$(debian_name "$1")" build_go "$root/tests/reference/etcd" etcdctl go.etcd.io/etcd/etcdctl/v3 "-s -w"
 }
 
@@ -86,8 +89,12 @@ write_images() {
   local target architecture layer member=() operator=()
   for target in "${targets[@]}"; do
     architecture="$(debian_name "$target")"
-    # Programs of tests need more libraries than those that Zig has linked.
-    release/base.sh "$target" "$scratch/$architecture/base" ${RELEASE_PROGRAMS:+libgcc-s1 libstdc++6}
+    if [ -n "${RELEASE_PROGRAMS:-}" ] && [ -n "${RELEASE_BASE:-}" ]; then
+      mkdir "$scratch/$architecture"
+      cp -a "$RELEASE_BASE" "$scratch/$architecture/base"
+    else
+      release/base.sh "$target" "$scratch/$architecture/base" ${RELEASE_PROGRAMS:+"${TEST_LIBRARIES[@]}"}
+    fi
     install -D --target-directory="$scratch/$architecture/member/usr/local/bin" \
       "$scratch/$target"/{metastore,metastore-volume,metastore-archive,etcdctl}
     # Manifests, probes and runbooks for etcd call the member and its tool by these names.
@@ -133,7 +140,7 @@ write_charts() {
 # write_components: lists the libraries in the programs of this machine's architecture, in the format of CycloneDX. jq removes what
 # differs between two runs of syft: a random number, the time, the scanned directory, and the version in other builds of syft.
 write_components() {
-  SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none "$cache/syft-$SYFT/bin/syft" scan --quiet "dir:$scratch/$(uname -m)" \
+  SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none "$cache/syft" scan --quiet "dir:$scratch/$(uname -m)" \
     --source-name metastore --source-version "$VERSION" --output cyclonedx-json |
     jq --arg time "$(date --utc --date="@$SOURCE_DATE_EPOCH" +%FT%TZ)" --arg syft "$SYFT" \
       'del(.serialNumber) | .metadata.timestamp = $time | .metadata.component["bom-ref"] = "metastore" |

@@ -2,6 +2,7 @@
 # Tests every file of a release: pushes images and charts to a local registry, runs the programs with the libraries of their images, and
 # compares the contents of archives, packages and images. Programs for another processor run in qemu, with pages of 64 KiB on arm64.
 #   RELEASE_PROGRAMS   as for build.sh: programs for tests need a newer glibc, and do not contain the list of their libraries
+# With --build, the script only installs the packages that it needs for this machine's architecture.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/release/settings.sh"
@@ -17,15 +18,18 @@ trap 'kill $registry $member 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
 main() {
   local missing=() architecture architectures=()
+  [ "${*:---build}" = --build ] || die "usage: check.sh [--build]"
   command -v readelf >/dev/null || missing+=(binutils)
   command -v bsdtar >/dev/null || missing+=(libarchive-tools)
   command -v systemd-analyze >/dev/null || missing+=(systemd)
+  [ ${#missing[@]} -eq 0 ] || install_packages "the test of a release" "${missing[@]}"
+  [ $# -eq 0 ] || return 0
   for architecture in amd64 arm64; do
     [ ! -e "$DIST/metastore-$version-linux-$architecture.tar.gz" ] || architectures+=("$architecture")
   done
   [ ${#architectures[@]} -gt 0 ] || die "there is no release in $DIST; \`make release\` writes one"
-  [[ "$(uname -m) ${architectures[*]}" != x86_64*arm64 ]] || command -v qemu-aarch64-static >/dev/null || missing+=(qemu-user-static)
-  [ ${#missing[@]} -eq 0 ] || install_packages "the test of a release" "${missing[@]}"
+  [[ "$(uname -m) ${architectures[*]}" != x86_64*arm64 ]] || command -v qemu-aarch64-static >/dev/null ||
+    install_packages "the test of a release for arm64" qemu-user-static
 
   check_names
   publish
@@ -62,6 +66,11 @@ publish() {
   mkdir "$scratch/registry"
   "$cache/crane" registry serve --address "$REGISTRY" --disk "$scratch/registry" >"$scratch/registry.log" 2>&1 &
   registry=$!
+  local deadline=$((SECONDS + 120))
+  until "$cache/crane" catalog "$REGISTRY" >/dev/null 2>&1; do
+    kill -0 "$registry" && [ "$SECONDS" -lt "$deadline" ] || die "the registry does not start: $(cat "$scratch/registry.log")"
+    sleep 0.1
+  done
   RELEASE_REGISTRY="$REGISTRY" "$root/release/publish.sh" >"$scratch/published" 2>"$scratch/publish.log" ||
     die "publish.sh failed: $(tail -n 5 "$scratch/publish.log")"
   [ "$(wc -l <"$scratch/published")" -eq 4 ] || die "publish.sh did not print four digests: $(cat "$scratch/published")"
@@ -112,7 +121,7 @@ choose() {
   command=()
   [ "$1" = "$(debian_name "$(uname -m)")" ] || command=(qemu-aarch64-static -p 65536)
   [ -z "${3:-}" ] || program="$files/usr/local/bin/$2"
-  if readelf --program-headers "$program" | grep -q INTERP; then
+  if readelf --program-headers "$program" | grep INTERP >/dev/null; then
     loader="$(echo "$files"/lib/*-linux-gnu/ld-linux-*.so.*)"
     command+=("$loader" --library-path "$(dirname "$loader"):$files/usr/lib/$(basename "$(dirname "$loader")")")
   fi
@@ -141,7 +150,7 @@ END
 check_member() {
   local command etcdctl endpoint="127.0.0.1:$PORT" peer="http://127.0.0.1:$((PORT + 1))" code=0
   choose "$1" etcdctl metastore
-  etcdctl=("${command[@]}" --endpoints "$endpoint" --command-timeout=60s)
+  etcdctl=("${command[@]}" --endpoints "$endpoint" --dial-timeout=60s --command-timeout=60s)
   choose "$1" metastore metastore
   "${command[@]}" --data-dir "$scratch/$1.data" --log-outputs "$scratch/$1.log" \
     --listen-client-urls "http://$endpoint" --advertise-client-urls "http://$endpoint" \
@@ -185,13 +194,15 @@ END
 
 # Each variable in the sample settings must belong to a flag.
 check_settings() {
-  local command flags variable
+  local command flags variables variable
   choose "$(debian_name "$(uname -m)")" metastore metastore
   flags="$("${command[@]}" --help)"
-  for variable in $(grep -o '^#*ETCD_[A-Z_]*' "$root/release/metastore.default"); do
+  variables="$(grep -o '^#*ETCD_[A-Z_]*' "$root/release/metastore.default")" || die "metastore.default has no variables"
+  for variable in $variables; do
     variable="${variable#\#}"
     variable="${variable#ETCD_}"
-    grep -qw -- "--$(tr '[:upper:]_' '[:lower:]-' <<<"$variable")" <<<"$flags" || die "metastore.default: there is no flag for ETCD_$variable"
+    grep -qE -- "--$(tr '[:upper:]_' '[:lower:]-' <<<"$variable")([^a-z0-9-]|\$)" <<<"$flags" ||
+      die "metastore.default: there is no flag for ETCD_$variable"
   done
 }
 
@@ -222,4 +233,4 @@ check_components() {
   done
 }
 
-main
+main "$@"

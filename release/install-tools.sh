@@ -3,28 +3,25 @@
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/scripts/go.sh"
+. "$root/scripts/conda.sh"
 . "$root/release/settings.sh"
 
-cache="$METASTORE_CACHE/kubernetes/programs"
-mkdir -p "$cache"
-build_go "$root/tests/kubernetes/lab/helm" helm helm.sh/helm/v4/cmd/helm "-s -w"
 cache="$METASTORE_CACHE/release"
 mkdir -p "$cache"
+install_helm
+install_crane
 build_go "$root/release/tools" image ./image "-s -w"
 build_go "$root/release/tools" nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm "-s -w"
-build_go "$root/release/tools" crane github.com/google/go-containerregistry/cmd/crane "-s -w"
 command -v jq >/dev/null || install_packages "the list of components" jq
+if has_conda; then install_conda syft "$SYFT" syft; exit; fi
 
 # If two scripts need syft at the same time, the second one waits and uses that of the first.
 exec 9>"$cache/.syft.lock"
 if command -v flock >/dev/null 2>&1; then flock 9; fi
-syft="$cache/syft-$SYFT"
-if [ -x "$syft/bin/syft" ]; then exit; fi
-if command -v micromamba >/dev/null; then
-  say "installing syft from conda-forge, only for releases"
-  micromamba create --yes --quiet --prefix "$syft" --channel conda-forge "syft=$SYFT" >&2 || die "micromamba could not install syft"
-else
+syft="$cache/syft-$SYFT/bin"
+if [ ! -x "$syft/syft" ]; then
   need_go "the list of components"
   say "compiling syft, only for releases: this takes several minutes"
-  GOBIN="$syft/bin" CGO_ENABLED=0 "$go" install -trimpath "github.com/anchore/syft/cmd/syft@v$SYFT" >&2 || die "Go could not install syft"
+  GOBIN="$syft" CGO_ENABLED=0 "$go" install -trimpath "github.com/anchore/syft/cmd/syft@v$SYFT" >&2 || die "Go could not install syft"
 fi
+ln -sfn "$syft/syft" "$cache/syft"

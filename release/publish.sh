@@ -4,10 +4,12 @@
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/scripts/go.sh"
+. "$root/scripts/conda.sh"
 . "$root/release/settings.sh"
 cache="$METASTORE_CACHE/release"
 mkdir -p "$cache"
-build_go "$root/release/tools" crane github.com/google/go-containerregistry/cmd/crane "-s -w"
+install_crane
+install_helm
 version="$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")"
 [ -e "$DIST/SHA256SUMS" ] || die "there is no release in $DIST; run \`make release\` first"
 scratch="$(mktemp -d)"
@@ -29,6 +31,6 @@ for image in metastore metastore-operator; do
   print_digest "$REGISTRY/$image"
 done
 for chart in metastore metastore-operator; do
-  "$METASTORE_CACHE/kubernetes/programs/helm" push "${options[@]}" "$DIST/$chart-$version.tgz" "oci://$REGISTRY/charts" >&2
+  "$helm" push "${options[@]}" "$DIST/$chart-$version.tgz" "oci://$REGISTRY/charts" >&2
   print_digest "$REGISTRY/charts/$chart"
 done

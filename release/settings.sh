@@ -12,6 +12,8 @@ CARGO_AUDITABLE=0.7.7
 SYFT=1.44.0
 # The oldest version of glibc with which the programs run.
 GLIBC=2.28
+# Packages with the libraries that programs of tests need, and that Zig links into those of a release.
+TEST_LIBRARIES=(libgcc-s1 libstdc++6)
 
 # debian_name ARCHITECTURE: prints Debian's name, which Go and container images use as well.
 debian_name() { case "$1" in x86_64) echo amd64 ;; aarch64) echo arm64 ;; *) die "there are no releases for $1" ;; esac; }

@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$root"
 
 failed=0
+links="$(grep -oH ']([^)]*)' -- *.md docs/*.md docs/*/*.md)" || die "the links of the pages cannot be read"
 complain() { echo "$*" >&2; failed=1; }
 diff <(ls docs/en) <(ls docs/zh) >&2 || complain "docs/en and docs/zh have different pages"
 
@@ -19,9 +20,9 @@ while IFS=: read -r file link; do
   [ -n "$path" ] || found="$file"
   if [ ! -e "$found" ]; then complain "$file: $target does not exist"; continue; fi
   case "$target" in
-    *.md#* | '#'*) anchors "$found" | grep -qxF -- "${target#*#}" || complain "$file: $target has no such heading" ;;
+    *.md#* | '#'*) grep -qxF -- "${target#*#}" <<<"$(anchors "$found")" || complain "$file: $target has no such heading" ;;
   esac
-done < <(grep -oH ']([^)]*)' *.md docs/*.md docs/*/*.md)
+done <<<"$links"
 
 # Pages name the registry and the repository literally, so that commands can be copied. These are the published names, even while a
 # release for another registry is being built.
@@ -31,12 +32,13 @@ names="$(grep -nE 'ghcr\.io/|github\.com/[^/ ]*/metastore' -- *.md docs/*.md doc
 [ -z "$names" ] || complain "other names than in release/settings.sh: $names"
 
 # So do the files that describe packages and charts.
-other="$(git ls-files -- '*Cargo.toml' '*Chart.yaml' | xargs grep -HE '^(repository|homepage|home)( =|:)' | grep -vF "$REPOSITORY")" || true
+addresses="$(git grep -E '^(repository|homepage|home)( =|:)' -- '*Cargo.toml' '*Chart.yaml')" || die "git finds no package that names a repository"
+other="$(grep -vF "$REPOSITORY" <<<"$addresses")" || true
 [ -z "$other" ] || complain "another repository than in release/settings.sh: $other"
 
 # Until these names belong to the project, each page must warn before its first command with them. Remove this check with the warnings.
 for page in $(grep -lE "$REGISTRY|$REPOSITORY" -- *.md docs/*.md docs/*/*.md); do
-  grep -E "$REGISTRY|$REPOSITORY|published yet|尚未发布" "$page" | head -n 1 | grep -qE 'published yet|尚未发布' ||
+  grep -m 1 -E "$REGISTRY|$REPOSITORY|published yet|尚未发布" "$page" | grep -qE 'published yet|尚未发布' ||
     complain "$page: names the registry or the repository without saying first that no version is published yet"
 done
 [ "$failed" -eq 0 ] && echo "all pages exist in both languages, and all links are valid"

@@ -45,7 +45,8 @@ need_go() {
 # FLAGS are for the linker.
 build_go() {
   local hash lock stamp="$cache/.$2.stamp"
-  hash=$(shopt -s globstar nullglob; cat "$1"/go.{mod,sum} "$1"/**/*.go | sha256sum | cut -d' ' -f1)
+  # A module without dependencies has no go.sum.
+  hash=$(shopt -s globstar nullglob; cat "$1"/go.mod "$1"/go.su[m] "$1"/**/*.go | sha256sum | cut -d' ' -f1)
   hash="$hash $3${4:+ $4}"
   is_current() { [ -x "$1" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$hash" ]; }
   if is_current "$cache/$2"; then return 0; fi

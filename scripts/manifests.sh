@@ -4,9 +4,13 @@
 # Uses the Helm of the test lab, so that the output is the same on every machine.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
+. "$root/scripts/go.sh"
+. "$root/scripts/conda.sh"
 folder="${1:-$root/manifests}"
-programs="$("$root/tests/kubernetes/lab/build.sh")"
-rendered="$("$programs/helm" template metastore-operator "$root/charts/metastore-operator" --namespace default --skip-tests)"
+install_helm
+rendered="$("$helm" template metastore-operator "$root/charts/metastore-operator" --namespace default --skip-tests)"
+# Only some versions of Helm end each object with an empty line.
+rendered="$(awk '$0 == "---" && previous != "" { print "" } { print; previous = $0 }' <<<"$rendered")"
 mkdir -p "$folder"
 cat >"$folder/metastore-operator.yaml" <<EOF
 # Generated from charts/metastore-operator by \`make manifests\`, for the namespace \`default\`.

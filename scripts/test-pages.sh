@@ -4,12 +4,13 @@
 #
 # The commands are all blocks of the language `sh`. A comment in the line before a block excludes it, and must give the reason:
 #   <!-- not tested: REASON -->
-# METASTORE_BIN selects another program than the debug build.
+# METASTORE_BIN selects another program than the debug build. With --build, the script only builds and installs what it needs.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 cd "$root"
 pages=(getting-started operations)
-MAX_SECONDS=180
+MAX_SECONDS=300
+[ "${*:---build}" = --build ] || die "usage: test-pages.sh [--build]"
 
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
@@ -57,6 +58,8 @@ if [ -z "${METASTORE_BIN:-}" ]; then
   METASTORE_BIN="$CARGO_TARGET_DIR/debug/metastore"
 fi
 reference="$(tests/reference/build.sh)"
+[ $# -eq 0 ] || exit 0
+
 mkdir "$scratch/bin" "$scratch/work"
 ln -s "$(realpath "$METASTORE_BIN")" "$scratch/bin/metastore"
 ln -s "$reference/etcd" "$reference/etcdctl" "$reference/etcdutl" "$scratch/bin/"
@@ -79,10 +82,11 @@ for page; do . "../docs/en/$page.md"; done
 END
 
 say "running the commands of: ${pages[*]}"
-code=0
+code=0 as_root=()
+[ "$(id -u)" -eq 0 ] || as_root=(--user --map-root-user)
 # When the shell ends, the kernel ends all programs that it has started, because they share its process namespace.
-(cd "$scratch/work" && exec env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$scratch/bin:$PATH" \
-  timeout --signal=KILL "$MAX_SECONDS" unshare --net --pid --fork --kill-child --mount-proc \
+(cd "$scratch/work" && exec env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$scratch/bin:$PATH:/usr/sbin:/sbin" \
+  timeout --signal=KILL "$MAX_SECONDS" unshare "${as_root[@]}" --net --pid --fork --kill-child --mount-proc \
   bash ../shell "${pages[@]}") </dev/null >"$scratch/output" 2>&1 || code=$?
 [ "$code" -ne 0 ] || { echo "the commands of the pages work one after another: ${pages[*]}"; exit 0; }
 

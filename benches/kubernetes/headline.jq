@@ -17,4 +17,4 @@ include "figures";
 }[$language] as $texts
 | $texts.head,
   "|---|---|---|---|",
-  (("cpu_s", "memory_mib", "list_p99_ms", "write_p99_ms", "create_s", "data_mib") as $figure | row($figure; $texts[$figure]))
+  ($ARGS.positional[] as $figure | row($figure; $texts[$figure]))

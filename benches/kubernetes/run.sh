@@ -94,7 +94,7 @@ start_control_plane() {
     --listen-client-urls="$clients" --advertise-client-urls="$clients" \
     --listen-peer-urls="$peers" --initial-advertise-peer-urls="$peers" --initial-cluster="store=$peers"
   store=$!
-  start kube-apiserver "$programs/kubernetes" kube-apiserver --etcd-servers="$clients" \
+  start kube-apiserver "$programs/kube-apiserver" --etcd-servers="$clients" \
     --bind-address="$NODE" --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/16 \
     --tls-cert-file="$LAB/pki/apiserver.crt" --tls-private-key-file="$LAB/pki/apiserver.key" --client-ca-file="$LAB/pki/ca.crt" \
     --service-account-issuer=https://kubernetes.default.svc.cluster.local \
@@ -102,10 +102,10 @@ start_control_plane() {
     --authorization-mode=RBAC
   wait_for 300 kubectl get --raw /readyz
   # With the default limits on the requests of these clients, the time until all pods run would not depend on the store.
-  start kube-controller-manager "$programs/kubernetes" kube-controller-manager --kubeconfig="$LAB/pki/controllers.conf" \
+  start kube-controller-manager "$programs/kube-controller-manager" --kubeconfig="$LAB/pki/controllers.conf" \
     --service-account-private-key-file="$LAB/pki/accounts.key" --root-ca-file="$LAB/pki/ca.crt" --use-service-account-credentials=true \
     --kube-api-qps=5000 --kube-api-burst=5000 --leader-elect=false --bind-address="$NODE"
-  start kube-scheduler "$programs/kubernetes" kube-scheduler --kubeconfig="$LAB/pki/scheduler.conf" \
+  start kube-scheduler "$programs/kube-scheduler" --kubeconfig="$LAB/pki/scheduler.conf" \
     --kube-api-qps=5000 --kube-api-burst=5000 --leader-elect=false --bind-address="$NODE"
   for file in "$here/kwok.yaml" "$programs"/definitions/kwok/*.yaml; do configuration+=(--config="$file"); done
   start kwok "$programs/kwok" --kubeconfig="$LAB/pki/admin.conf" --v=WARN "${configuration[@]}"

@@ -8,7 +8,7 @@ tool (
 	github.com/rhysd/actionlint/cmd/actionlint
 )
 
-require github.com/google/go-containerregistry v0.22.1
+require github.com/google/go-containerregistry v0.21.6
 
 require (
 	dario.cat/mergo v1.0.2 // indirect

@@ -4,7 +4,9 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
-PATH="$("$root/tests/kubernetes/lab/build.sh"):$PATH"
+. "$root/scripts/go.sh"
+. "$root/scripts/conda.sh"
+install_helm
 operator="$root/charts/metastore-operator" cluster="$root/charts/metastore"
 version="$(sed -n 's/^version: //p' "$operator/Chart.yaml")"
 scratch="$(mktemp -d)"
@@ -13,7 +15,7 @@ failed=0
 complain() { echo "$*" >&2; failed=1; }
 
 # render CHART ARGUMENT...: prints the objects of a release with the name `shop`.
-render() { helm template shop "$@" --namespace trade; }
+render() { "$helm" template shop "$@" --namespace trade; }
 
 # changes NAME CHART ARGUMENT...: compares the lines that the arguments change, add or remove with NAME.diff.
 changes() {
@@ -37,7 +39,7 @@ rejects() {
 links="$(find "$root/charts" -type l)"
 [ -z "$links" ] || complain "the charts contain symbolic links: $links"
 
-helm lint --strict --quiet "$operator" "$cluster" >&2 || complain "helm lint reports problems"
+"$helm" lint --strict --quiet "$operator" "$cluster" >&2 || complain "helm lint reports problems"
 
 changes operator-pods "$operator" --values "$here/operator-pods.yaml"
 changes operator-openshift "$operator" --api-versions security.openshift.io/v1
@@ -45,7 +47,12 @@ changes cluster-pods "$cluster" --set spec.pod.labels.team=trade,spec.pod.annota
 changes cluster-openshift "$cluster" --api-versions security.openshift.io/v1
 
 # renames SED-SCRIPT CHART ARGUMENT...: the arguments must have the same effect as the script has on the default output.
-renames() { diff <(render "$2" | sed "$1") <(render "${@:2}") >&2 || complain "${*:3}: does not rename as expected"; }
+renames() {
+  render "$2" >"$scratch/default"
+  render "${@:2}" >"$scratch/changed"
+  ! cmp --silent "$scratch/default" "$scratch/changed" || complain "${*:3}: changes nothing"
+  sed "$1" "$scratch/default" | diff - "$scratch/changed" >&2 || complain "${*:3}: does not rename as expected"
+}
 renames 's/shop-metastore-operator/shop-keeper/' "$operator" --set nameOverride=keeper
 renames 's/shop-metastore-operator/keeper/' "$operator" --set fullnameOverride=keeper
 renames '/instance:/! s/\<shop\>/shop-orders/' "$cluster" --set nameOverride=orders
@@ -62,6 +69,7 @@ for chart in "$operator" "$cluster"; do
   older="$scratch/older/$(basename "$chart")"
   mkdir -p "$scratch/older" && cp -r "$chart" "$older"
   sed -i '/^\(serviceAccount\|podLabels\|podAnnotations\|extraEnv\|nameOverride\|fullnameOverride\):/,/^$/d; /^  digest:/d' "$older/values.yaml"
+  ! cmp --silent "$chart/values.yaml" "$older/values.yaml" || complain "$chart has none of the newer values"
   [ "$(render "$older")" = "$(render "$chart")" ] || complain "$chart needs values that an older release does not have"
 done
 

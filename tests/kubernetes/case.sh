@@ -13,7 +13,12 @@ timeout --foreground --kill-after=10s 45m "$suite" --exact "$name" "$@" >"$outpu
 duration="$((SECONDS - started))"
 
 reason="$(sed -n 's/^test .* \.\.\. ignored, //p' "$output")"
-[ -z "$reason" ] || result="not run, since it $reason"
+if [ -n "$reason" ]; then
+  result="not run, since it $reason"
+elif ! grep -q '^test result: ok\. 1 passed' "$output"; then
+  # The test program also succeeds if no case has this name.
+  result=FAILED
+fi
 # A case can measure several pauses. A pause that misses its goal is reported before a longer one that was allowed.
 pauses="$(sed -n 's/.*: \(at most [0-9.]* s without a write.*\); [0-9]* writes$/\1/p' "$output" | sort --key=3,3g)"
 pause="$(grep ABOVE <<<"$pauses" | tail --lines=1)" || pause="$(tail --lines=1 <<<"$pauses")"

@@ -2,9 +2,12 @@
 # Tests the operator on a real Kubernetes, which this script starts (lab/up.sh) and stops. Needs root. Finally prints the duration of
 # each phase.
 #   tests/kubernetes/run.sh [CASE...]    runs the cases whose names contain one of the arguments, such as `scaling::`; by default all
+#   tests/kubernetes/run.sh --build [CASE...]    only builds and installs what these cases need
 #   METASTORE_BIN   the members' program; built if unset
 #   E2E_THREADS     number of concurrent cases, except for those that run alone; by default 3
-#   E2E_SEED        seed of random choices; a failed case prints it
+#   E2E_SEED        seed of random choices, by default METASTORE_SEED or a fixed one; a failed case prints it
+#   E2E_TIME_LIMITS=1  for an idle machine: a case fails after 10 s without a write instead of 120 s, and etcdctl keeps its own timeouts.
+#                   This is the default if all cases run; 0 turns it off
 #   LAB_STORE=metastore  stores the objects of this Kubernetes in three members of MetaStore
 #   LAB_NETWORK=ipv6|dual  gives its pods and services IPv6 addresses only, or those of both families
 #   E2E_KEEP=1      does not stop Kubernetes and its clusters, for inspection or for another run:
@@ -17,7 +20,6 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
-# The durations of the cases follow those of the phases.
 namespaces=(e2e e2e-abandoned e2e-application e2e-passing e2e-published e2e-restricted e2e-several e2e-several-more e2e-upgraded)
 scratch="$(mktemp -d)"
 
@@ -25,11 +27,11 @@ main() {
   trap finish EXIT
   foreign="${E2E_KUBECONFIG:-}"
   [ -z "$foreign" ] || [ -n "${E2E_CONTEXT:-}" ] || die "name the context of $foreign in E2E_CONTEXT"
+  if [ "${1:-}" = --build ]; then phase "building" build "${@:2}"; return; fi
+  [ $# -gt 0 ] || export E2E_TIME_LIMITS="${E2E_TIME_LIMITS:-1}"
   phase "building" build "$@"
   phase "testing the charts" "$root/tests/charts/run.sh"
   phase "packing images" pack_images
-  # A single case installs it.
-  if [ -z "$foreign" ] && is_chosen from_a_registry; then phase "packing a release, and testing its files" pack_release; fi
   export PATH="$scratch/plugins:$programs:$reference:$PATH"
   if [ -n "$foreign" ]; then
     phase "loading images" use_foreign
@@ -92,6 +94,9 @@ build() {
   # kubectl searches this directory for plugins.
   mkdir "$scratch/plugins"
   ln -s "$CARGO_TARGET_DIR/debug/kubectl-metastore" "$scratch/plugins/"
+  [ -z "$foreign" ] || return 0
+  "$here/lab/up.sh" --build
+  if is_chosen from_a_registry; then prepare_release; fi
 }
 
 # choose [WORD...]: sets `cases` to those whose names contain one of the words.
@@ -146,14 +151,21 @@ pack_released() {
   pack released-operator "metastore-operator:$E2E_RELEASED_VERSION" "$released/metastore-operator"
 }
 
-# Packs the programs of these tests as a release for a registry in the lab's node.
-pack_release() {
-  mkdir "$scratch/release-programs"
-  ln -s "$(realpath "$METASTORE_BIN")" "$scratch/release-programs/metastore"
-  ln -s "$CARGO_TARGET_DIR"/debug/{metastore-volume,metastore-archive,metastore-operator,kubectl-metastore} "$scratch/release-programs/"
-  export RELEASE_PROGRAMS="$scratch/release-programs" RELEASE_DIST="$scratch/release" RELEASE_REGISTRY=127.0.0.1:5000
-  "$root/release/build.sh"
-  "$root/release/check.sh"
+# Lets `make release` pack the programs of these tests, without a compiler and without a network.
+prepare_release() {
+  . "$root/release/settings.sh"
+  "$root/release/install-tools.sh"
+  "$root/release/check.sh" --build
+  RELEASE_BASE="$METASTORE_CACHE/release/base-$(cat "$root"/release/{base,settings}.sh | sha256sum | cut -c1-16)"
+  if [ ! -d "$RELEASE_BASE" ]; then
+    rm -rf "$RELEASE_BASE.new"
+    (umask 022 && "$root/release/base.sh" "$(uname -m)" "$RELEASE_BASE.new" "${TEST_LIBRARIES[@]}")
+    mv "$RELEASE_BASE.new" "$RELEASE_BASE"
+  fi
+  export RELEASE_BASE RELEASE_PROGRAMS="$scratch/release-programs" RELEASE_DIST="$scratch/release"
+  mkdir "$RELEASE_PROGRAMS"
+  ln -s "$(realpath "$METASTORE_BIN")" "$RELEASE_PROGRAMS/metastore"
+  ln -s "$CARGO_TARGET_DIR"/debug/{metastore-volume,metastore-archive,metastore-operator,kubectl-metastore} "$reference/etcdctl" "$RELEASE_PROGRAMS/"
 }
 
 use_lab() {
@@ -163,7 +175,10 @@ use_lab() {
   # Otherwise the node's daemons would keep the lock after this script has exited.
   E2E_KUBECONFIG="$("$here/lab/up.sh" "$scratch"/images/*.tar 9>&-)"
   export E2E_KUBECONFIG
-  if [ -d "$scratch/release" ]; then "$here/lab/registry.sh" 9>&-; fi
+  if is_chosen from_a_registry; then
+    E2E_REGISTRY="$("$here/lab/registry.sh" 9>&-)"
+    export E2E_REGISTRY
+  fi
   in_kubernetes kubectl delete namespace "${namespaces[@]}" --ignore-not-found
   flags=(--include-ignored)
 }
@@ -211,7 +226,7 @@ run_cases() {
   done
   run "${E2E_THREADS:-3}" "${concurrent[@]}" || failed=1
   run 1 "${serial[@]}" || failed=1
-  [ "$failed" -ne 0 ] || echo "soak: all ${#cases[@]} cases passed"
+  [ "$failed" -ne 0 ] || echo "soak: $(grep -c ': ok' "$scratch/times") of ${#cases[@]} cases passed, and none failed"
   return "$failed"
 }
 

@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
-# Builds the programs of the lab (up.sh) from the Go modules pinned next to this script, and prints their directory,
+# Installs the programs of the lab (up.sh), and prints their directory,
 # ${METASTORE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/metastore}/kubernetes/programs:
 #   tests/kubernetes/lab/build.sh [PROGRAM...]    also builds versitygw, cert-manager, flux, kubeadm or kwok, which are needed less often
-# The first build takes about 17 minutes of one core.
+# If micromamba is installed, Kubernetes, Helm and CoreDNS come from conda-forge (scripts/conda.sh). Otherwise they are compiled from
+# the Go modules next to this script, which takes about 17 minutes of one core. Their go.mod files select the versions for both ways,
+# except that of CoreDNS, of which conda-forge has only an old one.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../../scripts/environment.sh"
 . "$here/../../../scripts/go.sh"
+. "$root/scripts/conda.sh"
 cache="$METASTORE_CACHE/kubernetes/programs"
 mkdir -p "$cache"
 
@@ -15,11 +18,20 @@ exec 9>"$cache/.lock"
 if command -v flock >/dev/null 2>&1; then flock 9; fi
 
 "$root/scripts/install-build-tools.sh"
-version="$(sed -n 's/^[ \t]*k8s.io\/kubernetes \(v[0-9.]*\)$/\1/p' "$here/programs/go.mod")"
-build_go "$here/programs" kubernetes . "$(kubernetes_flags "$version")"
-build_go "$here/dns" coredns .
-build_go "$here/helm" helm helm.sh/helm/v4/cmd/helm "-s -w"
-ln -sfn kubernetes "$cache/kubectl"
+version="$(module_version "$here/programs" k8s.io/kubernetes)"
+kubernetes=(kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet)
+if has_conda; then
+  # It depends on kubernetes-node of the same version.
+  install_conda kubernetes-server "$version" "${kubernetes[@]}" kubeadm
+  install_conda kubernetes-client "$version" kubectl
+  install_conda coredns 1.8.4 coredns
+else
+  build_go "$here/programs" kubernetes . "$(kubernetes_flags "v$version")"
+  for program in "${kubernetes[@]}" kubectl; do ln -sfn kubernetes "$cache/$program"; done
+  build_go "$here/dns" coredns .
+fi
+install_helm
+build_go "$here/provisioner" provisioner . "-s -w"
 if [ ! -x "$cache/init" ] || [ "$here/init.c" -nt "$cache/init" ]; then cc -Os -static -s -o "$cache/init" "$here/init.c"; fi
 
 # Debian's Prometheus is only unpacked, because its service must not run.
@@ -69,12 +81,9 @@ for program in "$@"; do
         "$crds"/source.toolkit.fluxcd.io_{buckets,externalartifacts,gitrepositories,helmcharts,helmrepositories,ocirepositories}.yaml
       copy_crds flux github.com/fluxcd/kustomize-controller flux-kustomize $crds/kustomize.toolkit.fluxcd.io_kustomizations.yaml
       # The registry for the manifests, and the client that pushes them.
-      build_go "$root/release/tools" crane github.com/google/go-containerregistry/cmd/crane "-s -w"
+      install_crane
       ;;
-    kubeadm)
-      build_go "$here/programs" kubeadm k8s.io/kubernetes/cmd/kubeadm "$(kubernetes_flags "$version")"
-      ln -sfn kubernetes "$cache/kube-apiserver"
-      ;;
+    kubeadm) has_conda || build_go "$here/programs" kubeadm k8s.io/kubernetes/cmd/kubeadm "$(kubernetes_flags "v$version")" ;;
     kwok)
       build_go "$here/kwok" kwok sigs.k8s.io/kwok/cmd/kwok "-s -w"
       stages=kustomize/stage

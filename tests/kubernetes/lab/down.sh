@@ -6,7 +6,7 @@ set -euo pipefail
 if is_up; then
   init="$(cat "$LAB/init.pid")"
   kill -KILL "$init"
-  wait_for 30 "the end of the node" test ! -d "/proc/$init"
+  wait_for "the end of the node" test ! -d "/proc/$init"
 fi
 ip link delete "$LINK" 2>/dev/null || true
 groups_are_gone() {
@@ -17,5 +17,5 @@ groups_are_gone() {
   done
   return "$remaining"
 }
-wait_for 30 "the end of the control groups" groups_are_gone
+wait_for "the end of the control groups" groups_are_gone
 rm -rf "$LAB"/{run,var,volumes,configuration,init.pid,init.namespace}

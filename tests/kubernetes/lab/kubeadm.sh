@@ -78,7 +78,7 @@ phase() {
 
 stop() {
   rm -f "$manifests"/{etcd,kube-apiserver}.yaml
-  wait_for 90 "the end of the static pods" are_deleted
+  wait_for "the end of the static pods" are_deleted
   rm -rf "$outside" "$LAB/var/lib/etcd"
 }
 

@@ -52,9 +52,9 @@ start() {
     sh "$LAB/log/$name.log" "$LAB/run/$name.pid" "$@"
 }
 
-# wait_for SECONDS WHAT COMMAND...: waits until the command succeeds.
+# wait_for WHAT COMMAND...: waits until the command succeeds, for at most five minutes.
 wait_for() {
-  local deadline=$((SECONDS + $1)) what="$2"; shift 2
+  local deadline=$((SECONDS + 300)) what="$1"; shift
   until "$@" >/dev/null 2>&1; do
     [ "$SECONDS" -lt "$deadline" ] || die "$what: not yet, and it should be by now; logs are in $LAB/log"
     sleep 0.1

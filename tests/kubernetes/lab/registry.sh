@@ -1,23 +1,24 @@
 #!/usr/bin/env bash
-# Starts a registry in the lab's node if none is running, and pushes the images and charts of a release to it:
+# Starts a registry in the lab's node if none is running, and prints its address:
 #   tests/kubernetes/lab/registry.sh
-# RELEASE_DIST and RELEASE_REGISTRY are those with which release/build.sh has written the release. The registry listens on the loopback
-# interface of the node, because only there containerd pulls images without TLS. `node.sh helm` runs Helm there.
+# The registry listens on the loopback interface of the node, because only there containerd pulls images without TLS. `node.sh` runs its
+# clients there.
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"
 . "$root/scripts/go.sh"
-registry="${RELEASE_REGISTRY:?is the address and port of the registry, such as 127.0.0.1:5000}"
+. "$root/scripts/conda.sh"
+registry=127.0.0.1:5000
 is_up || die "the lab is not up"
 cache="$METASTORE_CACHE/release"
 mkdir -p "$cache"
-build_go "$root/release/tools" crane github.com/google/go-containerregistry/cmd/crane "-s -w"
+install_crane
 
 if ! in_node "$cache/crane" catalog "$registry" >/dev/null 2>&1; then
   mkdir -p "$LAB/var/lib/registry"
   start registry "$cache/crane" registry serve --address "$registry" --disk /var/lib/registry
-  wait_for 20 "the registry" in_node "$cache/crane" catalog "$registry"
+  wait_for "the registry" in_node "$cache/crane" catalog "$registry"
 fi
-in_node "$root/release/publish.sh" >/dev/null
-# Otherwise the node would not pull the new images if it has earlier ones with the same names.
+# Otherwise the node would not pull new images if it has earlier ones with the same names.
 in_node ctr --namespace k8s.io images ls --quiet "name~=^$registry/" |
   while read -r image; do in_node ctr --namespace k8s.io images rm "$image" </dev/null >/dev/null; done
+echo "$registry"

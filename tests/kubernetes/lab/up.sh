@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Starts a single-node Kubernetes on this machine, without Docker or a virtual machine; needs root.
 #   tests/kubernetes/lab/up.sh [ARCHIVE...]    imports images that pack.sh has created
+#   tests/kubernetes/lab/up.sh --build         only installs the programs and packages
 # Prints its kubeconfig. If the lab is already running, only the images are imported.
 #   LAB_STORE=metastore    stores its objects in three members of $METASTORE_BIN instead of etcd; restarts a lab that uses etcd
 #   LAB_NETWORK=ipv6|dual  gives the node, pods and services IPv6 addresses only, or those of both families; restarts a lab with others
@@ -10,10 +11,12 @@
 # only a network link and control groups of the machine.
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"
+. "$root/scripts/go.sh"
 . "$here/certificates.sh"
 . "$here/configuration.sh"
 
 main() {
+  if [ "$*" = --build ]; then install_programs; return; fi
   [ "$(id -u)" -eq 0 ] || die "the lab needs root: it makes namespaces and control groups"
   # The file contains the store and the network of the running lab. Without LAB_STORE and LAB_NETWORK any is accepted.
   if ! is_up || ! grep -qsx "${LAB_STORE:-.*} ${LAB_NETWORK:-.*}" "$LAB/run/complete"; then start_lab; fi
@@ -22,9 +25,8 @@ main() {
 }
 
 start_lab() {
-  install_missing
-  programs="$("$here/build.sh")"
-  choose_store
+  install_programs
+  check_kernel
   "$here/down.sh"
   rm -rf "$LAB/log"
   mkdir -p "$LAB"/{log,run/lock,volumes,var/lib,var/log,var/tmp}
@@ -47,7 +49,7 @@ choose_store() {
   esac
 }
 
-install_missing() {
+install_programs() {
   local missing=()
   command -v containerd >/dev/null || missing+=(containerd)
   command -v runc >/dev/null || missing+=(runc)
@@ -57,6 +59,15 @@ install_missing() {
     command -v "${tool%%:*}" >/dev/null || missing+=("${tool##*:}")
   done
   [ ${#missing[@]} -eq 0 ] || install_packages "a Kubernetes on this machine" "${missing[@]}"
+  programs="$("$here/build.sh")"
+  choose_store
+  # pack.sh needs it.
+  cache="$METASTORE_CACHE/release"
+  mkdir -p "$cache"
+  build_go "$root/release/tools" image ./image "-s -w"
+}
+
+check_kernel() {
   # Without this module the firewall does not process packets between pods of the node, so services are unreachable from pods.
   [ -e /proc/sys/net/bridge ] || modprobe br_netfilter || die "this kernel has no br_netfilter, which services need"
   [[ "$NODES" != *:* ]] || [ -e /proc/net/if_inet6 ] || die "this kernel has no IPv6, which LAB_NETWORK=$LAB_NETWORK needs"
@@ -68,7 +79,7 @@ make_node() {
   setsid unshare --mount --pid --net --ipc --uts --fork --kill-child=KILL --mount-proc --propagation private \
     bash "$here/node-init.sh" "$LAB" >"$LAB/log/init.log" 2>&1 </dev/null &
   local unshare=$!
-  wait_for 20 "the node's namespaces" test -e "$LAB/run/ready"
+  wait_for "the node's namespaces" test -e "$LAB/run/ready"
   tr -d ' ' <"/proc/$unshare/task/$unshare/children" >"$LAB/init.pid"
   readlink "/proc/$(cat "$LAB/init.pid")/ns/pid" >"$LAB/init.namespace"
 
@@ -116,7 +127,7 @@ start_store() {
 start_control_plane() {
   start_store
   start containerd containerd --config "$LAB/configuration/containerd.toml" --log-level info
-  start kube-apiserver "$programs/kubernetes" kube-apiserver --etcd-servers="$servers" \
+  start kube-apiserver "$programs/kube-apiserver" --etcd-servers="$servers" \
     --advertise-address="$NODE" --bind-address=0.0.0.0 --secure-port=6443 --service-cluster-ip-range="$SERVICES" \
     --tls-cert-file="$LAB/pki/apiserver.crt" --tls-private-key-file="$LAB/pki/apiserver.key" --client-ca-file="$LAB/pki/ca.crt" \
     --service-account-issuer=https://kubernetes.default.svc.cluster.local \
@@ -128,28 +139,28 @@ start_control_plane() {
     --requestheader-username-headers=X-Remote-User --requestheader-group-headers=X-Remote-Group \
     --requestheader-extra-headers-prefix=X-Remote-Extra- \
     --proxy-client-cert-file="$LAB/pki/front-proxy.crt" --proxy-client-key-file="$LAB/pki/front-proxy.key"
-  wait_for 60 containerd in_node ctr version
+  wait_for containerd in_node ctr version
   "$here/pack.sh" "$LAB/run/init.tar" lab/init:1 "$programs/init"
   import "$LAB/run/init.tar"
-  wait_for 120 kube-apiserver kubectl get --raw /readyz
+  wait_for kube-apiserver kubectl get --raw /readyz
 }
 
 start_node() {
   local started; started="$(date -u +%Y-%m-%dT%H:%M:%SZ)"
   # With one client for each controller, the default rate limit causes delays of seconds.
-  start kube-controller-manager "$programs/kubernetes" kube-controller-manager --kubeconfig="$LAB/pki/controllers.conf" \
+  start kube-controller-manager "$programs/kube-controller-manager" --kubeconfig="$LAB/pki/controllers.conf" \
     --service-account-private-key-file="$LAB/pki/accounts.key" --root-ca-file="$LAB/pki/ca.crt" \
     --use-service-account-credentials=true --kube-api-qps=300 --kube-api-burst=600 --leader-elect=false --bind-address=127.0.0.1
-  start kube-scheduler "$programs/kubernetes" kube-scheduler --kubeconfig="$LAB/pki/scheduler.conf" --leader-elect=false --bind-address=127.0.0.1
-  start kubelet "$programs/kubernetes" kubelet --config="$LAB/configuration/kubelet.yaml" --kubeconfig="$LAB/pki/kubelet.conf" \
+  start kube-scheduler "$programs/kube-scheduler" --kubeconfig="$LAB/pki/scheduler.conf" --leader-elect=false --bind-address=127.0.0.1
+  start kubelet "$programs/kubelet" --config="$LAB/configuration/kubelet.yaml" --kubeconfig="$LAB/pki/kubelet.conf" \
     --hostname-override=lab --node-ip="$(sed 's,/[0-9]*,,g' <<<"$NODES")"
-  start kube-proxy "$programs/kubernetes" kube-proxy --config="$LAB/configuration/proxy.yaml"
+  start kube-proxy "$programs/kube-proxy" --config="$LAB/configuration/proxy.yaml"
   start coredns "$programs/coredns" -conf "$LAB/configuration/Corefile"
-  start provisioner "$programs/kubernetes" provisioner --kubeconfig="$LAB/pki/admin.conf" --directory="$LAB/volumes"
+  start provisioner "$programs/provisioner" "$API_SERVER" "$LAB/pki" "$LAB/volumes"
   kubectl apply -f "$here/storage.yaml" >/dev/null
-  wait_for 90 "the node" kubectl wait --for=condition=Ready node/lab --timeout=1s
+  wait_for "the node" kubectl wait --for=condition=Ready node/lab --timeout=0
   # Without this service account no pod can be created.
-  wait_for 30 "the service account of pods" kubectl get serviceaccount default
+  wait_for "the service account of pods" kubectl get serviceaccount default
   say "a Kubernetes on $store is up, since $started"
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::kubectl::{apply, get, kubectl, node_address, url_host};
-use crate::{SHORT_TIMEOUT, wait_until};
+use crate::{SHORT_TIMEOUT, has_time_limits, wait_until};
 
 /// The certificate, key and CA certificates of a client, as PEM.
 pub(crate) struct Credentials {
@@ -31,6 +31,19 @@ impl Credentials {
     }
 }
 
+/// Returns the flags that replace the timeouts of etcdctl, which are a few seconds. Later flags override them.
+fn timeout_flags() -> &'static [&'static str] {
+    if has_time_limits() {
+        &[]
+    } else {
+        &[
+            "--dial-timeout=60s",
+            "--command-timeout=60s",
+            "--keepalive-timeout=60s",
+        ]
+    }
+}
+
 /// Returns the output of etcdctl. The files contain the CA, the client's certificate and its key.
 pub(crate) fn run_etcdctl(
     endpoint: &str,
@@ -42,6 +55,7 @@ pub(crate) fn run_etcdctl(
         .arg(format!("--cacert={}", ca.display()))
         .arg(format!("--cert={}", certificate.display()))
         .arg(format!("--key={}", key.display()))
+        .args(timeout_flags())
         .args(arguments)
         .output()
         .context("starting etcdctl")?;
@@ -115,6 +129,7 @@ impl Cluster {
             "--cert=/tls/tls.crt",
             "--key=/tls/tls.key",
         ];
+        command.extend(timeout_flags());
         command.extend(arguments);
         apply(&json!({
             "apiVersion": "v1",

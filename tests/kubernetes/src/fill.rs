@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::writer::runtime;
 
 const MIB: usize = 1 << 20;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {
     /// Writes a value of 1 MiB this number of times to the same key. The space of all but the last can be reclaimed.

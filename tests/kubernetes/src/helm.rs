@@ -29,22 +29,28 @@ pub fn helm(arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Installs a chart of the packed release from the registry in the lab's node, and waits until its objects are ready.
-pub fn install_from_registry(release: &str, chart: &str, extra_flags: &[&str]) -> Result<()> {
-    let registry = std::env::var("RELEASE_REGISTRY")
-        .context("RELEASE_REGISTRY names no registry: `run.sh` starts one for this case")?;
-    let chart = format!("oci://{registry}/charts/{chart}");
-    let kubeconfig = kubeconfig()?;
-    let helm = [
-        "helm",
-        "--kubeconfig",
-        &kubeconfig,
-        "install",
-        release,
-        &chart,
+/// Runs shell commands in the project's directory and the network of the lab's node, and fails if one of them does.
+/// Helm installs into `namespace`, from a registry without TLS, and leaves the CRDs to the release that owns them.
+pub fn run_in_node(commands: &str, namespace: &str) -> Result<()> {
+    let helm = r#"helm() {
+        case "$1 $2" in
+          "install metastore-operator") command helm "$@" --plain-http --set=crds.create=false ;;
+          install*) command helm "$@" --plain-http ;;
+          *) command helm "$@" ;;
+        esac
+    }"#;
+    let shell = [
+        "env",
+        concat!("--chdir=", env!("CARGO_MANIFEST_DIR"), "/../.."),
+        &format!("KUBECONFIG={}", kubeconfig()?),
+        &format!("HELM_NAMESPACE={namespace}"),
+        "bash",
+        "-euxo",
+        "pipefail",
+        "-c",
+        &format!("{helm}\n{commands}"),
     ];
-    let flags = ["--plain-http", "--wait", "--timeout=5m"];
-    lab("node.sh", &[&helm[..], &flags, extra_flags].concat()).map(drop)
+    lab("node.sh", &shell).map(drop)
 }
 
 /// Returns the objects in a template of the operator's chart, such as `rights.yaml`.

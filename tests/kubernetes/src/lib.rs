@@ -36,7 +36,7 @@ pub use cluster::Cluster;
 pub use etcd::Etcd;
 pub use flux::Flux;
 pub use helm::{
-    OPERATOR, helm, install_from_registry, install_operator, install_previous_operator, render,
+    OPERATOR, helm, install_operator, install_previous_operator, render, run_in_node,
     upgrade_operator,
 };
 pub use kubeadm::ControlPlane;
@@ -56,6 +56,11 @@ pub use writer::Writer;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for operations that take seconds on an idle machine.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns whether the limits on real time apply that only an idle machine can keep.
+fn has_time_limits() -> bool {
+    std::env::var("E2E_TIME_LIMITS").is_ok_and(|value| value == "1")
+}
 
 /// Polls until there is a value. Returns an error if `poll` does, or after the timeout; that error contains `what`.
 pub fn wait_until<T>(

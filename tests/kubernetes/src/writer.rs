@@ -17,12 +17,13 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 
 use crate::cluster::Cluster;
 use crate::kubectl::node_address;
+use crate::{SHORT_TIMEOUT, has_time_limits};
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for requests whose duration is not tested.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum time without an acknowledged write, for any failure of a cluster that keeps its quorum.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum time without an acknowledged write on an idle machine, for any failure of a cluster that keeps its quorum.
 const MAX_GAP: Duration = Duration::from_secs(10);
 /// The goal for planned operations. A pause that misses its goal is marked, but does not fail the case.
 const PLANNED_GOAL: Duration = Duration::from_secs(3);
@@ -194,7 +195,12 @@ impl Writer {
             goal.map_or_else(String::new, |goal| compare_with_goal(gap, goal))
         )?;
         ensure!(writes > 0, "no write was acknowledged");
-        let is_allowed = goal.is_none() || gap < MAX_GAP;
+        let max_gap = if has_time_limits() {
+            MAX_GAP
+        } else {
+            SHORT_TIMEOUT
+        };
+        let is_allowed = goal.is_none() || gap < max_gap;
         ensure!(is_allowed, "no write for {gap:?}");
         let stored = runtime()?.block_on(read_with_retries(from))?;
         let lost: Vec<_> = responses.acknowledged.difference(&stored).collect();

@@ -1,5 +1,5 @@
-// All programs of Kubernetes in one binary, which has a third of their total size. The first argument, or the name of the
-// binary, selects the program.
+// All programs of Kubernetes in one binary, which has a third of their total size. The name of the link through which it
+// is started selects the program.
 package main
 
 import (
@@ -19,8 +19,6 @@ import (
 	proxy "k8s.io/kubernetes/cmd/kube-proxy/app"
 	scheduler "k8s.io/kubernetes/cmd/kube-scheduler/app"
 	kubelet "k8s.io/kubernetes/cmd/kubelet/app"
-
-	"metastore.io/tests/kubernetes/programs/provisioner"
 )
 
 var programs = map[string]func() *cobra.Command{
@@ -30,15 +28,10 @@ var programs = map[string]func() *cobra.Command{
 	"kube-proxy":              proxy.NewProxyCommand,
 	"kubelet":                 func() *cobra.Command { return kubelet.NewKubeletCommand(context.Background()) },
 	"kubectl":                 kubectl.NewDefaultKubectlCommand,
-	"provisioner":             provisioner.New,
 }
 
 func main() {
 	name := filepath.Base(os.Args[0])
-	if programs[name] == nil && len(os.Args) > 1 {
-		os.Args = os.Args[1:]
-		name = os.Args[0]
-	}
 	program := programs[name]
 	if program == nil {
 		fmt.Fprintf(os.Stderr, "there is no program %q\n", name)

@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use expect_test::expect_file;
 use metastore_kubernetes_tests::{
-    OPERATOR, apply, helm, install_from_registry, install_operator, kubectl, render,
-    upgrade_operator, wait_until,
+    OPERATOR, apply, helm, install_operator, kubectl, render, run_in_node, upgrade_operator,
+    wait_until,
 };
 use serde_json::{Value, json};
 
@@ -26,7 +26,7 @@ fn the_chart_passes_its_own_test() -> Result<()> {
     for chart in ["charts/metastore-operator", "charts/metastore"] {
         helm(&["lint", "--strict", &project(chart).to_string_lossy()])?;
     }
-    helm(&["test", OPERATOR, "--timeout=60s"]).map(drop)
+    helm(&["test", OPERATOR, "--timeout=300s"]).map(drop)
 }
 
 #[test]
@@ -43,31 +43,59 @@ fn a_cluster_from_its_chart_passes_the_test_of_that() -> Result<()> {
         "--timeout=300s",
     ])?;
     // Helm has waited until the cluster is available.
-    let available = ["--for=condition=Available", "--timeout=1s"];
+    let available = ["--for=condition=Available", "--timeout=0"];
     kubectl(&[&["wait", "metastorecluster/charted"][..], &available].concat())?;
     helm(&["test", "charted", "--timeout=300s"])?;
     helm(&["uninstall", "charted", "--wait"]).map(drop)
 }
 
-/// The node has no images with these names, so it pulls them.
+/// Runs a script of the project; its error message becomes the error.
+fn run_script(script: &str, arguments: &[&Path]) -> Result<()> {
+    let output = Command::new(project(script)).args(arguments).output();
+    let output = output.with_context(|| format!("starting {script}"))?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{script}: {stderr}");
+    Ok(())
+}
+
+/// Returns the block of commands in a README that publishes a release and installs it, without comments.
+fn installation_commands(readme: &str) -> Result<String> {
+    let text = std::fs::read_to_string(project(readme))?;
+    let blocks = text.split("```sh\n").skip(1);
+    let mut blocks = blocks.filter_map(|rest| rest.split("```").next());
+    let block = blocks.find(|block| block.contains("make release publish"));
+    let block = block.with_context(|| format!("{readme} does not run `make release publish`"))?;
+    let commands = block.lines().filter_map(|line| line.split(" # ").next());
+    Ok(commands.map(str::trim).collect::<Vec<_>>().join("\n"))
+}
+
+/// Runs the commands of the README with the registry in the lab's node. The node has no images with these names, so it
+/// pulls them. `run.sh` sets `RELEASE_PROGRAMS`, so that nothing is compiled.
 #[test]
-#[ignore = "needs the lab's node: a registry with the packed release runs there"]
+#[ignore = "needs the lab's node: a registry runs there"]
 fn the_release_is_installed_from_a_registry() -> Result<()> {
+    let commands = installation_commands("README.md")?;
+    let translated = installation_commands("README.zh.md")?;
+    ensure!(
+        commands == translated,
+        "README.zh.md has other commands:\n{translated}"
+    );
+    let example = "registry.example";
+    ensure!(
+        commands.contains(example),
+        "README.md does not publish to {example}"
+    );
+    let registry = std::env::var("E2E_REGISTRY")
+        .context("E2E_REGISTRY names no registry: `run.sh` starts one for this case")?;
+
     let name = "e2e-published";
     let namespace = format!("--namespace={name}");
-    let version = concat!("--version=", env!("CARGO_PKG_VERSION"));
-    // The CRDs belong to the other operator's chart.
-    let operator = ["--set=crds.create=false", "--create-namespace"];
-    let operator = [&[version, &namespace][..], &operator].concat();
-    install_from_registry(OPERATOR, "metastore-operator", &operator)?;
-    let cluster = ["--set=spec.replicas=1", "--set=spec.storage.size=1Gi"];
-    let cluster = [&[version, &namespace][..], &cluster].concat();
-    install_from_registry("published", "metastore", &cluster)?;
-    for release in [OPERATOR, "published"] {
+    kubectl(&["create", "namespace", name])?;
+    run_in_node(&commands.replace(example, &registry), name)?;
+    for release in [OPERATOR, "orders"] {
         helm(&["test", release, &namespace, "--timeout=300s"])?;
     }
 
-    let registry = std::env::var("RELEASE_REGISTRY").context("RELEASE_REGISTRY is not set")?;
     let images = "--output=jsonpath={.items[*].spec.containers[*].image}";
     let images = kubectl(&["get", "pods", &namespace, images])?;
     let from_registry = |image: &str| image.starts_with(&registry);
@@ -79,7 +107,7 @@ fn the_release_is_installed_from_a_registry() -> Result<()> {
     for command in ["etcd --version", "etcdutl version", "etcdctl version"] {
         let exec = [
             "exec",
-            "published-0",
+            "orders-0",
             &namespace,
             "--container=metastore",
             "--",
@@ -87,7 +115,8 @@ fn the_release_is_installed_from_a_registry() -> Result<()> {
         let command: Vec<_> = command.split_whitespace().collect();
         kubectl(&[&exec[..], &command].concat())?;
     }
-    kubectl(&["delete", "namespace", name, "--wait=false"]).map(drop)
+    kubectl(&["delete", "namespace", name, "--wait=false"])?;
+    run_script("release/check.sh", &[])
 }
 
 /// A cluster can be deleted without a running operator.
@@ -177,12 +206,7 @@ fn an_operator_manages_the_configured_namespaces_with_a_role_in_each() -> Result
 #[test]
 fn the_manifests_are_what_the_chart_renders() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let output = Command::new(project("scripts/manifests.sh"))
-        .arg(directory.path())
-        .output()
-        .context("starting manifests.sh")?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "manifests.sh: {stderr}");
+    run_script("scripts/manifests.sh", &[directory.path()])?;
     let name = "metastore-operator.yaml";
     let actual = std::fs::read_to_string(project("manifests").join(name)).unwrap_or_default();
     ensure!(

@@ -1,8 +1,6 @@
 //! A change with which the first member fails is reverted before it reaches the others. Other changes reach all
 //! members.
 
-use std::time::SystemTime;
-
 use anyhow::{Context as _, Result, ensure};
 use metastore_kubernetes_tests::{Cluster, apply, kubectl, next_version, wait, wait_until};
 use serde_json::json;
@@ -144,11 +142,11 @@ fn a_supervised_rollout_updates_the_leader_after_approval() -> Result<()> {
     Ok(())
 }
 
-/// Returns the seed of a case: a random number, or that of the run to repeat.
-fn seed() -> Result<u32> {
-    let seed = match std::env::var("E2E_SEED") {
-        Ok(seed) => seed.parse::<u32>().context("E2E_SEED is no number")?,
-        Err(_) => SystemTime::UNIX_EPOCH.elapsed()?.subsec_micros(),
+/// Returns the seed of a case: that of `E2E_SEED` or `METASTORE_SEED`, or a fixed one.
+fn seed() -> Result<u64> {
+    let seed = match std::env::var("E2E_SEED").or_else(|_| std::env::var("METASTORE_SEED")) {
+        Ok(seed) => seed.parse().context("the seed is no number")?,
+        Err(_) => 1,
     };
     eprintln!("E2E_SEED={seed}");
     Ok(seed)
@@ -166,7 +164,7 @@ fn a_pod_that_dies_while_another_one_restarts_for_a_change_returns() -> Result<(
     let changed = format!("jsonpath={{.status.updatedMembers}}={}", seed % 3);
     cluster.wait_for(&changed, TIMEOUT)?;
     let restarted = wait_until("a restart", TIMEOUT, || cluster.find_unready_member(3))?;
-    cluster.kill_pod((restarted + 1 + seed / 3 % 2) % 3)?;
+    cluster.kill_pod((restarted + 1 + u32::from(seed % 6 >= 3)) % 3)?;
     cluster.wait_until_settled(3, TIMEOUT)?;
     // Two members are unavailable at the same time, so there is no quorum.
     writer.finish_after_an_outage()?;

@@ -1,0 +1,3 @@
+module metastore.io/tests/kubernetes/provisioner
+
+go 1.26.0
