@@ -1,11 +1,29 @@
 #!/usr/bin/env bash
-# Checks the workflows of GitHub with actionlint, which also checks their shell commands if shellcheck is installed.
+# Checks the workflows of GitHub with actionlint, and their shell commands with shellcheck.
+#   scripts/check-workflows.sh [--build]    with --build, only installs these two
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/go.sh"
+. "$root/scripts/conda.sh"
+[ "${*:---build}" = --build ] || die "usage: check-workflows.sh [--build]"
 cache="$METASTORE_CACHE/release"
 mkdir -p "$cache"
-build_go "$root/release/tools" actionlint github.com/rhysd/actionlint/cmd/actionlint "-s -w"
+install_or_build actionlint "$root/release/tools" github.com/rhysd/actionlint actionlint
+# Without shellcheck, actionlint would accept all shell commands.
+if has_conda; then
+  install_conda shellcheck 0.11.0 shellcheck
+  PATH="$cache:$PATH"
+fi
+command -v shellcheck >/dev/null || install_packages "checking the workflows" shellcheck
+[ $# -eq 0 ] || exit 0
+
 cd "$root"
-"$cache/actionlint"
+"$cache/actionlint" .github/workflows/*.yaml
+# Each job of soak.yaml must select a test.
+patterns="$(sed -n 's/^ *soak: \[\(.*\)\]$/\1/p' .github/workflows/soak.yaml | sed 's/, /\n/g')"
+[ -n "$patterns" ] || die "soak.yaml has no list of tests"
+names="$(sed '/^#/d; s/|.*//' tests/soak/list.txt)"
+while read -r pattern; do
+  grep -qE "$pattern" <<<"$names" || die "soak.yaml: no test in tests/soak/list.txt has '$pattern' in its name"
+done <<<"$patterns"
 echo "the workflows are valid"

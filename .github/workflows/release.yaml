@@ -1,4 +1,5 @@
-# Publishes a release when a tag such as v0.1.0 is pushed. Each step that does not need GitHub is a target of the Makefile.
+# Publishes a release when a tag such as v0.1.0 is pushed, and its commit has passed the tests. Each step that does not need GitHub is
+# a target of the Makefile.
 name: release
 on:
   push:
@@ -6,7 +7,16 @@ on:
 permissions: {}
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yaml
+    permissions:
+      contents: read
+  soak:
+    uses: ./.github/workflows/soak.yaml
+    permissions:
+      contents: read
   release:
+    needs: [ci, soak]
     runs-on: ubuntu-24.04
     permissions:
       contents: write # the files of the release
@@ -19,7 +29,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: release/tools/go.mod
+          go-version: "1.26"
+          check-latest: true
           cache: false
       - uses: sigstore/cosign-installer@v4.1.2 # it has no tag v4
       - name: Compare the tag with the version
