@@ -148,7 +148,8 @@ fn claims() -> TokenClaims {
 }
 
 fn generate_tokens() -> Vec<Vec<u8>> {
-    let token = VERIFIER.sign(&claims()).expect("a token");
+    // A token of `Jwt::sign` would depend on the time.
+    let token = sign(br#"{"exp":4000000000,"revision":7,"username":"ann"}"#);
     let claims = br#"{"exp":4e9,"nbf":0,"revision":7,"username":"a\u00e4n","other":[null]}"#;
     vec![token.into_bytes(), claims.to_vec()]
 }

@@ -134,6 +134,7 @@ fn memory_in_use() -> anyhow::Result<Vec<u8>> {
 mod tests {
     use std::hint::black_box;
     use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::Instant;
 
     use pprof::protos;
 
@@ -151,16 +152,18 @@ mod tests {
     async fn a_profile_names_what_the_processor_is_busy_with() {
         static DONE: AtomicBool = AtomicBool::new(false);
         let busy = std::thread::spawn(|| keep_the_processor_busy(&DONE));
-        let profile = ProcessProfiler
-            .cpu_profile(Duration::from_millis(500))
-            .await;
+        let is_busy = |name: &String| name.contains("keep_the_processor_busy");
+        // On a busy machine the thread may get too little time for a sample.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let mut names = Vec::new();
+        while !names.iter().any(is_busy) && Instant::now() < deadline {
+            let profile = ProcessProfiler.cpu_profile(Duration::from_millis(500));
+            let profile = protos::Profile::decode(&profile.await.expect("a profile")[..]);
+            names = profile.expect("pprof's format").string_table;
+        }
         DONE.store(true, Ordering::Relaxed);
         busy.join().expect("it ends");
-        let profile = protos::Profile::decode(&profile.expect("a profile")[..]);
-        let profile = profile.expect("pprof's format");
-        let names = profile.string_table;
-        let busy = |name: &String| name.contains("keep_the_processor_busy");
-        assert!(names.iter().any(busy), "{names:?}");
+        assert!(names.iter().any(is_busy), "{names:?}");
     }
 
     #[tokio::test]

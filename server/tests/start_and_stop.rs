@@ -16,6 +16,8 @@ use metastore_proto::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 const READY: &str = "ready to serve client requests";
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for which a test waits for a response that must not come.
+const SILENCE: Duration = Duration::from_millis(500);
 
 fn run(test: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -142,10 +144,10 @@ fn systemd_is_notified_when_the_member_serves_clients() -> Result<()> {
     })
 }
 
-/// Connects to a client port, which is open from the start on, and returns whether the member responds.
-fn is_served(address: &str) -> Result<bool> {
+/// Connects to a client port, which is open from the start on, and returns whether the member responds in time.
+fn is_served(address: &str, timeout: Duration) -> Result<bool> {
     let mut client = TcpStream::connect(address)?;
-    client.set_read_timeout(Some(Duration::from_millis(500)))?;
+    client.set_read_timeout(Some(timeout))?;
     client.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
     Ok(client.read(&mut [0]).is_ok())
 }
@@ -169,11 +171,14 @@ fn a_member_reports_readiness_only_when_it_serves() -> Result<()> {
             ready_line.is_err(),
             "ready without a quorum: {ready_line:?}"
         );
-        ensure!(!is_served(&url)?, "clients are served without a quorum");
+        ensure!(
+            !is_served(&url, SILENCE)?,
+            "clients are served without a quorum"
+        );
         // The others start in another order, and the last one late.
         cluster.member(2).launch()?;
         cluster.member(0).ready().await?;
-        ensure!(is_served(&url)?, "clients are not served");
+        ensure!(is_served(&url, TIMEOUT)?, "clients are not served");
         cluster.member(2).ready().await?;
         cluster.member(1).start().await?;
         for index in 0..3 {
@@ -209,41 +214,56 @@ fn a_member_that_waits_for_the_others_passes_the_liveness_check() -> Result<()> 
         let response = metastore_harness::get(&address, "/livez").await?;
         ensure!(response.status == 200, "/livez: {response:?}");
         let client = format!("127.0.0.1:{}", ports[0].number());
-        ensure!(!is_served(&client)?, "clients are served without a quorum");
+        ensure!(
+            !is_served(&client, SILENCE)?,
+            "clients are served without a quorum"
+        );
         Ok(())
     })
 }
 
+/// Starts and stops a member, and checks its log and its ports. Returns the duration of the stop.
+async fn start_and_stop() -> Result<Duration> {
+    let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 1)).await?;
+    let mut kv = cluster.clients(0).await?.kv;
+    for number in 0..200 {
+        kv.put(put(&format!("a{number}"))).await?;
+    }
+    let member = cluster.member(0);
+    let urls = [member.client_url().to_owned(), member.peer_url().to_owned()];
+    let log = member.process()?.log().to_owned();
+    let process = member.process()?;
+    let started = Instant::now();
+    process.signal(Signal::TERM)?;
+    let exit = process.wait(TIMEOUT).await?;
+    let elapsed = started.elapsed();
+    ensure!(exit == Exit::Signal(15), "{exit:?}");
+    for url in urls {
+        TcpListener::bind(url.trim_start_matches("http://")).context("the port is free")?;
+    }
+    for line in fs::read_to_string(log)?.lines() {
+        let level = line.split('"').nth(3).unwrap_or_default();
+        ensure!(["debug", "info", "warn"].contains(&level), "{line}");
+        ensure!(!line.contains("was not flushed"), "{line}");
+    }
+    Ok(elapsed)
+}
+
 #[test]
 fn an_orderly_start_and_stop_log_no_errors_and_free_the_ports() -> Result<()> {
+    run(async { start_and_stop().await.map(drop) })
+}
+
+#[test]
+#[ignore = "limits real time: make soak"]
+fn soak_an_idle_member_stops_quickly() -> Result<()> {
     run(async {
-        let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 1)).await?;
-        let mut kv = cluster.clients(0).await?.kv;
-        for number in 0..200 {
-            kv.put(put(&format!("a{number}"))).await?;
-        }
-        let member = cluster.member(0);
-        let urls = [member.client_url().to_owned(), member.peer_url().to_owned()];
-        let log = member.process()?.log().to_owned();
-        let process = member.process()?;
-        let started = Instant::now();
-        process.signal(Signal::TERM)?;
-        let exit = process.wait(TIMEOUT).await?;
-        let elapsed = started.elapsed();
-        ensure!(exit == Exit::Signal(15), "{exit:?}");
+        let elapsed = start_and_stop().await?;
         // Well within 1.5 s on a quiet machine; this one may be busy.
         ensure!(
             elapsed < Duration::from_secs(5),
             "{elapsed:?} for the stop of an idle member"
         );
-        for url in urls {
-            TcpListener::bind(url.trim_start_matches("http://")).context("the port is free")?;
-        }
-        for line in fs::read_to_string(log)?.lines() {
-            let level = line.split('"').nth(3).unwrap_or_default();
-            ensure!(["debug", "info", "warn"].contains(&level), "{line}");
-            ensure!(!line.contains("was not flushed"), "{line}");
-        }
         Ok(())
     })
 }

@@ -67,14 +67,7 @@ impl PasswordHasher {
             {
                 return true;
             }
-            let highest = highest().unwrap_or(by_flag);
-            // One step of the cost doubles the work, so one additional hash for each missing step adds up to the
-            // difference.
-            let missing_costs = match cost {
-                Some(cost) => cost..highest,
-                None => highest..highest + 1,
-            };
-            for cost in missing_costs {
+            for cost in missing_costs(cost, highest().unwrap_or(by_flag)) {
                 // Only the duration matters.
                 let _ = bcrypt::hash_with_salt(&password, cost, [0; 16]);
             }
@@ -98,6 +91,15 @@ impl PasswordHasher {
         };
         let result = metastore_blocking::spawn_blocking(work).await;
         result.map_err(|_| error::STOPPED)
+    }
+}
+
+/// Returns the costs of the hashes that make a check at `cost`, or none at all, as long as one at `highest`. One step of
+/// the cost doubles the work, so one additional hash for each missing step adds up to the difference.
+fn missing_costs(cost: Option<u32>, highest: u32) -> std::ops::Range<u32> {
+    match cost {
+        Some(cost) => cost..highest,
+        None => highest..highest + 1,
     }
 }
 
@@ -193,8 +195,18 @@ mod tests {
         );
     }
 
+    #[test]
+    fn every_password_check_has_the_same_number_of_rounds() {
+        for cost in [Some(9), Some(6), Some(4), None] {
+            let costs = missing_costs(cost, 9).chain(cost);
+            let rounds: u32 = costs.map(|cost| 1 << cost).sum();
+            assert_eq!(rounds, 1 << 9, "{cost:?}");
+        }
+    }
+
     #[tokio::test]
-    async fn every_password_check_takes_the_same_time() {
+    #[ignore = "limits real time: make soak"]
+    async fn soak_every_password_check_takes_the_same_time() {
         // The configured cost was 9 before, and is 4 now.
         let hash = |cost| async move {
             let password_hasher = PasswordHasher::new(cost);

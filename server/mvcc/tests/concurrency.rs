@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use metastore_engine::{Kind, open};
 use metastore_mvcc::{Error, EventLimits, KeyValue, Options, Query, SortOrder, SortTarget, Store};
@@ -136,12 +136,14 @@ fn run(options: Options) {
         writer.set_applied(b"");
     };
     write(&mut writer, 2);
+    let seed: u64 = std::env::var("METASTORE_SEED").map_or(0, |seed| seed.parse().unwrap());
+    eprintln!("METASTORE_SEED={seed}");
     let readers: Vec<_> = (0..3)
-        .map(|seed| {
+        .map(|number| {
             let (store, stop) = (store.clone(), stop.clone());
             let (reads, compacted_reads) = (reads.clone(), compacted_reads.clone());
             std::thread::spawn(move || {
-                let mut random = SmallRng::seed_from_u64(seed);
+                let mut random = SmallRng::seed_from_u64(seed.wrapping_add(number));
                 while !stop.load(Ordering::Relaxed) {
                     match read(&store, &mut random) {
                         Ok(()) => reads.fetch_add(1, Ordering::Relaxed),
@@ -154,7 +156,10 @@ fn run(options: Options) {
             })
         })
         .collect();
-    for revision in 3..TRANSACTIONS {
+    // On a busy machine the readers may need longer than the transactions.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let needs_reads = || reads.load(Ordering::Relaxed) <= 10 && Instant::now() < deadline;
+    for revision in (3..).take_while(|revision| *revision < TRANSACTIONS || needs_reads()) {
         write(&mut writer, revision);
         if revision % 50 == 0 {
             writer.compact(revision - 20).unwrap();

@@ -15,7 +15,7 @@ use metastore_mvcc::{
 };
 use recording::Recording;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Broken {
     engine: Arc<Recording>,

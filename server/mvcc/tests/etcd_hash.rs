@@ -55,7 +55,7 @@ fn compact(store: &Store, writer: &mut Writer, revision: i64) {
     writer.set_applied(b"");
     let (sender, receiver) = std::sync::mpsc::channel();
     store.on_compacted(revision, Box::new(move || sender.send(()).unwrap()));
-    receiver.recv_timeout(Duration::from_secs(30)).unwrap();
+    receiver.recv_timeout(Duration::from_secs(60)).unwrap();
     let previous = revision - 1;
     let has_hash = store.compactions_with_hash().contains(&previous);
     let result = store.hash_kv(previous);

@@ -412,7 +412,7 @@ mod tests {
     /// The same holds for the connections of [`crate::connection`].
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_closed_after_the_idle_timeout() {
-        for idle_timeout in [5, 20].map(Duration::from_secs) {
+        for idle_timeout in [60, 240].map(Duration::from_secs) {
             let connections = Arc::new(AtomicUsize::new(0));
             let connect = connect_unresponsive(connections.clone());
             let mut client =

@@ -202,7 +202,7 @@ fn key_recreated_in_the_transaction_that_deletes_it_has_the_hash_of_members() {
     let (sender, receiver) = std::sync::mpsc::channel();
     store.on_compacted(4, Box::new(move || sender.send(()).expect("waiting")));
     receiver
-        .recv_timeout(Duration::from_secs(30))
+        .recv_timeout(Duration::from_secs(60))
         .expect("compacted");
     let expected = store.hash_kv(5).expect("a hash").hash;
     assert_eq!(

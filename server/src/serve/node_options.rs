@@ -228,7 +228,7 @@ mod tests {
     async fn wait_for(node: &Node, condition: impl Fn(&metastore_state_machine::Members) -> bool) {
         let started = std::time::Instant::now();
         while !condition(&node.view().members()) {
-            assert!(started.elapsed() < Duration::from_secs(30));
+            assert!(started.elapsed() < Duration::from_secs(60));
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

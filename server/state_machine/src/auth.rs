@@ -307,7 +307,19 @@ mod tests {
     }
 
     #[test]
-    fn permission_check_is_fast_with_many_roles_and_ranges() {
+    fn permissions_are_checked_with_many_roles_and_ranges() {
+        check_many_roles_and_ranges();
+    }
+
+    #[test]
+    #[ignore = "limits real time: make soak"]
+    fn soak_permission_check_is_fast_with_many_roles_and_ranges() {
+        let median = check_many_roles_and_ranges();
+        assert!(median < Duration::from_micros(1), "a check took {median:?}");
+    }
+
+    /// Returns the median duration of a check.
+    fn check_many_roles_and_ranges() -> Duration {
         let mut auth = Auth {
             enabled: true,
             ..Default::default()
@@ -342,7 +354,6 @@ mod tests {
             })
             .collect();
         durations.sort_unstable();
-        let median = durations[durations.len() / 2];
-        assert!(median < Duration::from_micros(1), "a check took {median:?}");
+        durations[durations.len() / 2]
     }
 }

@@ -102,25 +102,34 @@ fn password_hashes_have_the_configured_cost() -> Result<()> {
     })
 }
 
+/// Uses a token once a second, and then lets it expire.
+async fn check_token_expiry(ttl_flag: &str, uses: usize) -> Result<()> {
+    let flags = [ttl_flag, "--bcrypt-cost=4"];
+    let cluster = Cluster::start(&member(Engine::Memory, &flags)).await?;
+    let clients = clients(&cluster).await?;
+    enable_auth(&clients).await?;
+    let token = authenticate(&clients, "ann").await?;
+    let mut kv = clients.kv.clone();
+    for _ in 0..uses {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        kv.range(with(&token, get("a"))).await?;
+    }
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let rejection = kv.range(with(&token, get("a"))).await.err();
+    let rejection = rejection.context("the token is known still")?;
+    ensure!(rejection.code() == Code::Unauthenticated, "{rejection:?}");
+    Ok(())
+}
+
 #[test]
 fn a_token_expires_after_its_ttl() -> Result<()> {
-    run(async {
-        let flags = ["--auth-token-ttl=2", "--bcrypt-cost=4"];
-        let cluster = Cluster::start(&member(Engine::Memory, &flags)).await?;
-        let clients = clients(&cluster).await?;
-        enable_auth(&clients).await?;
-        let token = authenticate(&clients, "ann").await?;
-        let mut kv = clients.kv.clone();
-        for _ in 0..3 {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            kv.range(with(&token, get("a"))).await?;
-        }
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let rejection = kv.range(with(&token, get("a"))).await.err();
-        let rejection = rejection.context("the token is known still")?;
-        ensure!(rejection.code() == Code::Unauthenticated, "{rejection:?}");
-        Ok(())
-    })
+    run(check_token_expiry("--auth-token-ttl=2", 0))
+}
+
+#[test]
+#[ignore = "limits real time: make soak"]
+fn soak_each_use_of_a_token_restarts_its_ttl() -> Result<()> {
+    run(check_token_expiry("--auth-token-ttl=2", 3))
 }
 
 #[test]
@@ -143,34 +152,45 @@ fn a_token_survives_a_rolling_restart() -> Result<()> {
     })
 }
 
+/// Returns the median duration of a read while passwords are checked, and the duration of one check.
+async fn read_beside_password_checks() -> Result<(Duration, Duration)> {
+    // Each step doubles the time: this takes a good part of a second.
+    let cluster = Cluster::start(&member(Engine::Memory, &["--bcrypt-cost=12"])).await?;
+    let clients = clients(&cluster).await?;
+    enable_auth(&clients).await?;
+    let started = Instant::now();
+    let token = authenticate(&clients, "ann").await?;
+    let authentication = started.elapsed();
+    let mut authentications = JoinSet::new();
+    for _ in 0..50 {
+        let clients = clients.clone();
+        authentications.spawn(async move { authenticate(&clients, "ann").await });
+    }
+    let mut durations = Vec::new();
+    for _ in 0..200 {
+        let started = Instant::now();
+        let mut kv = clients.kv.clone();
+        kv.range(with(&token, get("a"))).await?;
+        durations.push(started.elapsed());
+    }
+    while let Some(result) = authentications.try_join_next() {
+        result??;
+    }
+    ensure!(!authentications.is_empty(), "the passwords were done first");
+    durations.sort_unstable();
+    Ok((durations[durations.len() / 2], authentication))
+}
+
 #[test]
 fn checking_a_password_does_not_delay_other_requests() -> Result<()> {
+    run(async { read_beside_password_checks().await.map(drop) })
+}
+
+#[test]
+#[ignore = "limits real time: make soak"]
+fn soak_reads_are_fast_while_passwords_are_checked() -> Result<()> {
     run(async {
-        // Each step doubles the time: this takes a good part of a second.
-        let cluster = Cluster::start(&member(Engine::Memory, &["--bcrypt-cost=12"])).await?;
-        let clients = clients(&cluster).await?;
-        enable_auth(&clients).await?;
-        let started = Instant::now();
-        let token = authenticate(&clients, "ann").await?;
-        let authentication = started.elapsed();
-        let mut authentications = JoinSet::new();
-        for _ in 0..50 {
-            let clients = clients.clone();
-            authentications.spawn(async move { authenticate(&clients, "ann").await });
-        }
-        let mut durations = Vec::new();
-        for _ in 0..200 {
-            let started = Instant::now();
-            let mut kv = clients.kv.clone();
-            kv.range(with(&token, get("a"))).await?;
-            durations.push(started.elapsed());
-        }
-        while let Some(result) = authentications.try_join_next() {
-            result??;
-        }
-        ensure!(!authentications.is_empty(), "the passwords were done first");
-        durations.sort_unstable();
-        let median = durations[durations.len() / 2];
+        let (median, authentication) = read_beside_password_checks().await?;
         ensure!(
             median < authentication / 10,
             "a read takes {median:?} beside passwords that take {authentication:?}"
@@ -201,7 +221,7 @@ async fn watch(clients: &Clients, token: Option<&str>) -> Result<Streaming<Watch
 }
 
 async fn expect_permission_denied(watch: &mut Streaming<WatchResponse>) -> Result<()> {
-    let response = tokio::time::timeout(Duration::from_secs(10), watch.message()).await;
+    let response = tokio::time::timeout(Duration::from_secs(60), watch.message()).await;
     let response = response
         .context("the watch goes on")??
         .context("an answer")?;

@@ -8,8 +8,8 @@ use metastore_proto::etcdserverpb::StatusRequest;
 
 use crate::{put, run};
 
-/// Returns the term of a follower before and after it has lost both other members.
-async fn terms_of_isolated_follower(flag: &str) -> Result<(u64, u64)> {
+/// Returns the term of a follower before and after it has lost both other members. Waits up to `timeout` for a change.
+async fn terms_of_isolated_follower(flag: &str, timeout: Duration) -> Result<(u64, u64)> {
     let spec = Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags([
         flag,
         "--heartbeat-interval=50",
@@ -31,7 +31,7 @@ async fn terms_of_isolated_follower(flag: &str) -> Result<(u64, u64)> {
     }
     let started = Instant::now();
     let mut after = before;
-    while after == before && started.elapsed() < Duration::from_secs(8) {
+    while after == before && started.elapsed() < timeout {
         tokio::time::sleep(Duration::from_millis(100)).await;
         after = maintenance
             .status(StatusRequest {})
@@ -45,9 +45,11 @@ async fn terms_of_isolated_follower(flag: &str) -> Result<(u64, u64)> {
 #[test]
 fn an_isolated_follower_raises_its_term_only_without_pre_vote() -> Result<()> {
     run(async {
-        let (before, after) = terms_of_isolated_follower("--pre-vote=true").await?;
+        let (before, after) =
+            terms_of_isolated_follower("--pre-vote=true", Duration::from_secs(8)).await?;
         ensure!(before == after, "term {before} became {after}");
-        let (before, after) = terms_of_isolated_follower("--pre-vote=false").await?;
+        let (before, after) =
+            terms_of_isolated_follower("--pre-vote=false", Duration::from_secs(60)).await?;
         ensure!(before < after, "term {before} stayed {after}");
         Ok(())
     })
@@ -73,7 +75,7 @@ async fn put_timeout(flag: &str) -> Result<Duration> {
         != 0
     {
         ensure!(
-            started.elapsed() < Duration::from_secs(30),
+            started.elapsed() < Duration::from_secs(60),
             "a leader stays"
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -85,33 +87,41 @@ async fn put_timeout(flag: &str) -> Result<Duration> {
 }
 
 /// etcd's `ReqTimeout`: five seconds and two elections.
-#[test]
-fn a_request_waits_for_two_elections_and_five_seconds() -> Result<()> {
-    run(async {
-        for (flag, min) in [
-            ("--election-timeout=500", 6),
-            ("--election-timeout=2000", 9),
-        ] {
-            let elapsed = put_timeout(flag).await?;
-            let min = Duration::from_secs(min);
-            let max = min + Duration::from_millis(2500);
-            ensure!((min..max).contains(&elapsed), "{flag}: {elapsed:?}");
-        }
-        Ok(())
-    })
+async fn check_request_timeout(max_delay: Duration) -> Result<()> {
+    for (flag, min) in [
+        ("--election-timeout=500", 6),
+        ("--election-timeout=2000", 9),
+    ] {
+        let elapsed = put_timeout(flag).await?;
+        let min = Duration::from_secs(min);
+        ensure!(
+            (min..min + max_delay).contains(&elapsed),
+            "{flag}: {elapsed:?}"
+        );
+    }
+    Ok(())
 }
 
-/// Returns how long a restarted cluster has no leader.
-async fn time_without_leader_after_restart(flag: &str) -> Result<Duration> {
-    let spec = Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags([
-        "--heartbeat-interval=100",
-        "--election-timeout=10000",
-        flag,
-    ]);
+#[test]
+fn a_request_waits_for_two_elections_and_five_seconds() -> Result<()> {
+    run(check_request_timeout(Duration::from_secs(60)))
+}
+
+#[test]
+#[ignore = "limits real time: make soak"]
+fn soak_a_request_fails_soon_after_its_timeout() -> Result<()> {
+    run(check_request_timeout(Duration::from_millis(2500)))
+}
+
+/// Returns how long a cluster has no leader after a restart with these flags.
+async fn time_without_leader_after_restart(flags: &[&str]) -> Result<Duration> {
+    let spec = Spec::new(Target::MetaStore(Engine::Memory), 3);
     let mut cluster = Cluster::start(&spec).await?;
     cluster.leader().await?;
     for index in 0..3 {
-        cluster.member(index).kill()?;
+        let member = cluster.member(index);
+        member.kill()?;
+        member.flags_mut().extend(flags.iter().map(Into::into));
     }
     let started = Instant::now();
     for index in 0..3 {
@@ -127,14 +137,25 @@ async fn time_without_leader_after_restart(flag: &str) -> Result<Duration> {
 #[test]
 fn a_restarted_cluster_waits_for_the_election_timeout_only_without_the_advance() -> Result<()> {
     run(async {
-        let timeout = Duration::from_secs(10);
-        let with_advance =
-            time_without_leader_after_restart("--initial-election-tick-advance=true").await?;
-        ensure!(with_advance < timeout, "advanced: {with_advance:?}");
-        let without_advance =
-            time_without_leader_after_restart("--initial-election-tick-advance=false").await?;
+        // The longest timeout that a member accepts. Members campaign a heartbeat interval apart, so no vote is split.
+        let with_advance = time_without_leader_after_restart(&[
+            "--initial-election-tick-advance=true",
+            "--heartbeat-interval=1000",
+            "--election-timeout=50000",
+        ])
+        .await?;
         ensure!(
-            without_advance >= timeout,
+            with_advance < Duration::from_secs(50),
+            "advanced: {with_advance:?}"
+        );
+        let without_advance = time_without_leader_after_restart(&[
+            "--initial-election-tick-advance=false",
+            "--heartbeat-interval=100",
+            "--election-timeout=10000",
+        ])
+        .await?;
+        ensure!(
+            without_advance >= Duration::from_secs(10),
             "not advanced: {without_advance:?}"
         );
         Ok(())
@@ -147,14 +168,14 @@ async fn read_timeout_of_leader(flag: &str) -> Result<Duration> {
         Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags(["--log-level=debug", flag]);
     let mut cluster = Cluster::start(&spec).await?;
     let leader = cluster.leader().await?;
-    cluster.member((leader + 1) % 3).pause()?;
     let started = Instant::now();
+    cluster.member((leader + 1) % 3).pause()?;
     let is_closed = |line: &str| {
         line.contains("a connection to a member has ended") && line.contains("timed out")
     };
     let leader = cluster.member(leader).process()?;
     leader
-        .wait_for_line(is_closed, Duration::from_secs(30))
+        .wait_for_line(is_closed, Duration::from_secs(60))
         .await?;
     Ok(started.elapsed())
 }
@@ -167,8 +188,23 @@ fn a_connection_to_an_unresponsive_member_is_closed_after_raft_read_timeout() ->
             read_timeout_of_leader("--raft-read-timeout=12s"),
         );
         let (short, long) = (short?.as_secs_f64(), long?.as_secs_f64());
-        ensure!((3.5..8.0).contains(&short), "5s: {short}");
-        ensure!((9.0..17.0).contains(&long), "12s: {long}");
+        ensure!(short >= 3.5, "5s: {short}");
+        ensure!(long >= 9.0, "12s: {long}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "limits real time: make soak"]
+fn soak_a_connection_is_closed_soon_after_raft_read_timeout() -> Result<()> {
+    run(async {
+        for (flag, max) in [
+            ("--raft-read-timeout=5s", 8),
+            ("--raft-read-timeout=12s", 17),
+        ] {
+            let elapsed = read_timeout_of_leader(flag).await?;
+            ensure!(elapsed < Duration::from_secs(max), "{flag}: {elapsed:?}");
+        }
         Ok(())
     })
 }

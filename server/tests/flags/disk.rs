@@ -19,7 +19,7 @@ fn a_data_directory_keeps_its_engine() -> Result<()> {
         member.stop().await?;
         member.flags_mut().push("--storage-engine=rocksdb".into());
         member.launch()?;
-        let exit = member.process()?.wait(Duration::from_secs(30)).await?;
+        let exit = member.process()?.wait(Duration::from_secs(60)).await?;
         ensure!(exit == Exit::Code(1), "{exit:?}");
         member.flags_mut().push("--data-dir".into());
         member

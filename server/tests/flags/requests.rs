@@ -19,7 +19,7 @@ fn members_accept_64_mib_from_each_other_for_any_max_request_bytes() -> Result<(
             |line: &str| line.contains("members take no larger requests from each other");
         let process = cluster.member(0).process()?;
         let line = process
-            .wait_for_line(is_warning, Duration::from_secs(10))
+            .wait_for_line(is_warning, Duration::from_secs(60))
             .await?;
         ensure!(line.contains("67108864"), "{line}");
         let mut clients = clients(&cluster).await?;

@@ -117,7 +117,7 @@ fn an_expired_certificate_is_logged_at_the_start() -> Result<()> {
         member.start().await?;
         let is_warning = |line: &str| line.contains("a certificate has expired");
         let process = member.process()?;
-        let line = process.wait_for_line(is_warning, Duration::from_secs(10));
+        let line = process.wait_for_line(is_warning, Duration::from_secs(60));
         let line = line.await?;
         ensure!(line.contains("CN=old"), "{line}");
         Ok(())

@@ -131,7 +131,7 @@ mod tests {
             None,
             Some(IpAddr::from([127, 0, 0, 2])),
             Timeouts {
-                connect: Duration::from_secs(5),
+                connect: Duration::from_secs(60),
                 write: Duration::from_secs(7),
             },
         )

@@ -10,8 +10,8 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `METASTORE_FUZZ_SECONDS` | duration of each test (2) |
-//! | `METASTORE_FUZZ_SEED` | any text; another one results in other mutations |
+//! | `METASTORE_FUZZ_SECONDS` | duration of each test, instead of its number of mutations in `mutations.txt` |
+//! | `METASTORE_FUZZ_SEED`, or else `METASTORE_SEED` | any text; another one results in other mutations |
 //! | `METASTORE_FUZZ_INPUT` | decodes only this file |
 
 mod input;
@@ -21,6 +21,7 @@ mod process;
 
 use std::env;
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
@@ -39,7 +40,8 @@ const FIXED_BYTES: usize = 4 << 20;
 const MAX_INPUT_BYTES: usize = 64 << 10;
 /// Number of valid inputs that are mutated further.
 const MAX_INPUTS: usize = 500;
-const DEFAULT_SECONDS: f64 = 2.0;
+/// Number of mutations for a decoder that `mutations.txt` does not list.
+const DEFAULT_MUTATIONS: u64 = 1000;
 
 /// A function that decodes bytes from outside, and valid input for it.
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +73,7 @@ impl Decoder {
         is_valid
     }
 
-    /// Decodes the input that failed once, the generated input, and then mutations of it until the time is over. Must be
+    /// Decodes the input that failed once, the generated input, and then a fixed number of mutations of it. Must be
     /// called by a test, which runs again in a process of its own, so that the memory of all threads can be counted.
     ///
     /// # Panics
@@ -107,7 +109,7 @@ impl Decoder {
             let is_valid = self.check(input);
             assert!(is_valid, "generated input {number} is invalid");
         }
-        let (seed, duration) = (seed(), duration());
+        let (seed, duration, count) = (seed(), duration(), mutation_count(self.name));
         eprintln!("decoder {}: METASTORE_FUZZ_SEED={seed}", self.name);
         let longest = inputs.iter().map(Vec::len).max().unwrap_or(0);
         let mut mutator = Mutator {
@@ -115,7 +117,7 @@ impl Decoder {
             max_bytes: MAX_INPUT_BYTES.max(2 * longest),
         };
         let (started, mut mutations) = (Instant::now(), 0_u64);
-        while started.elapsed() < duration {
+        while duration.map_or(mutations < count, |duration| started.elapsed() < duration) {
             let mut input = inputs
                 .choose(&mut mutator.random)
                 .cloned()
@@ -135,18 +137,30 @@ impl Decoder {
             mutations += 1;
         }
         eprintln!("decoder {}: {mutations} mutations", self.name);
-        assert!(mutations > 0, "there was no time for a mutation");
+        assert!(mutations > 0, "no mutation was decoded");
     }
 }
 
-fn duration() -> Duration {
-    let seconds = env::var("METASTORE_FUZZ_SECONDS").ok();
-    let seconds = seconds.map(|text| text.parse().expect("METASTORE_FUZZ_SECONDS is a number"));
-    Duration::from_secs_f64(seconds.unwrap_or(DEFAULT_SECONDS))
+fn duration() -> Option<Duration> {
+    let seconds = env::var("METASTORE_FUZZ_SECONDS").ok()?;
+    let seconds = seconds.parse().expect("METASTORE_FUZZ_SECONDS is a number");
+    Some(Duration::from_secs_f64(seconds))
+}
+
+/// Returns the number of mutations for a decoder. The file is read at run time, so that a change compiles nothing.
+fn mutation_count(decoder: &str) -> u64 {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("mutations.txt");
+    let table = fs::read_to_string(path).expect("mutations.txt can be read");
+    let mut rows = table.lines().filter_map(|line| line.split_once(' '));
+    let row = rows.find(|(name, _)| *name == decoder);
+    row.map_or(DEFAULT_MUTATIONS, |(_, count)| {
+        count.parse().expect("mutations.txt has a number")
+    })
 }
 
 fn seed() -> String {
-    env::var("METASTORE_FUZZ_SEED").unwrap_or_default()
+    let seed = env::var("METASTORE_FUZZ_SEED").or_else(|_| env::var("METASTORE_SEED"));
+    seed.unwrap_or_default()
 }
 
 fn hash(text: &str) -> u64 {

@@ -85,7 +85,7 @@ fn amount(summary: &str, unit: &str) -> f64 {
     number.unwrap_or(0.0)
 }
 
-/// Runs the simulations. Returns the first one that has failed, with its output.
+/// Runs the simulations. Returns the failed one with the lowest seed, whichever ends first, and its output.
 #[expect(clippy::print_stdout, reason = "the result")]
 pub(crate) fn run(
     seeds: Seeds,
@@ -97,9 +97,9 @@ pub(crate) fn run(
     }
     let seeds = Mutex::new(seeds);
     let totals = Mutex::new(Totals::default());
-    let failed = Mutex::new(None);
+    let failed = Mutex::new(Vec::new());
     let work = || -> Result<()> {
-        while failed.lock().is_none() {
+        while failed.lock().is_empty() {
             let seed = seeds.lock().next();
             let Some(seed) = seed else {
                 break;
@@ -112,9 +112,7 @@ pub(crate) fn run(
                         print!("{summary}");
                     }
                 }
-                Err(output) => {
-                    failed.lock().get_or_insert((trial, output));
-                }
+                Err(output) => failed.lock().push((trial, output)),
             }
         }
         Ok(())
@@ -127,7 +125,8 @@ pub(crate) fn run(
         }
         Ok(())
     })?;
-    let failed = failed.into_inner();
+    let failed = failed.into_inner().into_iter();
+    let failed = failed.min_by_key(|(trial, _)| trial.seed);
     let Totals {
         simulations,
         seconds,

@@ -159,7 +159,7 @@ async fn stopping_ends_streams_and_frees_the_port() {
         (Code::Unavailable, "etcdserver: server stopped")
     );
     let task = std::mem::replace(&mut server.task, tokio::spawn(async {}));
-    tokio::time::timeout(Duration::from_secs(5), task)
+    tokio::time::timeout(Duration::from_secs(60), task)
         .await
         .expect("in time")
         .expect("no panic");

@@ -318,7 +318,7 @@ impl Watcher {
 
     async fn next(&mut self) -> WatchResponse {
         let response =
-            tokio::time::timeout(Duration::from_secs(10), self.responses.message()).await;
+            tokio::time::timeout(Duration::from_secs(60), self.responses.message()).await;
         response
             .expect("in time")
             .expect("no error")

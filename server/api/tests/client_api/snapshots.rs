@@ -16,6 +16,8 @@ use tonic::{Code, Status, Streaming};
 const MAX_SNAPSHOTS: usize = 8;
 /// Total size of the stored values.
 const STORED_BYTES: usize = 12 << 20;
+/// A timeout that the tests wait for. A client that reads needs a small part of it for one MiB.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts a member with some MiB of values and this timeout for slow clients.
 async fn start_with_data(timeout: Duration) -> TestServer {
@@ -62,9 +64,20 @@ async fn begin_when_allowed(
             Ok(snapshot) => return snapshot,
             Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status}"),
         }
-        assert!(since.elapsed().as_secs() < 30, "no place is given back");
+        assert!(since.elapsed().as_secs() < 60, "no place is given back");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Begins the maximum number of snapshots, and returns their streams.
+async fn begin_all_allowed(
+    client: &mut MaintenanceClient<Channel>,
+) -> Vec<Streaming<SnapshotResponse>> {
+    let mut streams = Vec::new();
+    for _ in 0..MAX_SNAPSHOTS {
+        streams.push(begin_when_allowed(client).await.1);
+    }
+    streams
 }
 
 /// Reads the rest and returns the number of bytes.
@@ -77,18 +90,24 @@ async fn read_remaining(mut pieces: Streaming<SnapshotResponse>) -> Result<usize
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disconnects_clients_that_do_not_read() {
-    let server = start_with_data(Duration::from_secs(1)).await;
+async fn limits_the_number_of_snapshots() {
+    let server = start_with_data(Duration::from_secs(3_600)).await;
     let mut client = client(&server).await;
-    let mut idle = Vec::new();
-    for _ in 0..MAX_SNAPSHOTS {
-        idle.push(begin_snapshot(&mut client).await.expect("a snapshot").1);
-    }
+    let _idle = begin_all_allowed(&mut client).await;
     let error = begin_snapshot(&mut client).await.expect_err("one too many");
     assert_eq!(
         (error.code(), error.message()),
         (Code::ResourceExhausted, "etcdserver: too many requests")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disconnects_clients_that_do_not_read() {
+    let server = start_with_data(READ_TIMEOUT).await;
+    let mut client = client(&server).await;
+    let idle = begin_all_allowed(&mut client).await;
+    // Each of these takes the place of an idle one.
+    drop(begin_all_allowed(&mut client).await);
     let (first, pieces) = begin_when_allowed(&mut client).await;
     let bytes = read_remaining(pieces)
         .await
@@ -123,7 +142,7 @@ async fn returns_an_error_to_clients_that_read_too_slowly() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disconnects_http_1_clients_that_do_not_read() {
-    let server = start_with_data(Duration::from_secs(1)).await;
+    let server = start_with_data(READ_TIMEOUT).await;
     let request =
         "POST /v3/maintenance/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}";
     let mut idle = Vec::new();

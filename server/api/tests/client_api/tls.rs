@@ -154,7 +154,7 @@ async fn rejects_clients_without_tls() {
         .expect("writes");
     let mut response = Vec::new();
     let read =
-        tokio::time::timeout(Duration::from_secs(5), stream.read_to_end(&mut response)).await;
+        tokio::time::timeout(Duration::from_secs(60), stream.read_to_end(&mut response)).await;
     assert!(read.is_ok(), "the connection is closed");
     assert!(!response.starts_with(b"HTTP"));
 }

@@ -1,5 +1,5 @@
-//! Tests a full disk with a small file system in a mount namespace, if the host allows it, and other write errors with
-//! a limit of the file size.
+//! Tests a full disk with a small file system in a mount namespace, and other write errors with a limit of the file
+//! size.
 
 use std::fs;
 use std::path::PathBuf;
@@ -26,23 +26,20 @@ const NOT_MOUNTED: i32 = 77;
 
 pub(crate) fn full_disk_is_reported_without_data_loss(kind: Kind) {
     let directory = tempfile::tempdir().unwrap();
-    let result = Command::new("unshare")
+    let output = Command::new("unshare")
         .args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT])
         .arg(directory.path())
         .arg(std::env::current_exe().unwrap())
         .args(["--exact", "child_fills_the_disk", "--nocapture"])
         .env(DIRECTORY, directory.path())
         .env(ENGINE, kind.name())
-        .output();
-    let output = match result {
-        Ok(output) => output,
-        Err(error) => return eprintln!("not tested: no mount namespace: {error}"),
-    };
+        .output()
+        .expect("this test needs `unshare` of util-linux");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let cannot_unshare = stderr.contains("unshare failed") || stderr.contains("unshare:");
-    if output.status.code() == Some(NOT_MOUNTED) || cannot_unshare {
-        return eprintln!("not tested: no mount namespace: {stderr}");
-    }
+    assert!(
+        output.status.code() != Some(NOT_MOUNTED) && !stderr.contains("unshare:"),
+        "this test needs to mount a tmpfs in a user namespace: {stderr}"
+    );
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}\n{stderr}");
     assert!(stdout.contains("lost nothing"), "{stdout}\n{stderr}");

@@ -4,7 +4,7 @@ use std::fs;
 
 use metastore_engine::{Batch, Engine, Keyspace, Kind};
 use proptest::prelude::*;
-use proptest::test_runner::{RngSeed, TestRunner};
+use proptest::test_runner::TestRunner;
 
 use super::support::{Rows, all, create_engine, open, pseudorandom_bytes, revision, write};
 
@@ -101,7 +101,6 @@ pub(crate) fn crash_keeps_or_removes_whole_transactions(kind: Kind) {
     ];
     let mut runner = TestRunner::new(ProptestConfig {
         cases: 12,
-        rng_seed: RngSeed::Fixed(14),
         failure_persistence: None,
         ..ProptestConfig::default()
     });

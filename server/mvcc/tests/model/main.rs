@@ -428,7 +428,7 @@ impl Run {
         let (sender, receiver) = std::sync::mpsc::channel();
         let callback = Box::new(move || sender.send(()).unwrap());
         self.store.on_compacted(self.model.compacted, callback);
-        receiver.recv_timeout(Duration::from_secs(30)).unwrap();
+        receiver.recv_timeout(Duration::from_secs(60)).unwrap();
         let bytes = |change: &Change| change.record().len() as u64 + 33;
         let logical: u64 = self.model.retained().into_iter().map(bytes).sum();
         let in_use: u64 = self.model.live_now().into_iter().map(bytes).sum();

@@ -179,7 +179,7 @@ async fn matches_responses_to_requests_on_one_connection() {
     assert!(counted.active && counted.sent_bytes > 500 * 13 && counted.received_bytes > 500 * 13);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_request_does_not_affect_other_responses() {
     let count = Arc::new(AtomicUsize::new(0));
     let first = count.clone();

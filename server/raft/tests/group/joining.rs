@@ -74,6 +74,18 @@ async fn both_vote(members: &[Member]) {
 /// If its vote counted as soon as the table contains it, no put would be acknowledged before it has caught up.
 #[tokio::test(flavor = "multi_thread")]
 async fn puts_do_not_wait_for_a_slow_new_member() {
+    write_while_a_slow_member_joins().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "limits real time: make soak"]
+async fn soak_puts_are_fast_while_a_slow_new_member_joins() {
+    let slowest = write_while_a_slow_member_joins().await;
+    assert!(slowest < PUT_MAX, "a put took {slowest:?}");
+}
+
+/// Returns the longest duration of a put.
+async fn write_while_a_slow_member_joins() -> Duration {
     let (_directory, members) = start().await;
     let first = &members[0];
     let load = Load::start(&[first; 4]);
@@ -83,9 +95,8 @@ async fn puts_do_not_wait_for_a_slow_new_member() {
     both_vote(&members).await;
     load.progress(100).await;
     let written = load.finish().await;
-    let slowest = written.slowest;
-    assert!(slowest < PUT_MAX, "a put took {slowest:?}");
     check_no_lost_writes(&written.keys, &members).await;
+    written.slowest
 }
 
 /// Without other members there are no heartbeats. They start when a member joins, although nothing is written.

@@ -1,13 +1,11 @@
 //! Lost leaders among members with a long election timeout.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::load::{Load, check_no_lost_writes};
 use crate::member::{Member, start_all, until};
 
 const ALL: [u64; 3] = [1, 2, 3];
-/// No follower campaigns because of the timeout before this time has passed.
-const ELECTION: Duration = Duration::from_secs(5);
 
 fn take_leader(members: &mut Vec<Member>) -> Member {
     let id = members[0].leader();
@@ -17,12 +15,13 @@ fn take_leader(members: &mut Vec<Member>) -> Member {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_leader_is_replaced_without_an_election_timeout() {
-    let (_directory, mut members) = start_all(&ALL, Some(ELECTION)).await;
+    // The timeout cannot expire during the test. Members campaign a heartbeat interval apart, so no vote is split.
+    let times = (Duration::from_secs(1), Duration::from_secs(3_600));
+    let (_directory, mut members) = start_all(&ALL, Some(times)).await;
     let leader = take_leader(&mut members);
     let (id, term) = (leader.id(), leader.raft.leadership().term);
     let load = Load::start(&[&members[0], &members[1]]);
     load.progress(50).await;
-    let since = Instant::now();
     drop(leader);
     until("another member leads", || {
         members
@@ -30,8 +29,6 @@ async fn a_failed_leader_is_replaced_without_an_election_timeout() {
             .all(|member| ![0, id].contains(&member.leader()))
     })
     .await;
-    let took = since.elapsed();
-    assert!(took < ELECTION, "replaced by the clock after {took:?}");
     let now = members[0].raft.leadership();
     assert_eq!(now.term, term + 1, "the first election was won: {now:?}");
     let written = load.finish().await;
@@ -42,7 +39,8 @@ async fn a_failed_leader_is_replaced_without_an_election_timeout() {
 /// member does not.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disconnected_follower_does_not_replace_a_working_leader() {
-    let (_directory, mut members) = start_all(&ALL, Some(ELECTION)).await;
+    let times = (Duration::from_millis(50), Duration::from_secs(5));
+    let (_directory, mut members) = start_all(&ALL, Some(times)).await;
     let leader = take_leader(&mut members);
     let previous = leader.raft.leadership();
     leader

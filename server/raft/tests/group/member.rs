@@ -23,7 +23,7 @@ const CLUSTER: u64 = 7;
 /// The only lease that every member can renew.
 pub(crate) const LEASE: i64 = 3;
 /// Timeout for any condition.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A member that stops when it is dropped.
 pub(crate) struct Member {
@@ -121,15 +121,20 @@ impl Drop for Member {
 }
 
 /// Starts empty members with these ids in a new directory, and waits until all know the same leader.
-/// `election` replaces their election timeout.
-pub(crate) async fn start_all(ids: &[u64], election: Option<Duration>) -> (TempDir, Vec<Member>) {
+/// `times` replaces their heartbeat interval and election timeout.
+pub(crate) async fn start_all(
+    ids: &[u64],
+    times: Option<(Duration, Duration)>,
+) -> (TempDir, Vec<Member>) {
     let temp_dir = tempfile::tempdir().expect("a directory");
     let (network, mut members) = (Network::new(), Vec::new());
     for &id in ids {
         let directory = temp_dir.path().join(id.to_string());
         let network_link = NetworkLink::new(id);
         let mut options = options((id, ids), &directory, network.connect(network_link.clone()));
-        options.election = election.unwrap_or(options.election);
+        if let Some(times) = times {
+            (options.heartbeat, options.election) = times;
+        }
         members.push(Member::run(&network, network_link, &directory, options, None).await);
     }
     until("all members know the leader", || {

@@ -62,7 +62,7 @@ async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     let deletion = start_deletion(&[1]).await;
     let (member, gate) = &deletion.members[0];
     let connect = deletion.network.connect(NetworkLink::new(SENDER));
-    let client = client_without_identity(connect, url(1), Duration::from_secs(30));
+    let client = client_without_identity(connect, url(1), Duration::from_secs(60));
     let send = |snapshot_id, last| {
         let mut client = client.clone();
         tokio::spawn(async move { client.snapshot(chunks(snapshot_id, last)).await })

@@ -104,6 +104,18 @@ async fn decisions_of_an_earlier_term_are_rejected() {
 /// Writes that were in flight to the leader when it failed go to the next one. None fails, and none is applied twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_in_progress_survive_a_failed_leader() {
+    write_while_the_leader_fails().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "limits real time: make soak"]
+async fn soak_writes_in_progress_wait_only_for_the_next_leader() {
+    let slowest = write_while_the_leader_fails().await;
+    assert!(slowest < SUCCESSION, "a write took {slowest:?}");
+}
+
+/// Returns the longest duration of a write.
+async fn write_while_the_leader_fails() -> Duration {
     let (_directory, mut members) = start_all(&ALL, None).await;
     let leader = members[0].leader();
     let (stop, mut writers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
@@ -130,13 +142,15 @@ async fn writes_in_progress_survive_a_failed_leader() {
     })
     .await;
     stop.store(true, SeqCst);
-    for (keys, slowest) in within("the writers end", writers.join_all()).await {
-        assert!(slowest < SUCCESSION, "a write took {slowest:?}");
+    let mut slowest = Duration::ZERO;
+    for (keys, took) in within("the writers end", writers.join_all()).await {
+        slowest = slowest.max(took);
         check_no_lost_writes(&keys, &members).await;
         for key in &keys {
             assert_eq!(times_written(&members[0], key), 1, "{key}");
         }
     }
+    slowest
 }
 
 /// Writes keys below `name` until it is stopped. Returns the keys and the longest duration of a write.

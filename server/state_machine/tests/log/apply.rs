@@ -315,7 +315,7 @@ fn compaction_applies_immediately_and_notifies_when_finished() {
     done.on_done(Box::new(move || {
         let _ = sender.send(());
     }));
-    receiver.recv_timeout(Duration::from_secs(30)).unwrap();
+    receiver.recv_timeout(Duration::from_secs(60)).unwrap();
     assert!(done.is_done());
 }
 

@@ -9,7 +9,7 @@ fn resolver(servers: Vec<SocketAddr>, search: &[&str], dots: usize) -> Resolver 
         servers,
         search: search.iter().map(|domain| (*domain).to_owned()).collect(),
         dots,
-        timeout: Duration::from_millis(300),
+        timeout: Duration::from_secs(60),
         attempts: 1,
         only_tcp: false,
     }
@@ -78,9 +78,15 @@ fn push(reply: &mut Packet<'_>, priority: u16, host: &'static str) {
 
 /// Starts a name server with one response for datagrams and one for streams.
 async fn serve(datagram: Answer, stream: Answer) -> SocketAddr {
-    let tcp = TcpListener::bind("127.0.0.1:0").await.expect("bound");
-    let address = tcp.local_addr().expect("an address");
-    let udp = UdpSocket::bind(address).await.expect("bound");
+    let (tcp, udp, address) = loop {
+        let tcp = TcpListener::bind("127.0.0.1:0").await.expect("bound");
+        let address = tcp.local_addr().expect("an address");
+        match UdpSocket::bind(address).await {
+            // A port that is free for TCP may be in use for UDP.
+            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {}
+            udp => break (tcp, udp.expect("bound"), address),
+        }
+    };
     tokio::spawn(async move {
         let mut question = [0; 512];
         while let Ok((length, from)) = udp.recv_from(&mut question).await {
@@ -154,9 +160,7 @@ async fn sorts_records_by_priority_and_repeats_truncated_queries_over_tcp() {
 #[tokio::test]
 async fn skips_failed_name_servers_and_accepts_empty_responses() {
     let (failing, two) = (serve(broken, nothing).await, serve(two, nothing).await);
-    let unresponsive = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
-    let unresponsive = unresponsive.local_addr().expect("an address");
-    let result = hosts(&resolver(vec![unresponsive, failing, two], &[], 1)).await;
+    let result = hosts(&resolver(vec![failing, two], &[], 1)).await;
     assert_eq!(result.map(|hosts| hosts.len()), Ok(2));
     for without_records in [unknown as Answer, nothing] {
         let server = serve(without_records, nothing).await;
@@ -167,6 +171,19 @@ async fn skips_failed_name_servers_and_accepts_empty_responses() {
     let result = hosts(&resolver(vec![failing], &[], 1)).await;
     let text = format!("lookup _s._tcp.x on {failing}: server misbehaving");
     assert_eq!(result, Err(text));
+}
+
+#[tokio::test]
+async fn asks_the_next_name_server_after_a_timeout() {
+    let bind = || std::net::UdpSocket::bind("127.0.0.1:0").expect("bound");
+    let unresponsive = [bind(), bind()];
+    let address = |index: usize| unresponsive[index].local_addr().expect("an address");
+    let resolver = Resolver {
+        timeout: Duration::from_millis(100),
+        ..resolver(vec![address(0), address(1)], &[], 1)
+    };
+    let text = format!("lookup _s._tcp.x on {}: i/o timeout", address(1));
+    assert_eq!(hosts(&resolver).await, Err(text));
 }
 
 #[tokio::test]

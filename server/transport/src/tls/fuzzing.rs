@@ -72,14 +72,13 @@ fn read_file(input: &[u8]) -> bool {
 
 impl Pki {
     fn generate() -> Self {
-        let key = || KeyPair::generate().expect("a key");
-        let root = CertifiedIssuer::self_signed(ca("root"), key()).expect("a CA");
-        let intermediate = CertifiedIssuer::signed_by(ca("intermediate"), key(), &root);
+        let root = CertifiedIssuer::self_signed(ca("root"), key(1)).expect("a CA");
+        let intermediate = CertifiedIssuer::signed_by(ca("intermediate"), key(2), &root);
         let intermediate = intermediate.expect("a CA");
         let names = ["client.example.org".to_owned(), "192.0.2.1".to_owned()];
         let mut client = CertificateParams::new(names).expect("valid names");
         client.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let client_key = key();
+        let client_key = key(3);
         let client = client.signed_by(&client_key, &intermediate);
         let client = client.expect("a certificate");
         let revoked = revoked_certificates().signed_by(&root);
@@ -94,6 +93,13 @@ impl Pki {
             ],
         }
     }
+}
+
+/// Returns a fixed key. Its signatures are not random either, so each run has the same input.
+fn key(number: u8) -> KeyPair {
+    /// The start of an Ed25519 key in PKCS #8 (RFC 8410).
+    const PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    KeyPair::try_from([PREFIX, &[number; 32]].concat()).expect("a key")
 }
 
 fn ca(name: &str) -> CertificateParams {

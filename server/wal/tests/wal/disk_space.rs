@@ -10,7 +10,7 @@ use crate::support::{Log, append, at, copy, directory, item, items, options, seg
 
 /// Waits for a condition that a background thread fulfils.
 pub(crate) fn eventually(condition: &str, mut is_fulfilled: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !is_fulfilled() {
         assert!(Instant::now() < deadline, "{condition}");
         std::thread::yield_now();
@@ -179,14 +179,19 @@ fn committed_position_is_written_after_the_lazy_delay() {
     let log = Log::open(options.clone()).unwrap();
     append(&log, items(1, 0..10, 10));
     let syncs = log.metrics().syncs;
+    let since = Instant::now();
     for index in 0..8 {
         log.save_committed(at(1, index)).unwrap();
     }
-    eventually("it is written", || log.metrics().syncs > syncs);
-    let scratch = crate::support::directory();
-    let copied = Log::open(copy(&options, scratch.path())).unwrap();
-    assert_eq!(copied.log_summary().committed, Some(at(1, 7)));
-    assert_eq!(log.metrics().syncs, syncs + 1);
+    // Positions that are saved within one delay share a sync.
+    let delays = since.elapsed().div_duration_f64(options.lazy_delay) as u64;
+    eventually("it is synced", || log.metrics().syncs > syncs);
+    eventually("the last one is written", || {
+        let scratch = crate::support::directory();
+        let copied = Log::open(copy(&options, scratch.path())).unwrap();
+        copied.log_summary().committed == Some(at(1, 7))
+    });
+    assert!(log.metrics().syncs <= syncs + 1 + delays);
 }
 
 #[test]

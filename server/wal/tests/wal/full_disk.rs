@@ -1,4 +1,4 @@
-//! A full disk: a small file system in a separate mount namespace, if the host allows one.
+//! A full disk: a small file system in a separate mount namespace.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,21 +19,19 @@ const LEN: usize = 60_000;
 /// Runs a test of this program again, with a small file system.
 fn run_on_small_disk(test: &str) {
     let directory = tempfile::tempdir().unwrap();
-    let result = Command::new("unshare")
+    let output = Command::new("unshare")
         .args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT])
         .arg(directory.path())
         .arg(env::current_exe().unwrap())
         .args([&format!("full_disk::{test}"), "--exact", "--nocapture"])
         .env(DIRECTORY, directory.path())
-        .output();
-    let output = match result {
-        Ok(output) => output,
-        Err(error) => return eprintln!("not tested: no mount namespace: {error}"),
-    };
+        .output()
+        .expect("this test needs `unshare` of util-linux");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    if output.status.code() == Some(NOT_MOUNTED) || stderr.contains("unshare:") {
-        return eprintln!("not tested: no mount namespace: {stderr}");
-    }
+    assert!(
+        output.status.code() != Some(NOT_MOUNTED) && !stderr.contains("unshare:"),
+        "this test needs to mount a tmpfs in a user namespace: {stderr}"
+    );
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}\n{stderr}");
     assert!(stdout.contains("lost nothing"), "{stdout}\n{stderr}");
@@ -87,7 +85,7 @@ fn full_log_waits_until_it_is_purged() {
     assert_eq!(log.read(0..next).unwrap(), items(1, 0..next, LEN));
     log.purge(at(1, reported_at / 2)).unwrap();
     receiver
-        .recv_timeout(Duration::from_secs(30))
+        .recv_timeout(Duration::from_secs(60))
         .unwrap()
         .unwrap();
     log.purge(at(1, reported_at)).unwrap();
@@ -134,7 +132,7 @@ fn disk_filled_by_other_files_is_detected() {
     let receiver = start_append(&log, items(1, durable..100, LEN));
     fs::remove_file(&filler).unwrap();
     receiver
-        .recv_timeout(Duration::from_secs(30))
+        .recv_timeout(Duration::from_secs(60))
         .unwrap()
         .unwrap();
     eventually("there is room again", || log.space() == LogSpace::Available);

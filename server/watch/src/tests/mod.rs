@@ -22,6 +22,18 @@ use prost::Message;
 use self::store::{Op, TestStore};
 use crate::{Filters, Hub, Notice, Options, StreamOptions, Subscription, WatchStream};
 
+/// Returns the seeds to test, from `METASTORE_SEED` on. `WATCH_SEED=<seed>` selects a single one.
+fn seeds(count: u64) -> Vec<u64> {
+    let read = |name| Some(std::env::var(name).ok()?.parse::<u64>().expect(name));
+    if let Some(seed) = read("WATCH_SEED") {
+        return vec![seed];
+    }
+    let first = read("METASTORE_SEED").unwrap_or(1);
+    (0..count)
+        .map(|number| first.wrapping_add(number))
+        .collect()
+}
+
 /// A decoded notice.
 #[derive(Debug, Clone, PartialEq)]
 enum DecodedNotice {

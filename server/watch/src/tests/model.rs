@@ -340,7 +340,7 @@ fn transaction(rng: &mut StdRng, number: usize) -> Vec<Op> {
 }
 
 fn run_clients(seed: u64, slow: bool, steps: usize) {
-    eprintln!("seed {seed}");
+    eprintln!("WATCH_SEED={seed}");
     let rng = &mut StdRng::seed_from_u64(seed);
     let fixture = Fixture::with_options(Options {
         ring_bytes: *[1, 2000, 20_000, 1 << 20].choose(rng).unwrap(),
@@ -403,14 +403,6 @@ fn run_clients(seed: u64, slow: bool, steps: usize) {
     assert_eq!(counts.watchers, watches as i64);
     drop(clients);
     assert_eq!(fixture.hub.counts().watchers, 0);
-}
-
-/// Returns the seeds to test. `WATCH_SEED=<seed>` selects a single one.
-fn seeds(count: u64) -> Vec<u64> {
-    match std::env::var("WATCH_SEED") {
-        Ok(seed) => vec![seed.parse().unwrap()],
-        Err(_) => (0..count).map(|_| rand::random()).collect(),
-    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicI64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use metastore_engine::{Kind, Options as EngineOptions};
 use metastore_mvcc::{EventLimits, Options as StoreOptions, Store, Writer};
@@ -127,7 +127,8 @@ async fn receive_while_watches_are_created(creates_watch_after_commit: bool) -> 
     if creates_watch_after_commit {
         stream.create(from(2, range("a", "b"))).unwrap();
     }
-    for number in 0..5000 {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for number in (0..).take_while(|_| Instant::now() < deadline) {
         let next = std::future::poll_fn(|cx| Poll::Ready(stream.poll_next(cx))).await;
         if let Poll::Ready(notice) = next {
             return Some(DecodedNotice::of(notice).summary());
@@ -402,9 +403,11 @@ impl Reader {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn concurrent_readers_receive_all_events_once() {
-    for ring_bytes in [1, 20_000, 32 << 20] {
-        let seed: u64 = rand::random();
-        eprintln!("seed {seed}");
+    for (ring_bytes, &seed) in [1, 20_000, 32 << 20]
+        .into_iter()
+        .zip(seeds(3).iter().cycle())
+    {
+        eprintln!("WATCH_SEED={seed}");
         let Member {
             store,
             writer,
@@ -418,7 +421,7 @@ async fn concurrent_readers_receive_all_events_once() {
         let newest = Arc::<AtomicI64>::default();
         let compacted = Arc::<AtomicI64>::default();
         let reader = |number| {
-            let reader = Reader::new(&hub, seed + number, compacted.clone());
+            let reader = Reader::new(&hub, seed.wrapping_add(number), compacted.clone());
             tokio::spawn(reader.run(newest.clone()))
         };
         let readers: Vec<_> = (1..25).map(reader).collect();

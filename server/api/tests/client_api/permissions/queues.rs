@@ -12,7 +12,7 @@ use tonic::{Response, Status};
 use super::{SPARE_LEASE, User, key_of, with};
 
 /// Timeout for detecting that a client waits in a queue without permission.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the response, or None if permission was denied. These services wrap the errors of their own requests.
 async fn permitted<T>(
