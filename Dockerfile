@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# The images of the member and of the operator, for machines with Docker (with BuildKit; the first build takes about 15 minutes). No
+# The images of the member and of the operator, for machines with Docker and BuildKit. No
 # test builds them; `make release` writes the tested ones without Docker:
 #   docker build --target member   --tag registry.example/metastore:0.1.0 .
 #   docker build --target operator --tag registry.example/metastore-operator:0.1.0 .
@@ -20,7 +20,7 @@ RUN --mount=type=cache,target=/cache --mount=type=cache,target=/usr/local/cargo/
     ln -s metastore /programs/etcdutl && ln -s metastore /programs/etcd
 
 FROM source AS operator-build
-# Calls cargo directly, because scripts/cargo.sh would compile RocksDB separately.
+# Calls cargo directly, because scripts/cargo.sh would link the jemalloc of the member, which has a profiler and background threads.
 RUN --mount=type=cache,target=/cache --mount=type=cache,target=/usr/local/cargo/registry \
     CARGO_TARGET_DIR=/cache/operator cargo build --release --locked --manifest-path operator/Cargo.toml && \
     cp /cache/operator/release/metastore-operator /programs/

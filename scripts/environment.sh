@@ -37,16 +37,3 @@ select_rust() {
     die "$1 needs Rust $version; please install it with rustup"
   export RUSTUP_TOOLCHAIN="$version"
 }
-
-# The compiled RocksDB depends on its version, its features, the architecture, the compiler and the build scripts.
-rocksdb_key() {
-  {
-    cat "$root/scripts/build-rocksdb.sh" "$root/scripts/rocksdb-compiler.sh"
-    sed -n '/^name = "librocksdb-sys"/,/^checksum/p' "$root/Cargo.lock"
-    grep '^rocksdb = ' "$root/Cargo.toml"
-    uname -m
-    # shellcheck disable=SC2086 # it may have arguments
-    ${CXX:-g++} -dumpfullversion 2>/dev/null || true
-  } | sha256sum | cut -c1-16
-}
-rocksdb_directory() { echo "$METASTORE_CACHE/rocksdb/$(rocksdb_key)"; }

@@ -28,7 +28,7 @@ stub() {
 run() {
   code=0
   env -i PATH="$bin" METASTORE_CACHE="$scratch/cache" METASTORE_LLVM_DIRECTORIES="$scratch/no-llvm*" METASTORE_GO_PLACES= GO=none "${settings[@]}" \
-    bash "$root/$1" >"$bin/../said" 2>&1 || code=$?
+    bash "$root/$1" "${@:2}" >"$bin/../said" 2>&1 || code=$?
   said="$(cat "$bin/../said")"
   asked="$(cat "$bin/../asked" 2>/dev/null || true)"
 }
@@ -61,6 +61,10 @@ case="no libclang, as a user without sudo"; machine nobody g++ cc make; stub car
 run $tools
 expect code "$code" 1
 expect said "$said" "*please run as root: apt-get install libclang1-14 libclang-common-14-dev"
+
+case="no C++ compiler and no libclang, for a build without RocksDB"; machine only-c cc make; stub cargo; stub apt-get
+run $tools rust
+expect code "$code" 0; expect asked "$asked" ""
 
 case="no apt-get"; machine other make; stub cargo
 run $tools
@@ -95,7 +99,8 @@ fresh_cache() { rm -rf "$scratch/cache"; }
 
 case="a Go in PATH"; machine go chmod; stub go "$go"; fresh_cache; settings=(GO=go)
 run $reference
-expect code "$code" 0; expect said "$said" "*building benchmark*$scratch/cache/reference"
+expect code "$code" 0; expect said "$said" "*building etcdutl*$scratch/cache/reference"
+expect "the benchmark, which was not requested" "$(compgen -G "$scratch/cache/reference/benchmark" || true)" ""
 : >"$bin/../asked"; run $reference
 expect "asked the second time" "$asked" ""
 
@@ -131,6 +136,35 @@ expect code "$code" 0; expect asked "$asked" "cargo install *cargo-deny@0.*"; ex
 case="no cargo-deny, and it cannot be installed"; machine no-deny; stub cargo 'exit 101'; fresh_cache
 run $licenses
 expect code "$code" 1; expect said "$said" "*cargo could not install cargo-deny"
+
+# clone NAME FILE=CONTENT...: creates a checkout whose files have an old time, and selects it for the target directory.
+clone() {
+  local file
+  rm -rf "${scratch:?}/$1"
+  mkdir -p "$scratch/$1/scripts"
+  cp "$root"/scripts/{environment,select-checkout}.sh "$scratch/$1/scripts/"
+  for file in "${@:2}"; do
+    echo "${file#*=}" >"$scratch/$1/${file%=*}"
+    touch --date=@1000 "$scratch/$1/${file%=*}"
+  done
+  link="$(CARGO_TARGET_DIR="$scratch/target" "$scratch/$1/scripts/select-checkout.sh")"
+}
+# modified: prints the sources that cargo would compile again.
+modified() { find "$link/" -maxdepth 1 -name '*.rs' -newer "$scratch/built" -printf '%f\n' | sort | paste -sd ' '; }
+# The times of files are coarser than the duration of a case.
+build() { find "$link/" -name '*.rs' -exec touch --date=@2000 {} +; touch --date=@3000 "$scratch/built"; }
+
+case="another clone"; clone first a.rs=1 "b c.rs=1" d.rs=1; build
+clone second a.rs=1 "b c.rs=2" d.rs=1 e.rs=1
+expect link "$(readlink "$link")" "$scratch/second"; expect modified "$(modified)" "b c.rs e.rs"
+
+case="a clone after an edit during the last build"; build; echo 2 >"$link/a.rs"
+clone third a.rs=1 d.rs=1
+expect modified "$(modified)" "a.rs"
+
+case="a clone in the place of the previous one"; build; CARGO_TARGET_DIR="$scratch/target" "$scratch/third/scripts/select-checkout.sh" >/dev/null
+mv "$scratch/third" "$scratch/deleted"; clone third a.rs=1 d.rs=2
+expect modified "$(modified)" "d.rs"
 
 case="this machine"
 expect "its own id" "$(id -u)" "$(stat -c %u /proc/self)"

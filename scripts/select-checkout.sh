@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Makes this checkout the one that the target directory is built from, and prints the path under which cargo must read it.
+#
+# All checkouts share the target directory, and a new clone compiles only what differs. For this cargo must see the same path, so
+# it reads the checkout through a link. It compares modification times instead of contents, so after a change of checkouts a file
+# gets the time that it had in the previous one if its content is the same, and the current time if not.
+set -euo pipefail
+. "$(dirname "$0")/environment.sh"
+
+mkdir -p "$CARGO_TARGET_DIR"
+target="$(realpath "$CARGO_TARGET_DIR")"
+link="$target/checkout"
+exec 9>"$link.lock"
+if command -v flock >/dev/null; then flock 9; fi
+
+# identify CHECKOUT: prints a text that differs for a new clone in the same place.
+identify() { echo "$1 $(stat --format='%i %W' "$1/scripts" 2>/dev/null)"; }
+
+# list_sources CHECKOUT: prints the modification time, the checksum and the path of each file and directory, separated by tabs.
+list_sources() (
+  cd "$1"
+  sources() { find . \( -name .git -o -name target -o -name dist -o -name '*.etcd' -o -samefile "$target" \) -prune -o "$@"; }
+  # The times are read last, so a file that changes meanwhile counts as new.
+  checksums="$(sources -type f -exec md5sum {} +)" || true
+  awk -F '\t' 'NR == FNR { sum[substr($0, 35)] = substr($0, 1, 32); next } { print $1 "\t-" sum[$2] "\t" $2 }' \
+    <(echo "$checksums") <(sources \( -type f -o -type d \) -printf '%T@\t%p\n')
+)
+
+previous="$(readlink "$link" || true)"
+recorded="$(cat "$link.identity" 2>/dev/null || true)"
+if [ "$recorded" != "$(identify "$root")" ]; then
+  # A file may have been edited during the last build.
+  if [ "$recorded" = "$(identify "$previous")" ]; then list_sources "$previous" >"$link.sources"; fi
+  rm -f "$link.identity"
+  touch "$link.sources"
+  awk -F '\t' 'FILENAME == ARGV[1] { time[$2, $3] = "@" $1; next } { print (($2, $3) in time ? time[$2, $3] : "now"), $3 }' \
+    "$link.sources" <(list_sources "$root") |
+    while read -r time path; do touch --no-create --date="$time" "$root/$path"; done
+  ln -sfn "$root" "$link"
+  identify "$root" >"$link.identity"
+fi
+list_sources "$root" >"$link.sources"
+echo "$link"
