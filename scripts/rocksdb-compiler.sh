@@ -6,8 +6,8 @@ set -euo pipefail
 
 GROUP_SIZE=28
 # The sources that MetaStore does not call; the linker reports it if one is needed. The crate has the version in another file.
-UNUSED='^utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|checkpoint|copy_engine|counted_fs|debug|env_mirror|fault_injection'
-UNUSED+='|leveldb_options|option_change_migration|persistent_cache|secondary_index|simulator_cache|sorted_run_builder|trie_index|ttl'
+UNUSED='^utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|checkpoint|copy_engine|debug|env_mirror|fault_injection'
+UNUSED+='|leveldb_options|option_change_migration|persistent_cache|secondary_index|simulator_cache|sorted_run_builder'
 UNUSED+='|transactions/(lock|optimistic|pessimistic|transaction_|write_))'
 UNUSED+='|^(db/experimental|db/repair|table/sst_file_dumper|test_util/transaction_test_util|tools/|util/build_version)'
 # May have arguments, as CXX may everywhere.
