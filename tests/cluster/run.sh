@@ -1,20 +1,73 @@
 #!/usr/bin/env bash
-# Runs the durability and cluster tests with real member processes; arguments are passed to the test program. Installs missing tools:
-# strace, and mkfs.ext4 and mount for small disks. The tests need root, loop devices and /dev/fuse.
+# Runs the durability and cluster tests with real member processes, and installs missing tools:
+#   tests/cluster/run.sh [--unprivileged | --privileged] [OPTION...] [FILTER...]
+#   --unprivileged   only the cases that any user can run
+#   --privileged     only those in the module `privileged`, which need root, loop devices, /dev/fuse and control groups
+#   TEST_THREADS     number of cases that run at the same time
+#   METASTORE_SEED   the seed of kills, orders and power cuts
+# Options and filters are those of Rust's test programs; --ignored selects the cases of `make soak`. Each filter must match a case.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/scripts/packages.sh"
+# mkfs.ext4 is there.
+PATH="$PATH:/usr/sbin:/sbin"
+
+tier=all ignored="" lists="" filters=() selection=() options=()
+while [ $# -gt 0 ]; do
+  case "$1" in
+    --unprivileged | --privileged) [ "$tier" = all ] || die "give only one of --unprivileged and --privileged"; tier="${1#--}" ;;
+    --ignored | --include-ignored) ignored="$1" ;;
+    --list) lists=yes ;;
+    --exact | --skip=*) selection+=("$1") ;;
+    --skip) selection+=("$1" "${2?$1 needs a value}"); shift ;;
+    --test-threads | --color | --format | --logfile) options+=("$1" "${2?$1 needs a value}"); shift ;;
+    -*) options+=("$1") ;;
+    *) filters+=("$1") ;;
+  esac
+  shift
+done
+
+require_root() {
+  [ "$(id -u)" -eq 0 ] || die "the privileged cases mount file systems and create control groups: run them as root, or give --unprivileged"
+}
+[ "$tier" != privileged ] || [ -n "$lists" ] || require_root
+
+# start_and_stop also builds the binary, with the same dependencies as the suite; `cargo build` would select other features.
+program="$("$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --test cluster --no-run \
+  --message-format=json-render-diagnostics | sed -n 's|.*"executable":"\([^"]*/cluster-[0-9a-f]*\)".*|\1|p')"
+[ -x "$program" ] || die "cargo has not named the program of the cluster tests"
+
+list_cases() { "$program" --list "$@" | sed -n 's/: test$//p' | sort; }
+
+# select_cases [FILTER]: prints the cases of the tier that would run.
+select_cases() {
+  local pattern=p
+  case "$tier" in privileged) pattern='/^privileged::/p' ;; unprivileged) pattern='/^privileged::/!p' ;; esac
+  list_cases $ignored "${selection[@]}" "$@" | comm -23 - <([ -n "$ignored" ] || list_cases --ignored) | sed -n "$pattern"
+}
+
+for filter in "${filters[@]}"; do
+  [ -n "$(select_cases "$filter")" ] || die "no case matches $filter (tier: $tier); the cases of \`make soak\` need --ignored"
+done
+mapfile -t cases < <(select_cases "${filters[@]}")
+[ ${#cases[@]} -gt 0 ] || die "no case is selected"
+if [ -n "$lists" ]; then printf '%s: test\n' "${cases[@]}"; exit; fi
+
+# is_selected PREFIX: whether the name of a selected case starts with it.
+is_selected() { [[ " ${cases[*]}" == *" $1"* ]]; }
 
 missing=()
 command -v strace >/dev/null || missing+=(strace)
-command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
-command -v mount >/dev/null || missing+=(mount)
+if is_selected privileged::; then
+  require_root
+  [ -e /dev/fuse ] || die "the privileged cases need FUSE: there is no /dev/fuse"
+  command -v mkfs.ext4 >/dev/null || missing+=(e2fsprogs)
+  command -v mount >/dev/null || missing+=(mount)
+fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
-[ "$(id -u)" -eq 0 ] || die "these tests mount file systems: run them as root"
-[ -e /dev/fuse ] || die "these tests need FUSE: there is no /dev/fuse"
-
 "$root/tests/reference/build.sh" >&2
-"$root/tests/released/build.sh" >&2
-# Also builds the binary, with the same dependencies as the tests below; `cargo build` would select other features.
-"$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test start_and_stop --no-run
-exec "$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test cluster -- --test-threads="${TEST_THREADS:-2}" "$@"
+if is_selected upgrade::; then "$root/tests/released/build.sh" >&2; fi
+
+export RUST_TEST_THREADS="${TEST_THREADS:-4}"
+exec "$program" $ignored "${options[@]}" --exact "${cases[@]}"

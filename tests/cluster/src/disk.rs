@@ -18,6 +18,7 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Creates and mounts an ext4 file system of this size. Requires root.
     pub fn new(mebibytes: u64) -> Result<Self> {
+        crate::ensure_root()?;
         let directory = tempfile::Builder::new()
             .prefix("metastore-disk-")
             .tempdir()?;

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_harness::{Cluster, Exit};
-use metastore_proto::etcdserverpb::StatusRequest;
+use metastore_proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
 use crate::client::{lazy_clients, retry};
 use crate::revision_watcher::RevisionWatchers;
+
+const WAIT: Duration = Duration::from_secs(60);
 
 /// The affected members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub enum Victim {
 
 /// Returns the index of the leader, according to the first member that responds and knows it.
 pub async fn leader(cluster: &Cluster) -> Result<usize> {
-    retry("a leader", Duration::from_secs(30), async || {
+    retry("a leader", WAIT, async || {
         for member in cluster.members() {
             let mut clients = lazy_clients(member.client_url())?;
             let request = clients.maintenance.status(StatusRequest {});
@@ -41,6 +43,23 @@ pub async fn leader(cluster: &Cluster) -> Result<usize> {
             }
         }
         anyhow::bail!("no member knows a leader")
+    })
+    .await
+}
+
+/// Transfers leadership to a member, from whichever member leads.
+pub async fn transfer_leadership(cluster: &Cluster, target: usize) -> Result<()> {
+    let target_id = cluster.members()[target].id();
+    retry("a transfer of leadership", WAIT, async || {
+        let url = cluster.members()[leader(cluster).await?].client_url();
+        let request = MoveLeaderRequest { target_id };
+        lazy_clients(url)?.maintenance.move_leader(request).await?;
+        let current = leader(cluster).await?;
+        ensure!(
+            current == target,
+            "member {current} leads instead of {target}"
+        );
+        Ok(())
     })
     .await
 }

@@ -19,3 +19,26 @@ pub mod proxy;
 pub mod revision_watcher;
 pub mod soak;
 pub mod verify;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+/// A flag for cases that need the same leader throughout, or that do not repeat failed requests: a busy machine does not
+/// stall a member for this long. The first election and the one after a kill do not wait for the timeout.
+pub const STABLE_LEADER: &str = "--election-timeout=10000";
+
+/// Returns the source of a case's random choices. Prints the seed, which is shown if the case fails.
+pub fn seeded_random() -> StdRng {
+    let seed = metastore_harness::seed();
+    eprintln!("METASTORE_SEED={seed}");
+    StdRng::seed_from_u64(seed)
+}
+
+/// Fails for an ordinary user, even on a machine that would let one mount or create control groups.
+fn ensure_root() -> anyhow::Result<()> {
+    anyhow::ensure!(
+        rustix::process::geteuid().is_root(),
+        "this case needs root: it belongs in the module `privileged`, which tests/cluster/run.sh --privileged runs"
+    );
+    Ok(())
+}

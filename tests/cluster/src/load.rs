@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use metastore_harness::Clients;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::client::{lazy_clients, put, retry};
@@ -37,6 +38,16 @@ impl Default for LoadOptions {
             writers: 8,
             value_bytes: 100,
             pause: Duration::ZERO,
+        }
+    }
+}
+
+impl LoadOptions {
+    /// Returns a load for cases that mostly wait. It leaves the processors to other cases.
+    pub fn light() -> Self {
+        Self {
+            pause: Duration::from_millis(10),
+            ..Self::default()
         }
     }
 }
@@ -123,6 +134,7 @@ impl Writes {
 pub struct Load {
     acknowledgements: Arc<Acknowledgements>,
     stop: Arc<AtomicBool>,
+    pause: watch::Sender<Duration>,
     writers: JoinSet<Writes>,
 }
 
@@ -132,6 +144,7 @@ impl Load {
     pub fn start(name: &str, urls: &[String], options: &LoadOptions) -> Result<Self> {
         let acknowledgements = Arc::new(Acknowledgements::default());
         let stop = Arc::new(AtomicBool::new(false));
+        let pause = watch::Sender::new(options.pause);
         let mut writers = JoinSet::new();
         for number in 0..options.writers {
             let clients = urls
@@ -142,7 +155,8 @@ impl Load {
                 name: format!("{PREFIX}{name}/{number:03}"),
                 clients,
                 member: number % urls.len(),
-                options: options.clone(),
+                value_bytes: options.value_bytes,
+                pause: pause.subscribe(),
                 acknowledgements: acknowledgements.clone(),
                 stop: stop.clone(),
             };
@@ -151,6 +165,7 @@ impl Load {
         Ok(Self {
             acknowledgements,
             stop,
+            pause,
             writers,
         })
     }
@@ -158,6 +173,11 @@ impl Load {
     /// Returns the acknowledgements so far.
     pub fn acknowledgements(&self) -> Arc<Acknowledgements> {
         self.acknowledgements.clone()
+    }
+
+    /// Changes the pause of the writers between two puts.
+    pub fn set_pause(&self, pause: Duration) {
+        self.pause.send_replace(pause);
     }
 
     /// Waits for a number of further acknowledgements.
@@ -197,7 +217,8 @@ struct Writer {
     name: String,
     clients: Vec<Clients>,
     member: usize,
-    options: LoadOptions,
+    value_bytes: usize,
+    pause: watch::Receiver<Duration>,
     acknowledgements: Arc<Acknowledgements>,
     stop: Arc<AtomicBool>,
 }
@@ -210,7 +231,7 @@ impl Writer {
                 break;
             }
             let key = format!("{}/{number:07}", self.name);
-            let request = put(key.clone(), value_of(&key, self.options.value_bytes));
+            let request = put(key.clone(), value_of(&key, self.value_bytes));
             let sent_at = Instant::now();
             let put_request = self.clients[self.member].kv.put(request);
             let error = match tokio::time::timeout(TIMEOUT, put_request).await {
@@ -226,7 +247,8 @@ impl Writer {
                             response_time: elapsed,
                         },
                     );
-                    tokio::time::sleep(self.options.pause).await;
+                    let pause = *self.pause.borrow();
+                    tokio::time::sleep(pause).await;
                     continue;
                 }
                 Ok(Err(status)) => format!("{:?}: {}", status.code(), status.message()),

@@ -22,6 +22,7 @@ impl MemoryLimit {
     /// Creates a control group with a memory limit in MiB and without swap. Fails with the reason if this process has
     /// no permission.
     pub fn new(mebibytes: u64) -> Result<Self> {
+        crate::ensure_root()?;
         let bytes = (mebibytes << 20).to_string();
         let parent = parent().context(
             "this test needs a control group with a memory limit: run it as root, on the machine itself or in a \

@@ -49,8 +49,8 @@ pub(crate) async fn listen_before(member: &mut Member) -> Result<(TcpListener, P
 }
 
 impl Proxy {
-    /// Creates a proxy for a member that is started later. Each connection pauses for `pace` after 64 KiB towards the
-    /// member. Connections with little traffic, such as heartbeats, are not delayed.
+    /// Creates a proxy for a member that is started later. Each connection pauses for `pace` after 64 KiB in either
+    /// direction. Connections with little traffic, such as heartbeats, are not delayed.
     pub async fn before(member: &mut Member, pace: Duration) -> Result<Self> {
         let (listener, port) = listen_before(member).await?;
         let member_port = port.number();
@@ -120,7 +120,7 @@ async fn forward(
     let (mut to_member, mut to_client) = (vec![0; 64 << 10], vec![0; 64 << 10]);
     let (mut bytes_since_pause, mut last_read) = (0, Instant::now());
     loop {
-        let written = tokio::select! {
+        let (read, is_to_member) = tokio::select! {
             changed = generation.changed() => {
                 let is_silent = changed.is_ok() && generation.borrow().1 == State::Silent;
                 if is_silent {
@@ -129,28 +129,27 @@ async fn forward(
                 }
                 return;
             }
-            read = client.read(&mut to_member) => match read {
-                Ok(bytes) if bytes > 0 => {
-                    count.fetch_add(bytes as u64, Ordering::SeqCst);
-                    if last_read.elapsed() > LULL {
-                        bytes_since_pause = 0;
-                    }
-                    last_read = Instant::now();
-                    bytes_since_pause += bytes;
-                    if bytes_since_pause >= to_member.len() {
-                        bytes_since_pause = 0;
-                        let pause = *pace.borrow_and_update();
-                        // A new pace ends the pause.
-                        let _ = tokio::time::timeout(pause, pace.changed()).await;
-                    }
-                    server.write_all(&to_member[..bytes]).await
-                }
-                _ => return,
-            },
-            read = server.read(&mut to_client) => match read {
-                Ok(bytes) if bytes > 0 => client.write_all(&to_client[..bytes]).await,
-                _ => return,
-            },
+            read = client.read(&mut to_member) => (read, true),
+            read = server.read(&mut to_client) => (read, false),
+        };
+        let Ok(bytes @ 1..) = read else { return };
+        if is_to_member {
+            count.fetch_add(bytes as u64, Ordering::SeqCst);
+        }
+        if last_read.elapsed() > LULL {
+            bytes_since_pause = 0;
+        }
+        last_read = Instant::now();
+        bytes_since_pause += bytes;
+        if bytes_since_pause >= to_member.len() {
+            bytes_since_pause = 0;
+            let pause = *pace.borrow_and_update();
+            // A new pace ends the pause.
+            let _ = tokio::time::timeout(pause, pace.changed()).await;
+        }
+        let written = match is_to_member {
+            true => server.write_all(&to_member[..bytes]).await,
+            false => client.write_all(&to_client[..bytes]).await,
         };
         if written.is_err() {
             return;

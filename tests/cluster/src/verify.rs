@@ -90,13 +90,13 @@ fn newest(clients: &Clients) -> impl Future<Output = Result<i64>> + use<> {
 pub async fn wait_settled(urls: &[String]) -> Result<i64> {
     retry("all members at one revision", WAIT, async || {
         let mut revisions = Vec::new();
-        for _ in 0..2 {
+        for pause in [0, 200] {
+            tokio::time::sleep(Duration::from_millis(pause)).await;
             for url in urls {
                 let response = tokio::time::timeout(ANSWER, newest(&lazy_clients(url)?)).await;
                 let response = response.with_context(|| format!("{url} does not answer"))?;
                 revisions.push(response.with_context(|| url.clone())?);
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
         }
         ensure!(
             revisions.iter().all(|revision| *revision == revisions[0]),

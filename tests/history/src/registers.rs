@@ -11,7 +11,7 @@ use metastore_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, compare, request_op,
 };
 use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::{Rng, RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
@@ -48,6 +48,7 @@ pub struct Registers {
 struct Shared {
     started: Instant,
     next: AtomicU64,
+    responses: AtomicU64,
     stop: AtomicBool,
     prefix: String,
     shape: Shape,
@@ -57,9 +58,20 @@ impl Registers {
     /// Starts the clients; each operation uses any of `members`. No other client may write keys with `prefix`, and
     /// none of them may exist before.
     pub fn start(prefix: &str, members: &[KvClient<Channel>], shape: Shape) -> Self {
+        Self::start_with(prefix, members, shape, &mut rand::rng())
+    }
+
+    /// Like [`Self::start`], with the source of the clients' seeds.
+    pub fn start_with(
+        prefix: &str,
+        members: &[KvClient<Channel>],
+        shape: Shape,
+        random: &mut impl Rng,
+    ) -> Self {
         let shared = Arc::new(Shared {
             started: Instant::now(),
             next: AtomicU64::new(0),
+            responses: AtomicU64::new(0),
             stop: AtomicBool::new(false),
             prefix: prefix.to_owned(),
             shape,
@@ -69,7 +81,7 @@ impl Registers {
             let client = Client {
                 shared: shared.clone(),
                 members: members.to_vec(),
-                random: StdRng::seed_from_u64(rand::rng().random()),
+                random: StdRng::seed_from_u64(random.random()),
                 last_values: BTreeMap::new(),
                 history: History::new(),
             };
@@ -79,6 +91,11 @@ impl Registers {
             shared,
             running: clients,
         }
+    }
+
+    /// Returns the number of responses so far.
+    pub fn responses(&self) -> u64 {
+        self.shared.responses.load(Ordering::SeqCst)
     }
 
     /// Stops the clients. Returns their requests and responses, sorted by the time of the request.
@@ -146,6 +163,7 @@ impl Client {
         };
         if end.is_some() {
             self.record_value(&key, action);
+            self.shared.responses.fetch_add(1, Ordering::SeqCst);
         }
         self.history
             .entry(key)

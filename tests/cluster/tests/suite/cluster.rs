@@ -10,6 +10,7 @@ use metastore_cluster_tests::client::{get, get_serializable, lazy_clients, put, 
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{same_hashes, urls, verify_writes};
+use metastore_cluster_tests::{STABLE_LEADER, seeded_random, soak};
 use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
 use metastore_proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use rand::RngExt;
@@ -39,11 +40,8 @@ async fn read(url: &str, key: &str) -> Result<String> {
     Ok(String::from_utf8(kv.value.to_vec())?)
 }
 
-/// While members are restarted there is a success more often than that.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_are_restarted_one_after_another_under_load() -> Result<()> {
+/// Restarts each member under load. Returns the longest time without a successful write.
+async fn restart_under_load() -> Result<Duration> {
     let mut cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
     let endpoints = urls(&cluster);
     let load = Load::start("rolling", &endpoints, &LoadOptions::default())?;
@@ -58,14 +56,30 @@ async fn members_are_restarted_one_after_another_under_load() -> Result<()> {
     }
     let ended = Instant::now();
     let writes = load.finish().await?;
-    let pause = writes.longest_pause(started, ended);
-    ensure!(pause < PAUSE_MAX, "no write succeeded for {pause:?}");
     verify_writes(&endpoints, &writes, LoadOptions::default().value_bytes).await?;
+    Ok(writes.longest_pause(started, ended))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_are_restarted_one_after_another_under_load() -> Result<()> {
+    restart_under_load().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_of_writes_while_members_are_restarted() -> Result<()> {
+    let pause = restart_under_load().await?;
+    soak::report(&format!("restarts paused writes for {pause:?}"));
+    ensure!(
+        pause < Duration::from_secs(5),
+        "no write succeeded for {pause:?}"
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
+    let mut random = seeded_random();
     for (size, engine) in [
         (1, Engine::Memory),
         (3, Engine::RocksDb),
@@ -73,10 +87,10 @@ async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
     ] {
         let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(engine), size))?;
         let mut order: Vec<usize> = (0..size).collect();
-        order.shuffle(&mut rand::rng());
+        order.shuffle(&mut random);
         for index in &order {
             cluster.member(*index).launch()?;
-            let pause = rand::rng().random_range(0..1500);
+            let pause = random.random_range(0..1500);
             tokio::time::sleep(Duration::from_millis(pause)).await;
         }
         for index in 0..size {
@@ -91,7 +105,7 @@ async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
             let exit = cluster.member(index).stop().await?;
             ensure!(exit == Exit::Signal(15), "{order:?}: {exit:?}");
         }
-        order.shuffle(&mut rand::rng());
+        order.shuffle(&mut random);
         for index in &order {
             cluster.member(*index).launch()?;
         }
@@ -110,7 +124,7 @@ async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_serves_writes_and_reads() -> Result<()> {
-    let cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
+    let cluster = Cluster::start(&Spec::new(ROCKSDB, 3).with_flags([STABLE_LEADER])).await?;
     let endpoints = urls(&cluster);
     for round in 0..30 {
         let writer = &endpoints[round % 3];
@@ -165,11 +179,12 @@ async fn new_leader(cluster: &Cluster, old: usize) -> Result<Duration> {
     Ok(started.elapsed())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_transfers_leadership_before_it_stops() -> Result<()> {
+/// Stops the leader three times. Returns the times until there was a new one, and the longest time from then until the
+/// exit.
+async fn stop_leaders() -> Result<(Vec<Duration>, Duration)> {
     let mut cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
     let endpoints = urls(&cluster);
-    let mut elapsed = Vec::new();
+    let (mut elapsed, mut longest_exit) = (Vec::new(), Duration::ZERO);
     for round in 0..3 {
         write(&endpoints[0], format!("key{round}"), "v".into()).await?;
         let old = leader(&cluster).await?;
@@ -179,20 +194,33 @@ async fn a_leader_transfers_leadership_before_it_stops() -> Result<()> {
         let stopping = Instant::now();
         let exit = cluster.member(old).process()?.wait(WAIT).await?;
         ensure!(exit == Exit::Signal(15), "{exit:?}");
-        ensure!(
-            stopping.elapsed() < Duration::from_secs(3),
-            "it took {:?} to end",
-            stopping.elapsed()
-        );
+        longest_exit = longest_exit.max(stopping.elapsed());
         cluster.member(old).start().await?;
     }
+    same_hashes(&endpoints).await?;
+    Ok((elapsed, longest_exit))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_stops_is_replaced() -> Result<()> {
+    stop_leaders().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_a_leader_transfers_leadership_before_it_stops() -> Result<()> {
+    let (mut elapsed, longest_exit) = stop_leaders().await?;
+    soak::report(&format!("a stopped leader was replaced after {elapsed:?}"));
+    ensure!(
+        longest_exit < Duration::from_secs(3),
+        "it took {longest_exit:?} to end"
+    );
     // A busy machine may delay one of the three.
     elapsed.sort();
     ensure!(
         elapsed[1] < Duration::from_millis(500),
         "a new leader after {elapsed:?}"
     );
-    same_hashes(&endpoints).await?;
     Ok(())
 }
 
@@ -200,7 +228,7 @@ async fn a_leader_transfers_leadership_before_it_stops() -> Result<()> {
 async fn a_paused_leader_is_replaced_and_resumes_as_a_follower() -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
     let endpoints = urls(&cluster);
-    let load = Load::start("still", &endpoints, &LoadOptions::default())?;
+    let load = Load::start("still", &endpoints, &LoadOptions::light())?;
     load.progress(100, WAIT).await?;
     let old = leader(&cluster).await?;
     cluster.member(old).pause()?;

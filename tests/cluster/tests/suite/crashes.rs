@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use metastore_cluster_tests::faults::{Victim, kill, restart};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::revision_watcher::RevisionWatchers;
-use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::{urls, verify_writes};
+use metastore_cluster_tests::{seeded_random, soak};
 use metastore_harness::{Cluster, Engine, Spec, Target};
 use rand::RngExt;
 
@@ -33,11 +33,11 @@ async fn kill_repeatedly(
     let options = LoadOptions::default();
     let load = Load::start("kill", &urls, &options)?;
     let watchers = RevisionWatchers::start(&urls, &load.acknowledgements())?;
-    let mut kills = 0;
+    let (mut kills, mut random) = (0, seeded_random());
     for victim in victims.iter().cycle() {
         load.progress(200, RECOVERY).await?;
         // The interval varies, so that background tasks are interrupted in different phases.
-        let delay = rand::rng().random_range(0..400);
+        let delay = random.random_range(0..400);
         tokio::time::sleep(Duration::from_millis(delay)).await;
         let killed = kill(&mut cluster, *victim).await?;
         kills += 1;

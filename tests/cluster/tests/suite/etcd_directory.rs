@@ -148,7 +148,7 @@ async fn continues_like_etcd(cluster: &mut Cluster, engine: &str) -> Result<()> 
 async fn continues_without_losing_a_write(engine: &str) -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 3)).await?;
     let endpoints = urls(&cluster);
-    let load = Load::start("etcd", &endpoints, &LoadOptions::default())?;
+    let load = Load::start("etcd", &endpoints, &LoadOptions::light())?;
     load.progress(300, WAIT).await?;
     cluster.member(1).kill()?;
     load.progress(300, WAIT).await?;

@@ -1,15 +1,20 @@
-//! Compares how long writes wait for a new leader with a real etcd in the same run, with the default timeouts.
+//! How long writes wait for a new leader. The soak cases compare that with a real etcd in the same run, with the default
+//! timeouts.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, put, retry};
 use metastore_cluster_tests::faults::leader;
+use metastore_cluster_tests::soak;
 use metastore_harness::{Cluster, Engine, Spec, Target};
 
 const METASTORE: Target = Target::MetaStore(Engine::RocksDb);
 const ROUNDS: usize = 10;
-const WAIT: Duration = Duration::from_secs(30);
+/// The longest election timeout that a member accepts.
+const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(50);
+/// Longer than an election that has to be repeated after [`MAX_ELECTION_TIMEOUT`].
+const WAIT: Duration = Duration::from_secs(180);
 /// After this time without a response, a client sends its request again.
 const TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest time without successful writes after the leader was killed.
@@ -31,10 +36,10 @@ async fn write(url: &str) -> Result<()> {
 }
 
 /// Returns the median time until a write through another member succeeds.
-async fn median(target: Target, failure: LeaderFailure) -> Result<Duration> {
-    let mut cluster = Cluster::start(&Spec::new(target, 3)).await?;
+async fn median(spec: &Spec, failure: LeaderFailure, rounds: usize) -> Result<Duration> {
+    let mut cluster = Cluster::start(spec).await?;
     let mut waits = Vec::new();
-    for _ in 0..ROUNDS {
+    for _ in 0..rounds {
         let old = leader(&cluster).await?;
         let other_url = cluster.members()[(old + 1) % 3].client_url().to_owned();
         write(&other_url).await?;
@@ -53,28 +58,50 @@ async fn median(target: Target, failure: LeaderFailure) -> Result<Duration> {
         write(&old_url).await?;
     }
     waits.sort_unstable();
-    Ok(waits[ROUNDS / 2])
+    Ok(waits[rounds / 2])
 }
 
 /// Returns the medians of etcd and of MetaStore.
 async fn compare(description: &str, failure: LeaderFailure) -> Result<(Duration, Duration)> {
-    let (etcd, metastore) =
-        tokio::try_join!(median(Target::Etcd, failure), median(METASTORE, failure))?;
-    eprintln!(
+    let (etcd, metastore) = (Spec::new(Target::Etcd, 3), Spec::new(METASTORE, 3));
+    let (etcd, metastore) = tokio::try_join!(
+        median(&etcd, failure, ROUNDS),
+        median(&metastore, failure, ROUNDS)
+    )?;
+    soak::report(&format!(
         "{description}: a write waits {metastore:?}, with etcd {etcd:?} (medians of {ROUNDS})"
-    );
+    ));
     Ok((etcd, metastore))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_leader_is_replaced_within_a_second() -> Result<()> {
+async fn a_killed_leader_is_replaced_before_the_election_timeout() -> Result<()> {
+    // Candidates start one heartbeat after another, so a long interval avoids split votes.
+    let flags = [
+        "--heartbeat-interval=500".to_owned(),
+        format!("--election-timeout={}", MAX_ELECTION_TIMEOUT.as_millis()),
+    ];
+    let spec = Spec::new(METASTORE, 3).with_flags(flags);
+    let wait = median(&spec, LeaderFailure::Killed, 3).await?;
+    // The timeout starts with the last heartbeat before the kill.
+    ensure!(
+        wait < MAX_ELECTION_TIMEOUT * 9 / 10,
+        "writes waited {wait:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_a_killed_leader_is_replaced_within_a_second() -> Result<()> {
     let (_, metastore) = compare("leader killed", LeaderFailure::Killed).await?;
     ensure!(metastore < KILLED_MAX, "writes waited {metastore:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_leader_is_replaced_as_soon_as_in_etcd() -> Result<()> {
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_a_frozen_leader_is_replaced_as_soon_as_in_etcd() -> Result<()> {
     let (etcd, metastore) = compare("leader frozen", LeaderFailure::Frozen).await?;
     ensure!(
         metastore <= etcd,

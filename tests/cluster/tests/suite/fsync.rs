@@ -1,8 +1,6 @@
 //! Each acknowledged put is on the disk, as the system calls of the member show.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, put};
@@ -52,30 +50,29 @@ fn counts_only_completed_syncs_of_the_log() {
 
 /// Returns how often the log was synced during [`PUTS`] puts.
 async fn syncs_of_puts(spec: &Spec) -> Result<usize> {
-    let mut cluster = Cluster::start(spec).await?;
-    let mut clients = lazy_clients(cluster.members()[0].client_url())?;
-    clients.kv.put(put("first", "value")).await?;
+    let mut cluster = Cluster::prepare(spec)?;
     let file = cluster.directory().join("trace");
-    let mut strace = Command::new("strace")
-        .args(["-f", "-y", "-e", "trace=fdatasync", "-p"])
-        .arg(cluster.member(0).process()?.id().to_string())
-        .arg("-o")
-        .arg(&file)
-        .stderr(Stdio::piped())
-        .spawn()
-        .context("strace (tests/cluster/run.sh installs it)")?;
-    let mut stderr = BufReader::new(strace.stderr.take().context("a pipe")?);
-    let mut line = String::new();
-    stderr.read_line(&mut line)?;
-    ensure!(line.contains("attached"), "strace said: {line}");
+    // Many systems do not let an ordinary user attach strace to a running process. With -D, the member remains a child
+    // of the test.
+    let strace = ["strace", "-D", "-f", "-y", "-e", "trace=fdatasync", "-o"];
+    let runner = strace
+        .map(Into::into)
+        .into_iter()
+        .chain([file.clone().into()]);
+    let member = cluster.member(0);
+    member.set_runner(runner.collect());
+    member
+        .start()
+        .await
+        .context("a member under strace, which tests/cluster/run.sh installs")?;
+    let mut clients = lazy_clients(member.client_url())?;
+    clients.kv.put(put("first", "value")).await?;
+    // strace writes the line of a call before the member continues.
+    let before = completed_syncs(&fs::read_to_string(&file)?);
     for number in 0..PUTS {
         clients.kv.put(put(format!("key{number}"), "value")).await?;
     }
-    // strace exits together with the traced process.
-    cluster.member(0).kill()?;
-    std::io::copy(&mut stderr, &mut std::io::sink())?;
-    strace.wait()?;
-    Ok(completed_syncs(&fs::read_to_string(&file)?))
+    Ok(completed_syncs(&fs::read_to_string(&file)?) - before)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

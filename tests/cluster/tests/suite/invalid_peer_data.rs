@@ -1,9 +1,10 @@
-//! Invalid data on the peer port after a valid handshake. The sender must receive an error or lose the connection
-//! soon, and the members continue to run.
+//! Invalid data on the peer port after a valid handshake. The sender must receive an error or lose the connection,
+//! and the members continue to run.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{get, put};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target, connect};
 use metastore_proto::peerpb::peer_client::PeerClient;
@@ -16,8 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Request};
 
-/// The member closes a silent connection within this time, which is more than twice `--raft-read-timeout`.
-const CLOSED_WITHIN: Duration = Duration::from_secs(12);
+const WAIT: Duration = Duration::from_secs(60);
 /// Length (u32), kind (u8), number (u64).
 const HEAD_BYTES: usize = 13;
 const PING: u8 = 7;
@@ -78,8 +78,13 @@ fn frame(length: u32, kind: u8, body: &[u8]) -> Vec<u8> {
     [&length.to_le_bytes()[..], &[kind], &number, body].concat()
 }
 
+async fn start_with(flags: &[&str]) -> Result<Cluster> {
+    Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags(flags)).await
+}
+
+/// Starts members that close no connection within [`WAIT`] only because it is silent.
 async fn start_cluster() -> Result<Cluster> {
-    Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 3)).await
+    start_with(&[STABLE_LEADER, "--raft-read-timeout=10m"]).await
 }
 
 /// Checks that all members run, serve clients and have not panicked.
@@ -97,12 +102,12 @@ async fn check_members(mut cluster: Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Reads until the member closes the connection, which it must do soon.
+/// Reads until the member closes the connection.
 async fn read_until_closed(mut stream: TcpStream) -> Result<Vec<u8>> {
     let mut response = Vec::new();
     let reading = stream.read_to_end(&mut response);
     // A connection that is reset is closed as well.
-    let _ = tokio::time::timeout(CLOSED_WITHIN, reading)
+    let _ = tokio::time::timeout(WAIT, reading)
         .await
         .context("the connection is open still")?;
     Ok(response)
@@ -188,7 +193,7 @@ async fn an_invalid_peer_message_is_rejected() -> Result<()> {
         let request = frame(body.len() as u32, kind, body);
         stream.write_all(&request).await?;
         let mut response = [0; HEAD_BYTES];
-        tokio::time::timeout(CLOSED_WITHIN, stream.read_exact(&mut response)).await??;
+        tokio::time::timeout(WAIT, stream.read_exact(&mut response)).await??;
         // A ping has no content that could be invalid.
         let expected = if kind == PING { RESPONSE } else { REFUSAL };
         ensure!(
@@ -217,15 +222,32 @@ async fn a_response_without_a_request_is_ignored() -> Result<()> {
         stream.write_all(&frame(3, kind, b"\x0a\x7f\x01")).await?;
         stream.write_all(&frame(0, PING, b"")).await?;
         let mut response = [0; HEAD_BYTES];
-        tokio::time::timeout(CLOSED_WITHIN, stream.read_exact(&mut response)).await??;
+        tokio::time::timeout(WAIT, stream.read_exact(&mut response)).await??;
         ensure!(response[4] == RESPONSE, "a ping is answered {response:?}");
     }
     check_members(cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_of_a_silent_connection() -> Result<()> {
+    let cluster = start_with(&[]).await?;
+    let mut stream = PeerPort::of(&cluster).open().await?;
+    stream.write_all(&frame(64 << 20, 1, &[0; 1_000])).await?;
+    let started = Instant::now();
+    read_until_closed(stream).await?;
+    // This is more than twice `--raft-read-timeout`.
+    let elapsed = started.elapsed();
+    ensure!(
+        elapsed < Duration::from_secs(12),
+        "closed after {elapsed:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incomplete_frame_uses_no_memory_and_closes_the_connection() -> Result<()> {
-    let mut cluster = start_cluster().await?;
+    let mut cluster = start_with(&[STABLE_LEADER]).await?;
     let port = PeerPort::of(&cluster);
     let process = cluster.member(0).process()?.id();
     let resident = || -> Result<u64> {

@@ -3,17 +3,20 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{lazy_clients, put, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::proxy::Proxy;
 use metastore_cluster_tests::verify::verify_writes;
-use metastore_harness::{Engine, released_binary};
+use metastore_harness::{Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 use tokio::task::JoinHandle;
 
 use crate::members::ChangingCluster;
-use crate::snapshot::{INSTALLED, SENT, heavy_writes, wait_for_purge, wait_for_snapshot};
+use crate::snapshot::{
+    INSTALLED, SENT, SLOW_WRITES, heavy_writes, wait_for_purge, wait_for_snapshot,
+};
 
 const WAIT: Duration = Duration::from_secs(60);
 const MIB: u64 = 1 << 20;
@@ -21,25 +24,25 @@ const MIB: u64 = 1 << 20;
 const STANDSTILL: Duration = Duration::from_secs(3600);
 /// The member that joins three others.
 const NEW: usize = 3;
-/// The API rejects a removal within this time. A removal that waits for raft takes longer.
-const REJECTION_TIME: Duration = Duration::from_secs(2);
+/// The API rejects a removal without waiting for the log. A removal that outlasts this number of writes waits for raft.
+const WRITES_DURING_REMOVAL: u64 = 500;
 
 /// Requests a removal that would leave raft without a quorum, until the API accepts it. Returns the pending request.
-async fn pending_removal(url: &str, id: u64) -> Result<JoinHandle<Result<()>>> {
+async fn pending_removal(url: &str, id: u64, load: &Load) -> Result<JoinHandle<Result<()>>> {
     let started = Instant::now();
     loop {
         let mut cluster = lazy_clients(url)?.cluster;
-        let mut removal = tokio::spawn(async move {
+        let removal = tokio::spawn(async move {
             let request = MemberRemoveRequest { id };
             cluster.member_remove(request).await?;
             anyhow::Ok(())
         });
-        let Ok(response) = tokio::time::timeout(REJECTION_TIME, &mut removal).await else {
+        load.progress(WRITES_DURING_REMOVAL, WAIT).await?;
+        if !removal.is_finished() {
             return Ok(removal);
-        };
-        let error = response?.err().context("it was removed at once")?;
+        }
+        let error = removal.await?.err().context("it was removed at once")?;
         ensure!(started.elapsed() < WAIT, "refused at once: {error:#}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
@@ -52,12 +55,22 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
         "--strict-reconfig-check=true",
         "--raft-read-timeout=2m",
         "--raft-write-timeout=2m",
+        STABLE_LEADER,
     ];
-    let mut membership = ChangingCluster::start_with(Engine::Memory, 3, 1, &flags).await?;
-    // An earlier version gets the log only over connections that the leader opens, and those pass the proxy.
-    let earlier = Some(released_binary()?);
-    membership.cluster.member(NEW).set_program(earlier);
-    let proxy = Proxy::before(membership.cluster.member(NEW), STANDSTILL).await?;
+    let spec = Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags(flags);
+    let mut cluster = Cluster::prepare(&spec)?;
+    cluster.prepare_member()?;
+    let mut proxies = Vec::new();
+    for index in 0..=NEW {
+        proxies.push(Proxy::before(cluster.member(index), Duration::ZERO).await?);
+    }
+    for index in 0..NEW {
+        cluster.member(index).launch()?;
+    }
+    for index in 0..NEW {
+        cluster.member(index).ready().await?;
+    }
+    let mut membership = ChangingCluster::new(cluster, NEW);
     let leader_index = leader(&membership.cluster).await?;
     let (dead, removed) = ((leader_index + 1) % 3, (leader_index + 2) % 3);
     let url = membership.url(leader_index);
@@ -70,15 +83,18 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
         pause: Duration::from_millis(5),
         ..LoadOptions::default()
     };
-    let load = Load::start("removal", &membership.urls(), &options)?;
+    let load = Load::start("removal", std::slice::from_ref(&url), &options)?;
     load.progress(1_000, WAIT).await?;
+    // The log reaches the new member over a connection that either of the two has opened.
+    for index in [leader_index, NEW] {
+        proxies[index].set_pace(STANDSTILL);
+    }
     membership.add(NEW, false).await?;
     membership.cluster.member(NEW).launch()?;
     membership.cluster.member(dead).kill()?;
 
     let id = membership.cluster.members()[removed].id();
-    let removal = pending_removal(&url, id).await?;
-    load.progress(50, WAIT).await?;
+    let removal = pending_removal(&url, id, &load).await?;
     let list = MemberListRequest { linearizable: true };
     let current = lazy_clients(&url)?
         .cluster
@@ -87,7 +103,9 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
         .into_inner();
     let is_member = current.members.iter().any(|member| member.id == id);
     ensure!(is_member, "removed before raft can do without it");
-    proxy.set_pace(Duration::ZERO);
+    for proxy in &proxies {
+        proxy.set_pace(Duration::ZERO);
+    }
     removal.await?.context("once the new member votes")?;
     membership.members.retain(|member| *member != removed);
     load.progress(50, WAIT).await?;
@@ -104,7 +122,7 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_member_gets_the_state_although_the_sender_is_killed() -> Result<()> {
     let retention = format!("--raft-log-retention-bytes={}", 4 * MIB);
-    let flags = ["--strict-reconfig-check=false", &retention];
+    let flags = ["--strict-reconfig-check=false", &retention, STABLE_LEADER];
     let mut membership = ChangingCluster::start_with(Engine::RocksDb, 3, 1, &flags).await?;
     // Slow enough that the test can interrupt the transfer.
     let pace = Duration::from_millis(5);
@@ -115,6 +133,7 @@ async fn a_new_member_gets_the_state_although_the_sender_is_killed() -> Result<(
     };
     let load = Load::start("joining", &membership.urls(), &options)?;
     load.progress(2_500, WAIT).await?;
+    load.set_pause(SLOW_WRITES);
     wait_for_purge(&membership.cluster, &[0, 1, 2], 1).await?;
     membership.add(NEW, false).await?;
     membership.cluster.member(NEW).launch()?;

@@ -1,32 +1,39 @@
-//! A hundred thousand leases expire at the same time on three members: none too early, none too late, and without
-//! delaying requests.
+//! Many leases expire at the same time on three members: none too early, none too late, and without delaying
+//! requests.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt};
 use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, PutRequest, RangeRequest,
 };
 
-const LEASES: i64 = 100_000;
 /// One in this number of leases has a key.
 const KEYED: i64 = 100;
-const TTL: i64 = 40;
 const CONCURRENT_GRANTS: usize = 256;
-/// No put may take longer while the leases expire. The test's clients and three members share a machine of two cores.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const WAIT: Duration = Duration::from_secs(120);
+
+/// The times that were measured while leases were granted and expired.
+#[derive(Debug)]
+struct Expiry {
+    granting: Duration,
+    /// How long after it was due the last lease was gone.
+    delay: Duration,
+    longest_put: Duration,
+}
 
 /// Grants all leases through all members. Returns the time after the last grant.
-async fn grant(members: &[Clients]) -> Result<Instant> {
-    let grants = futures::stream::iter(1..=LEASES).map(|id| {
+async fn grant(members: &[Clients], leases: i64, ttl: i64) -> Result<Instant> {
+    let grants = futures::stream::iter(1..=leases).map(|id| {
         let mut clients = members[id as usize % members.len()].clone();
         async move {
             clients
                 .lease
-                .lease_grant(LeaseGrantRequest { id, ttl: TTL })
+                .lease_grant(LeaseGrantRequest { id, ttl })
                 .await?;
             if id % KEYED == 0 {
                 let key = format!("leased/{id:06}");
@@ -79,64 +86,74 @@ async fn longest_put(
             response = clients.kv.put(put("other", "v")) => response?,
         };
         longest = longest.max(started.elapsed());
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_expiry_of_a_hundred_thousand_leases_does_not_delay_requests() -> Result<()> {
-    let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 3)).await?;
+/// Grants leases, and checks that all of them expire, but none before its TTL has passed.
+async fn expire(flags: &[&str], total: i64, ttl: i64) -> Result<Expiry> {
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags(flags);
+    let cluster = Cluster::start(&spec).await?;
     let urls = cluster
         .members()
         .iter()
         .map(|member| lazy_clients(member.client_url()));
     let members: Vec<Clients> = urls.collect::<Result<_>>()?;
     let started = Instant::now();
-    let granted = grant(&members).await?;
-    ensure!(
-        started.elapsed() < Duration::from_secs(TTL as u64 - 5),
-        "granting took {:?}, nearly as long as the leases live",
-        started.elapsed()
-    );
+    let granted = grant(&members, total, ttl).await?;
+    let ttl = Duration::from_secs(ttl as u64);
     let (mut reader, mut second_reader) = (members[0].clone(), members[1].clone());
-    ensure!(
-        leased_keys(&mut reader).await? == LEASES / KEYED,
-        "one has gone already"
-    );
     let expiry = async {
         // No lease expires before the TTL of the first one has passed.
-        while started.elapsed() < Duration::from_secs(TTL as u64) {
+        while started.elapsed() < ttl {
             let count = leased_keys(&mut reader).await?;
             let leases = all_leases(&mut reader).await?;
             let since_start = started.elapsed();
             ensure!(
-                count == LEASES / KEYED && leases == LEASES as usize
-                    || since_start >= Duration::from_secs(TTL as u64),
+                count == total / KEYED && leases == total as usize || since_start >= ttl,
                 "{leases} leases and {count} keys are left after {since_start:?}"
             );
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        retry("all leases run out", Duration::from_secs(40), async || {
+        retry("all leases run out", WAIT, async || {
             let leases = all_leases(&mut second_reader.clone()).await?;
             ensure!(leases == 0, "{leases} are left");
             Ok(())
         })
         .await
     };
-    let longest = longest_put(members[2].clone(), expiry).await?;
-    let elapsed = granted
-        .elapsed()
-        .saturating_sub(Duration::from_secs(TTL as u64));
-    eprintln!(
-        "the last of {LEASES} leases was gone {elapsed:?} after it was due; longest put {longest:?}"
-    );
-    ensure!(longest < TIMEOUT, "a put took {longest:?}");
-    ensure!(
-        elapsed < Duration::from_secs(20),
-        "the last one was gone {elapsed:?} after it was due"
-    );
+    let longest_put = longest_put(members[2].clone(), expiry).await?;
+    let delay = granted.elapsed().saturating_sub(ttl);
     let remaining = leased_keys(&mut second_reader)
         .await
         .context("count keys")?;
     ensure!(remaining == 0, "{remaining} keys are left");
+    Ok(Expiry {
+        granting: granted - started,
+        delay,
+        longest_put,
+    })
+}
+
+/// The leader revokes at most 10,000 leases at a time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_leases_expire_while_requests_are_served() -> Result<()> {
+    // The election timeout allows no shorter TTL.
+    expire(&[STABLE_LEADER], 20_000, 15).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_the_expiry_of_a_hundred_thousand_leases_does_not_delay_requests() -> Result<()>
+{
+    let expiry = expire(&[], 100_000, 40).await?;
+    soak::report(&format!("100,000 leases: {expiry:?}"));
+    ensure!(
+        expiry.granting < Duration::from_secs(35),
+        "granting took nearly as long as the leases live: {expiry:?}"
+    );
+    // The test's clients and three members share a machine of two cores.
+    ensure!(expiry.longest_put < Duration::from_secs(1), "{expiry:?}");
+    ensure!(expiry.delay < Duration::from_secs(20), "{expiry:?}");
     Ok(())
 }

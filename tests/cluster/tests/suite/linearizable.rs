@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use metastore_cluster_tests::client::lazy_clients;
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::{Victim, kill};
-use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::urls;
+use metastore_cluster_tests::{seeded_random, soak};
 use metastore_harness::{Cluster, Engine, Spec, Target};
 use metastore_history::{Registers, Shape, check};
 
@@ -18,6 +18,17 @@ const SHAPE: Shape = Shape {
     reads_stale_data: false,
 };
 
+/// Waits for a number of further responses.
+async fn wait_for_responses(registers: &Registers, count: u64) -> Result<()> {
+    let target = registers.responses() + count;
+    retry("responses", Duration::from_secs(60), async || {
+        let responses = registers.responses();
+        ensure!(responses >= target, "{responses} of {target}");
+        Ok(())
+    })
+    .await
+}
+
 async fn histories_are_linearizable(
     engine: Engine,
     is_done: impl Fn(usize) -> bool,
@@ -25,14 +36,16 @@ async fn histories_are_linearizable(
     let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(engine), 3)).await?;
     let endpoints = urls(&cluster);
     let (mut kills, mut operations) = (0, 0);
+    let mut random = seeded_random();
     // Each kill has its own history, so that the search remains short.
     loop {
         let members = endpoints
             .iter()
             .map(|url| lazy_clients(url).map(|clients| clients.kv));
         let members = members.collect::<Result<Vec<_>>>()?;
-        let registers = Registers::start(&format!("register{kills}/"), &members, SHAPE);
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        let registers =
+            Registers::start_with(&format!("register{kills}/"), &members, SHAPE, &mut random);
+        wait_for_responses(&registers, 500).await?;
         let victim = [
             Victim::Leader,
             Victim::Follower,
@@ -40,14 +53,16 @@ async fn histories_are_linearizable(
             Victim::All,
         ][kills % 4];
         let killed = kill(&mut cluster, victim).await?;
-        tokio::time::sleep(Duration::from_millis(1_500)).await;
+        if victim != Victim::All {
+            wait_for_responses(&registers, 50).await?;
+        }
         for index in &killed {
             cluster.member(*index).launch()?;
         }
         for index in &killed {
             cluster.member(*index).ready().await?;
         }
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        wait_for_responses(&registers, 500).await?;
         let responses = check(&registers.finish().await?)?;
         ensure!(responses > 100, "only {responses} operations were answered");
         operations += responses;

@@ -1,10 +1,11 @@
-//! Durability and clusters, end to end; see the crate's documentation. What is ignored here is long, and run by
-//! `make soak`.
+//! Durability and clusters, end to end; see the crate's documentation. Cases that need root are in [`privileged`].
+//!
+//! `make soak` runs the ignored cases: those that are long, need the previous release, or limit real time. The names of
+//! the last start with `soak_timing_`. All other cases only have deadlines against a hang.
 
 mod cluster;
 mod crashes;
 mod descriptors;
-mod disk;
 mod etcd_directory;
 mod failover;
 mod frozen_leader;
@@ -20,10 +21,9 @@ mod maintenance;
 mod members;
 mod memory;
 mod memory_demand;
-mod memory_limit;
 mod offline;
 mod one_way;
-mod power_loss;
+mod privileged;
 mod snapshot;
 mod unreachable_member_logs;
 mod upgrade;

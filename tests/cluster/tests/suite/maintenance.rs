@@ -7,14 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{get, get_serializable, lazy_clients, put};
 use metastore_cluster_tests::load::{Load, LoadOptions, Writes};
-use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::urls;
+use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::{CompactionRequest, DefragmentRequest, RangeRequest};
 use tokio::task::JoinSet;
 
 const KEYS: usize = 64;
-const REVISIONS: usize = 102_400;
 const VALUE_BYTES: usize = 512;
 /// No request may take longer during that time. The test's clients and the member share a machine of two cores.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,13 +25,13 @@ fn key(number: usize) -> String {
 }
 
 /// Puts the same keys repeatedly. Returns the newest revision.
-async fn create_revisions(url: &str) -> Result<i64> {
+async fn create_revisions(url: &str, revisions: usize) -> Result<i64> {
     let mut writers = JoinSet::new();
     for number in 0..KEYS {
         let mut clients = lazy_clients(url)?;
         writers.spawn(async move {
             let mut revision = 0;
-            for round in 0..REVISIONS / KEYS {
+            for round in 0..revisions / KEYS {
                 let value = vec![round as u8; VALUE_BYTES];
                 let response = clients.kv.put(put(key(number), value)).await?.into_inner();
                 revision = response.header.unwrap_or_default().revision;
@@ -140,12 +139,15 @@ fn samples(writes: &Writes) -> Vec<Sample> {
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn defragmentation_and_compaction_do_not_delay_requests() -> Result<()> {
-    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 1);
+/// Defragments and compacts this number of revisions while clients read and write, and checks that no request fails.
+/// Returns the operations, the reads and the writes.
+async fn maintain_under_load(
+    revisions: usize,
+) -> Result<(Vec<Operation>, Vec<Sample>, Vec<Sample>)> {
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 1).with_flags([STABLE_LEADER]);
     let cluster = Cluster::start(&spec).await?;
     let endpoints = urls(&cluster);
-    let revision = create_revisions(&endpoints[0]).await?;
+    let revision = create_revisions(&endpoints[0], revisions).await?;
     let readers = Readers::start(&endpoints[0])?;
     let options = LoadOptions {
         writers: 4,
@@ -174,13 +176,32 @@ async fn defragmentation_and_compaction_do_not_delay_requests() -> Result<()> {
     }
     let compacted = compacted_revisions(&endpoints[0]).await?;
     ensure!(
-        compacted >= 100_000.0,
+        compacted >= (revisions - KEYS) as f64,
         "{compacted} revisions were compacted"
     );
     let reads = readers.finish().await?;
     let writes = load.finish().await?;
     ensure!(writes.errors.is_empty(), "{:?}", writes.errors);
-    let writes = samples(&writes);
+    Ok((operations, reads, samples(&writes)))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_are_served_during_defragmentation_and_compaction() -> Result<()> {
+    let (operations, reads, writes) = maintain_under_load(25_600).await?;
+    for (kind, samples) in [("reads", reads), ("writes", writes)] {
+        let counts = operations
+            .iter()
+            .map(|operation| operation.overlapping_requests(&samples).0);
+        let count: usize = counts.sum();
+        ensure!(count >= OVERLAP, "the operations met {count} {kind}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_defragmentation_and_compaction_do_not_delay_requests() -> Result<()> {
+    let (operations, reads, writes) = maintain_under_load(102_400).await?;
     operations
         .iter()
         .try_for_each(|operation| operation.check(&reads, &writes))

@@ -4,16 +4,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{get, lazy_clients, put, retry};
-use metastore_cluster_tests::faults::leader;
+use metastore_cluster_tests::faults::{leader, transfer_leadership};
 use metastore_cluster_tests::load::{Load, LoadOptions};
-use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::verify_writes;
+use metastore_cluster_tests::{STABLE_LEADER, seeded_random, soak};
 use metastore_harness::{self as harness, Cluster, Engine, Exit, Spec, Target};
 use metastore_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MoveLeaderRequest, StatusRequest, StatusResponse,
 };
 use rand::RngExt;
+use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 const WAIT: Duration = Duration::from_secs(90);
@@ -22,9 +23,19 @@ const WAIT: Duration = Duration::from_secs(90);
 pub(crate) struct ChangingCluster {
     pub(crate) cluster: Cluster,
     pub(crate) members: Vec<usize>,
+    random: StdRng,
 }
 
 impl ChangingCluster {
+    /// Takes a cluster whose first `size` members are running.
+    pub(crate) fn new(cluster: Cluster, size: usize) -> Self {
+        Self {
+            cluster,
+            members: (0..size).collect(),
+            random: seeded_random(),
+        }
+    }
+
     /// Starts `size` members, and reserves ports for `more` that may be added later.
     async fn start(engine: Engine, size: usize, more: usize) -> Result<Self> {
         Self::start_with(engine, size, more, &[]).await
@@ -42,8 +53,7 @@ impl ChangingCluster {
         for _ in 0..more {
             cluster.prepare_member()?;
         }
-        let members = (0..size).collect();
-        Ok(Self { cluster, members })
+        Ok(Self::new(cluster, size))
     }
 
     /// Returns the client URL of a member.
@@ -58,21 +68,24 @@ impl ChangingCluster {
 
     /// Adds a member through any present one. The response to an earlier attempt may have been lost.
     pub(crate) async fn add(&mut self, index: usize, is_learner: bool) -> Result<()> {
-        let peer_url = self.cluster.members()[index].peer_url().to_owned();
+        let peer_url = self.cluster.members()[index].peer_url();
         let urls = self.urls();
-        let id = retry("a member is added", WAIT, async || {
-            let mut clients = lazy_clients(urls.choose(&mut rand::rng()).context("a member")?)?;
-            let list = MemberListRequest { linearizable: true };
-            let current = clients.cluster.member_list(list).await?.into_inner();
-            if let Some(id) = id_by_peer_url(&current.members, &peer_url) {
-                return Ok(id);
+        let id = retry("a member is added", WAIT, || {
+            let url = urls.choose(&mut self.random);
+            async move {
+                let mut clients = lazy_clients(url.context("a member")?)?;
+                let list = MemberListRequest { linearizable: true };
+                let current = clients.cluster.member_list(list).await?.into_inner();
+                if let Some(id) = id_by_peer_url(&current.members, peer_url) {
+                    return Ok(id);
+                }
+                let request = MemberAddRequest {
+                    peer_urls: vec![peer_url.to_owned()],
+                    is_learner,
+                };
+                let response = clients.cluster.member_add(request).await?.into_inner();
+                id_by_peer_url(&response.members, peer_url).context("the new member")
             }
-            let request = MemberAddRequest {
-                peer_urls: vec![peer_url.clone()],
-                is_learner,
-            };
-            let response = clients.cluster.member_add(request).await?.into_inner();
-            id_by_peer_url(&response.members, &peer_url).context("the new member")
         })
         .await?;
         let member = self.cluster.member(index);
@@ -107,17 +120,20 @@ impl ChangingCluster {
         let id = self.cluster.members()[index].id();
         self.members.retain(|member| *member != index);
         let urls = self.urls();
-        retry("a member is removed", WAIT, async || {
-            let mut clients = lazy_clients(urls.choose(&mut rand::rng()).context("a member")?)?;
-            let list = MemberListRequest { linearizable: true };
-            let current = clients.cluster.member_list(list).await?.into_inner();
-            if current.members.iter().any(|member| member.id == id) {
-                clients
-                    .cluster
-                    .member_remove(MemberRemoveRequest { id })
-                    .await?;
+        retry("a member is removed", WAIT, || {
+            let url = urls.choose(&mut self.random);
+            async move {
+                let mut clients = lazy_clients(url.context("a member")?)?;
+                let list = MemberListRequest { linearizable: true };
+                let current = clients.cluster.member_list(list).await?.into_inner();
+                if current.members.iter().any(|member| member.id == id) {
+                    clients
+                        .cluster
+                        .member_remove(MemberRemoveRequest { id })
+                        .await?;
+                }
+                Ok(())
             }
-            Ok(())
         })
         .await
     }
@@ -125,7 +141,7 @@ impl ChangingCluster {
     /// A removed member exits automatically.
     pub(crate) async fn wait_for_exit(&mut self, index: usize) -> Result<()> {
         let process = self.cluster.member(index).process()?;
-        let exit = process.wait(Duration::from_secs(30)).await?;
+        let exit = process.wait(WAIT).await?;
         ensure!(exit == Exit::Code(0), "member {index}: {exit:?}");
         Ok(())
     }
@@ -163,7 +179,7 @@ fn id_by_peer_url(members: &[Member], peer_url: &str) -> Option<u64> {
 async fn one_member_grows_to_five_and_shrinks_again_under_load() -> Result<()> {
     let mut membership = ChangingCluster::start(Engine::RocksDb, 1, 4).await?;
     let endpoints: Vec<String> = (0..5).map(|index| membership.url(index)).collect();
-    let options = LoadOptions::default();
+    let options = LoadOptions::light();
     let load = Load::start("grow", &endpoints, &options)?;
     for index in 1..5 {
         membership.add(index, false).await?;
@@ -188,7 +204,7 @@ async fn one_member_grows_to_five_and_shrinks_again_under_load() -> Result<()> {
 /// `kubeadm reset` stops a member as soon as it is removed. The other one of two needs its vote until raft has removed it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_of_two_can_be_killed_when_it_has_removed_itself() -> Result<()> {
-    let flags = ["--strict-reconfig-check=false"];
+    let flags = ["--strict-reconfig-check=false", STABLE_LEADER];
     let mut membership = ChangingCluster::start_with(Engine::Memory, 2, 0, &flags).await?;
     let removed = leader(&membership.cluster).await?;
     let id = membership.cluster.members()[removed].id();
@@ -197,7 +213,7 @@ async fn a_leader_of_two_can_be_killed_when_it_has_removed_itself() -> Result<()
     removal.await?;
     membership.cluster.member(removed).kill()?;
     membership.members.retain(|member| *member != removed);
-    let load = Load::start("remaining", &membership.urls(), &LoadOptions::default())?;
+    let load = Load::start("remaining", &membership.urls(), &LoadOptions::light())?;
     load.progress(50, WAIT).await?;
     load.finish().await?;
     membership.wait_for_voters().await
@@ -240,7 +256,7 @@ async fn replace(order: &[Step; 4]) -> Result<()> {
     // A restarted member counts as reachable immediately.
     let flags = ["--strict-reconfig-check=false"];
     let mut membership = ChangingCluster::start_with(Engine::Memory, 3, 1, &flags).await?;
-    let load = Load::start("replace", &membership.urls(), &LoadOptions::default())?;
+    let load = Load::start("replace", &membership.urls(), &LoadOptions::light())?;
     load.progress(50, WAIT).await?;
     let initial_leader = leader(&membership.cluster).await?;
     let removed = (initial_leader + 1) % 3;
@@ -277,7 +293,7 @@ async fn replace(order: &[Step; 4]) -> Result<()> {
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     Ok(())
@@ -287,7 +303,7 @@ async fn replace(order: &[Step; 4]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_member_is_replaced_at_the_same_address_under_load() -> Result<()> {
     let mut membership = ChangingCluster::start(Engine::RocksDb, 3, 0).await?;
-    let load = Load::start("lost", &membership.urls(), &LoadOptions::default())?;
+    let load = Load::start("lost", &membership.urls(), &LoadOptions::light())?;
     for lost in [leader(&membership.cluster).await?, 0, 1] {
         load.progress(50, WAIT).await?;
         let member = membership.cluster.member(lost);
@@ -306,7 +322,7 @@ async fn a_lost_member_is_replaced_at_the_same_address_under_load() -> Result<()
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     Ok(())
@@ -336,20 +352,20 @@ async fn soak_adds_kills_and_removes_members() -> Result<()> {
 async fn add_kill_remove(engine: Engine, rounds: usize) -> Result<usize> {
     let mut membership = ChangingCluster::start(engine, 3, rounds).await?;
     let endpoints: Vec<String> = (0..3 + rounds).map(|index| membership.url(index)).collect();
-    let options = LoadOptions {
-        pause: Duration::from_millis(5),
-        ..LoadOptions::default()
-    };
+    let options = LoadOptions::light();
     let load = Load::start("rounds", &endpoints, &options)?;
     for new in 3..3 + rounds {
         membership.add(new, false).await?;
-        let delay = rand::rng().random_range(0..500);
+        let delay = membership.random.random_range(0..500);
         tokio::time::sleep(Duration::from_millis(delay)).await;
         membership.cluster.member(new).start().await?;
         membership.wait_for_voters().await?;
-        let victim = match rand::rng().random_bool(0.5) {
+        let victim = match membership.random.random_bool(0.5) {
             true => leader(&membership.cluster).await?,
-            false => *membership.members.choose(&mut rand::rng()).context("one")?,
+            false => *membership
+                .members
+                .choose(&mut membership.random)
+                .context("one")?,
         };
         membership.cluster.member(victim).kill()?;
         membership.remove(victim).await?;
@@ -364,16 +380,16 @@ async fn add_kill_remove(engine: Engine, rounds: usize) -> Result<usize> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn force_new_cluster_creates_a_cluster_of_one() -> Result<()> {
     let mut membership = ChangingCluster::start(Engine::RocksDb, 3, 1).await?;
-    let load = Load::start("force", &membership.urls(), &LoadOptions::default())?;
+    let load = Load::start("force", &membership.urls(), &LoadOptions::light())?;
     load.progress(200, WAIT).await?;
     let writes = load.finish().await?;
     let mut order = [0, 1, 2];
-    order.shuffle(&mut rand::rng());
+    order.shuffle(&mut membership.random);
     let [remaining, others @ ..] = order;
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     for index in order {
@@ -387,13 +403,13 @@ async fn force_new_cluster_creates_a_cluster_of_one() -> Result<()> {
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     // The other members cannot return with their data, and the cluster can grow again.
     let lost = membership.cluster.member(others[0]);
     lost.launch()?;
-    let exit = lost.process()?.wait(Duration::from_secs(30)).await?;
+    let exit = lost.process()?.wait(WAIT).await?;
     ensure!(matches!(exit, Exit::Code(_)), "{exit:?}");
     let survivor = membership.cluster.member(remaining);
     survivor.flags_mut().pop();
@@ -405,7 +421,7 @@ async fn force_new_cluster_creates_a_cluster_of_one() -> Result<()> {
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     Ok(())
@@ -420,7 +436,7 @@ async fn a_removed_member_can_start_a_new_cluster_with_its_data() -> Result<()> 
     removed.flags_mut().push("--force-new-cluster".into());
     removed.start().await?;
     membership.members = vec![2];
-    let load = Load::start("alone", &membership.urls(), &LoadOptions::default())?;
+    let load = Load::start("alone", &membership.urls(), &LoadOptions::light())?;
     // A removed member exits if no other member has responded for ten seconds.
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(13) {
@@ -431,7 +447,7 @@ async fn a_removed_member_can_start_a_new_cluster_with_its_data() -> Result<()> 
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     Ok(())
@@ -443,12 +459,12 @@ async fn a_removed_member_can_start_a_new_cluster_with_its_data() -> Result<()> 
 async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> Result<()> {
     let mut membership = ChangingCluster::start(Engine::RocksDb, 3, 0).await?;
     let endpoints = membership.urls();
-    let load = Load::start("before", &endpoints, &LoadOptions::default())?;
+    let load = Load::start("before", &endpoints, &LoadOptions::light())?;
     load.progress(200, WAIT).await?;
     let mut writes = load.finish().await?;
-    verify_writes(&endpoints, &writes, LoadOptions::default().value_bytes).await?;
+    verify_writes(&endpoints, &writes, LoadOptions::light().value_bytes).await?;
     let mut order = [0, 1, 2];
-    order.shuffle(&mut rand::rng());
+    order.shuffle(&mut membership.random);
     let [remaining, old @ ..] = order;
     for index in order {
         membership.cluster.member(index).kill()?;
@@ -457,7 +473,7 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
     survivor.flags_mut().push("--force-new-cluster".into());
     survivor.start().await?;
     membership.members = vec![remaining];
-    let load = Load::start("after", &membership.urls(), &LoadOptions::default())?;
+    let load = Load::start("after", &membership.urls(), &LoadOptions::light())?;
     load.progress(200, WAIT).await?;
     let after = load.finish().await?;
     writes.acknowledged.extend(after.acknowledged);
@@ -474,11 +490,12 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
     for _ in 0..4 {
         let current = leader(&membership.cluster).await?;
         let next = if current == old[0] { old[1] } else { old[0] };
-        let target_id = membership.cluster.members()[next].id();
-        let mut clients = lazy_clients(&membership.url(current))?;
-        clients.kv.put(put("old", "majority")).await?;
-        let request = MoveLeaderRequest { target_id };
-        clients.maintenance.move_leader(request).await?;
+        let url = membership.url(next);
+        retry("a write of the old majority", WAIT, async || {
+            Ok(lazy_clients(&url)?.kv.put(put("old", "majority")).await?)
+        })
+        .await?;
+        transfer_leadership(&membership.cluster, next).await?;
     }
     let old_status = status(&membership.url(old[0])).await?;
     ensure!(
@@ -500,7 +517,7 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
     verify_writes(
         &membership.urls(),
         &writes,
-        LoadOptions::default().value_bytes,
+        LoadOptions::light().value_bytes,
     )
     .await?;
     Ok(())
@@ -516,8 +533,9 @@ async fn status(url: &str) -> Result<StatusResponse> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_to_any_member_under_load() -> Result<()> {
-    let mut membership = ChangingCluster::start(Engine::Memory, 3, 1).await?;
-    let options = LoadOptions::default();
+    let mut membership =
+        ChangingCluster::start_with(Engine::Memory, 3, 1, &[STABLE_LEADER]).await?;
+    let options = LoadOptions::light();
     let load = Load::start("move", &membership.urls(), &options)?;
     membership.add(3, true).await?;
     membership.cluster.member(3).start().await?;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use metastore_cluster_tests::client::{get, put, retry};
 use metastore_cluster_tests::faults::leader;
-use metastore_cluster_tests::soak;
+use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{
     self as harness, Clients, Cluster, Engine, Process, Spec, Target, connect,
 };
@@ -80,7 +80,11 @@ fn ensure_below(description: &str, growth: u64, bound: u64) -> Result<()> {
 }
 
 pub(crate) async fn start_single() -> Result<Cluster> {
-    let flags = ["--max-txn-ops=1000", "--quota-backend-bytes=8589934592"];
+    let flags = [
+        "--max-txn-ops=1000",
+        "--quota-backend-bytes=8589934592",
+        STABLE_LEADER,
+    ];
     let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 1).with_flags(flags);
     Cluster::start(&spec).await
 }
@@ -168,8 +172,8 @@ struct PutCounts {
     unknown: usize,
 }
 
-/// Puts values of 1 MiB on many streams of many connections until `end`, and ignores the results.
-async fn flood(url: &str, end: Instant) -> Result<PutCounts> {
+/// Puts this number of values of 1 MiB on each of many streams of many connections, and ignores the results.
+async fn flood(url: &str, puts: usize) -> Result<PutCounts> {
     let value = Bytes::from(vec![7; 1 << 20]);
     let mut streams = JoinSet::new();
     for connection in 0..20 {
@@ -178,7 +182,7 @@ async fn flood(url: &str, end: Instant) -> Result<PutCounts> {
             let (mut kv, value) = (clients.kv.clone(), value.clone());
             streams.spawn(async move {
                 let mut counts = PutCounts::default();
-                while Instant::now() < end {
+                for _ in 0..puts {
                     let key = format!("flood/{connection}/{stream}");
                     match kv.put(put(key, value.clone())).await {
                         Ok(_) => counts.succeeded += 1,
@@ -208,9 +212,9 @@ async fn flood(url: &str, end: Instant) -> Result<PutCounts> {
 /// each of the twenty connections, and the buffers of the log and the engine. The clients send 1.2 GiB at a time.
 const FLOOD: u64 = 960 * MIB;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn continuous_writes_without_a_quorum_are_eventually_rejected() -> Result<()> {
-    let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 3)).await?;
+async fn flood_without_a_quorum(puts: usize) -> Result<()> {
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags([STABLE_LEADER]);
+    let mut cluster = Cluster::start(&spec).await?;
     let leader_index = leader(&cluster).await?;
     let url = cluster.members()[leader_index].client_url().to_owned();
     let memory = Memory::of(&mut cluster, leader_index)?;
@@ -219,7 +223,7 @@ async fn continuous_writes_without_a_quorum_are_eventually_rejected() -> Result<
     for other in (0..3).filter(|other| *other != leader_index) {
         cluster.member(other).pause()?;
     }
-    let counts = flood(&url, Instant::now() + Duration::from_secs(4)).await?;
+    let counts = flood(&url, puts).await?;
     let peak = memory.peak()?;
     ensure!(counts.rejected > 0, "nothing was refused: {counts:?}");
     ensure_below("puts without end", peak.saturating_sub(baseline), FLOOD)?;
@@ -236,13 +240,12 @@ async fn continuous_writes_without_a_quorum_are_eventually_rejected() -> Result<
     .await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_member_survives_continuous_writes() -> Result<()> {
+async fn flood_single_member(puts: usize) -> Result<()> {
     let mut cluster = start_single().await?;
     let url = cluster.members()[0].client_url().to_owned();
     let memory = Memory::of(&mut cluster, 0)?;
     let baseline = memory.current()?;
-    let counts = flood(&url, Instant::now() + Duration::from_secs(4)).await?;
+    let counts = flood(&url, puts).await?;
     let peak = memory.peak()?;
     ensure!(counts.succeeded > 0, "nothing was written: {counts:?}");
     ensure_below("puts without end", peak.saturating_sub(baseline), FLOOD)?;
@@ -250,6 +253,23 @@ async fn a_single_member_survives_continuous_writes() -> Result<()> {
     clients.kv.put(put("after", "all")).await?;
     ensure!(clients.kv.range(get("after")).await?.into_inner().count == 1);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn continuous_writes_without_a_quorum_are_eventually_rejected() -> Result<()> {
+    flood_without_a_quorum(1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_member_survives_continuous_writes() -> Result<()> {
+    flood_single_member(1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make soak"]
+async fn soak_floods_members_repeatedly() -> Result<()> {
+    flood_without_a_quorum(4).await?;
+    flood_single_member(4).await
 }
 
 /// Fills a member with `count` keys like those of small objects.
@@ -433,6 +453,10 @@ async fn snapshot(count: usize) -> Result<SnapshotCost> {
         bytes += piece.blob.len() as u64;
     }
     let sending = memory.peak()?.saturating_sub(baseline);
+    ensure!(
+        !writing.is_finished(),
+        "a put has failed during the snapshot"
+    );
     drop(cluster);
     Ok(SnapshotCost {
         bytes,
@@ -445,11 +469,18 @@ async fn snapshot(count: usize) -> Result<SnapshotCost> {
 const SNAPSHOT: u64 = 64 * MIB;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_needs_little_memory_and_does_not_delay_requests() -> Result<()> {
+async fn a_snapshot_needs_little_memory() -> Result<()> {
     let cost = snapshot(2_000).await?;
     ensure!(cost.bytes > 190 * MIB, "{cost:?}");
-    ensure!(cost.longest_put < Duration::from_secs(2), "{cost:?}");
     ensure_below("a snapshot", cost.memory, SNAPSHOT)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_a_snapshot_does_not_delay_requests() -> Result<()> {
+    let cost = snapshot(2_000).await?;
+    ensure!(cost.longest_put < Duration::from_secs(2), "{cost:?}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use metastore_cluster_tests::soak;
+use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{Clients, Engine, connect};
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
@@ -16,10 +16,11 @@ use crate::members::ChangingCluster;
 use crate::memory::{Memory, list, put_keys, wait_until_stored};
 
 /// The log is short, so that a new member receives a snapshot.
-const FLAGS: [&str; 3] = [
+const FLAGS: [&str; 4] = [
     "--max-txn-ops=1000",
     "--quota-backend-bytes=8589934592",
     "--raft-log-retention-bytes=4194304",
+    STABLE_LEADER,
 ];
 /// Number of watches on each connection.
 const WATCHES: usize = 5;

@@ -8,13 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
-use metastore_cluster_tests::disk::SmallDisk;
+use metastore_cluster_tests::client::{lazy_clients, put};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::urls;
-use metastore_harness::{
-    Clients, Cluster, Engine, Exit, Process, Signal, Spec, Target, metastore_binary,
-};
+use metastore_harness::{Clients, Cluster, Engine, Exit, Process, Spec, Target, metastore_binary};
 use metastore_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, SnapshotRequest,
 };
@@ -24,12 +21,12 @@ const MIB: u64 = 1 << 20;
 const PAGE_BYTES: usize = 4096;
 const WAIT: Duration = Duration::from_secs(60);
 
-fn run(arguments: &[&str]) -> Result<Output> {
+pub(crate) fn run(arguments: &[&str]) -> Result<Output> {
     Ok(Command::new(metastore_binary()?).args(arguments).output()?)
 }
 
 /// Puts this number of keys with a MiB each. Returns the newest revision.
-async fn fill(cluster: &Cluster, mebibytes: u64) -> Result<i64> {
+pub(crate) async fn fill(cluster: &Cluster, mebibytes: u64) -> Result<i64> {
     let mut clients = lazy_clients(cluster.members()[0].client_url())?;
     let value = Bytes::from(vec![7; MIB as usize]);
     let mut revision = 0;
@@ -215,56 +212,24 @@ async fn a_long_restore_reports_progress_and_can_be_cancelled() -> Result<()> {
     for is_cancelled in [false, true] {
         let data = cluster.directory().join(format!("new-{is_cancelled}"));
         let flag = format!("--data-dir={}", data.display());
-        let mut command = Command::new(metastore_binary()?);
-        command.args(["snapshot", "restore", &file, &flag]);
+        // Progress is printed after two seconds. strace stops the restore for longer when it creates its state, and then
+        // sends the signal.
+        let signal = if is_cancelled { ":signal=INT" } else { "" };
+        let mut command = Command::new("strace");
+        command
+            .args(["-D", "-f", "--output=/dev/null", "--trace=/^mkdir"])
+            .arg(format!("--inject=/^mkdir:when=1:delay_exit=2100ms{signal}"))
+            .arg("-P")
+            .arg(data.join("restoring/member/state"))
+            .arg(metastore_binary()?)
+            .args(["snapshot", "restore", &file, &flag]);
         let log = cluster.directory().join("restore.log");
         let mut restore = Process::spawn("restore", &mut command, &log)?;
-        retry("it begins", WAIT, async || {
-            ensure!(data.join("restoring/member/state").exists());
-            Ok(())
-        })
-        .await?;
-        // Progress is printed after two seconds, and the clock continues.
-        restore.pause()?;
-        tokio::time::sleep(Duration::from_millis(2_100)).await;
-        if is_cancelled {
-            restore.signal(Signal::INT)?;
-        }
-        restore.signal(Signal::CONT)?;
         let exit = restore.wait(WAIT).await?;
         let output = restore.tail(20);
         ensure!(output.contains(" of 10"), "{output}");
         ensure!(exit == Exit::Code(i32::from(is_cancelled)), "{output}");
         ensure!(data.exists() != is_cancelled, "{output}");
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_migration_does_not_start_without_enough_disk_space() -> Result<()> {
-    let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 1)).await?;
-    fill(&cluster, 70).await?;
-    let file = cluster.directory().join("large.db");
-    save(&cluster.clients(0).await?, &file).await?;
-    let disk = SmallDisk::new(100)?;
-    let data = format!("--data-dir={}", disk.path().join("new").display());
-    let file = file.display().to_string();
-    let source = format!("--from={}", cluster.members()[0].client_url());
-    // An existing file needs disk space for its keys, and a downloaded one also for itself.
-    for (arguments, free_mebibytes) in [
-        (&["snapshot", "restore", &file, &data][..], 60),
-        (&["migrate", "--once", &source, &data], 90),
-    ] {
-        disk.fill(free_mebibytes)?;
-        let rejection = run(arguments)?;
-        let message = String::from_utf8_lossy(&rejection.stderr);
-        ensure!(
-            rejection.status.code() == Some(1),
-            "{arguments:?}: {message}"
-        );
-        ensure!(message.contains("bytes free"), "{arguments:?}: {message}");
-        ensure!(!disk.path().join("new").exists(), "{arguments:?}");
-        disk.free_space()?;
     }
     Ok(())
 }

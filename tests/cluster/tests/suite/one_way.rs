@@ -4,18 +4,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
+use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{get, lazy_clients, put, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::filter::PortFilter;
 use metastore_harness::{Cluster, Engine, Spec, Target};
 
-/// The election timeout of all members, which is the default.
+/// The default election timeout.
 const ELECTION: Duration = Duration::from_secs(1);
 /// Longer than members keep a silent connection.
 const FAULT: Duration = Duration::from_secs(7);
 /// After this time without a response, a client sends its request again.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT: Duration = Duration::from_secs(60);
 
 /// A description, the members whose connections are dropped, and the member they connect to. Member 0 is the leader.
 type Fault = (&'static str, &'static [usize], usize);
@@ -40,8 +41,8 @@ struct Filtered {
 }
 
 impl Filtered {
-    async fn start(target: Target) -> Result<Self> {
-        let mut cluster = Cluster::prepare(&Spec::new(target, 3))?;
+    async fn start(spec: &Spec) -> Result<Self> {
+        let mut cluster = Cluster::prepare(spec)?;
         let mut filters = Vec::new();
         for index in 0..3 {
             filters.push(PortFilter::before(cluster.member(index)).await?);
@@ -62,12 +63,7 @@ impl Filtered {
             let url = self.cluster.members()[index_of(member)]
                 .client_url()
                 .to_owned();
-            retry("every member serves", WAIT, async || {
-                let mut kv = lazy_clients(&url)?.kv;
-                kv.put(put("before", "")).await?;
-                Ok(())
-            })
-            .await?;
+            wait_for_service(&url).await?;
             urls.push(url);
         }
         let mut processes = Vec::new();
@@ -82,9 +78,23 @@ impl Filtered {
             anyhow::Ok(())
         };
         let (waits, ()) = tokio::try_join!(try_join_all(clients), injection)?;
+        // Some members of etcd serve no client as long as the fault lasts.
+        if self.cluster.target() != Target::Etcd {
+            try_join_all(urls.iter().map(|url| wait_for_service(url))).await?;
+        }
         self.filters[index_of(to)].drop_from(&[]);
         Ok(waits)
     }
+}
+
+async fn wait_for_service(url: &str) -> Result<()> {
+    retry("a write and a read", WAIT, async || {
+        let mut kv = lazy_clients(url)?.kv;
+        kv.put(put("key", "value")).await?;
+        kv.range(get("key")).await?;
+        Ok(())
+    })
+    .await
 }
 
 /// Writes and reads in turn until `end`.
@@ -113,7 +123,7 @@ async fn time_until_success(end: Instant, mut send: impl AsyncFnMut() -> bool) -
 
 /// Returns the longest waits of one cluster for some of the faults.
 async fn all_waits(target: Target, faults: &[Fault]) -> Result<Vec<Vec<Waits>>> {
-    let mut filtered = Filtered::start(target).await?;
+    let mut filtered = Filtered::start(&Spec::new(target, 3)).await?;
     let mut results = Vec::new();
     for fault in faults {
         let waits = filtered.inject(*fault).await;
@@ -123,7 +133,28 @@ async fn all_waits(target: Target, faults: &[Fault]) -> Result<Vec<Vec<Waits>>> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_wait_no_longer_than_in_etcd() -> Result<()> {
+async fn all_members_serve_clients_without_an_election() -> Result<()> {
+    let spec = Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags([STABLE_LEADER]);
+    let run = async |faults: &[Fault]| {
+        let mut filtered = Filtered::start(&spec).await?;
+        let first = leader(&filtered.cluster).await?;
+        for fault in faults {
+            filtered.inject(*fault).await.context(fault.0)?;
+            let current = leader(&filtered.cluster).await?;
+            ensure!(
+                current == first,
+                "dropped {}: another member leads",
+                fault.0
+            );
+        }
+        Ok(())
+    };
+    try_join_all(FAULTS.chunks(2).map(run)).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_clients_wait_no_longer_than_in_etcd() -> Result<()> {
     let targets = [Target::Etcd, Target::MetaStore(Engine::Memory)];
     let pairs = FAULTS.chunks(2);
     let runs = pairs.flat_map(|faults| targets.map(|target| all_waits(target, faults)));

@@ -9,8 +9,8 @@ use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::load::{Load, LoadOptions, Writes};
 use metastore_cluster_tests::proxy::Proxy;
-use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::{urls, verify_writes, wait_caught_up};
+use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{Cluster, Engine, Member, Spec, Target};
 
 const WAIT: Duration = Duration::from_secs(120);
@@ -21,8 +21,10 @@ pub(crate) const INSTALLED: &str = "installing a received snapshot";
 pub(crate) const SENT: &str = "\"msg\":\"sending a snapshot\"";
 /// The time for 64 KiB, so slow that the test can interrupt a transfer.
 const PACE: Duration = Duration::from_millis(2);
+/// The pause of writers that have filled the log, and only continue during a transfer.
+pub(crate) const SLOW_WRITES: Duration = Duration::from_millis(50);
 
-/// ProxiedCluster members, of which the third receives messages only through a proxy.
+/// Three members, of which the third receives messages only through a proxy.
 struct ProxiedCluster {
     cluster: Cluster,
     proxy: Proxy,
@@ -38,7 +40,7 @@ impl ProxiedCluster {
     /// Starts only the first `running` members.
     async fn start_first(engine: Engine, retention: u64, running: usize) -> Result<Self> {
         let flag = format!("--raft-log-retention-bytes={retention}");
-        let spec = Spec::new(Target::MetaStore(engine), 3).with_flags([flag]);
+        let spec = Spec::new(Target::MetaStore(engine), 3).with_flags([&flag, STABLE_LEADER]);
         let mut cluster = Cluster::prepare(&spec)?;
         let proxy = Proxy::before(cluster.member(THIRD), PACE).await?;
         for index in 0..running {
@@ -50,10 +52,11 @@ impl ProxiedCluster {
         Ok(Self { cluster, proxy })
     }
 
-    /// Stops the third member and writes until the others have purged the log that it lacks.
+    /// Stops the third member and writes until the others have purged the log that it lacks. Then slows the load.
     async fn leave_behind(&mut self, load: &Load, writes: u64) -> Result<()> {
         self.cluster.member(THIRD).stop().await?;
         load.progress(writes, WAIT).await?;
+        load.set_pause(SLOW_WRITES);
         wait_for_purge(&self.cluster, &[0, 1], 1).await
     }
 
@@ -141,33 +144,49 @@ async fn finish_and_verify(proxied: ProxiedCluster, load: Load) -> Result<Writes
     Ok(writes)
 }
 
+/// Interrupts a transfer while the writers pause for `pause`. Returns the p99 of puts before and during the transfer.
+async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration, Duration)> {
+    let mut proxied = ProxiedCluster::start(engine, 4 * MIB).await?;
+    let load = Load::start("cut", &urls(&proxied.cluster)[..2], &heavy_writes())?;
+    let load_started = Instant::now();
+    proxied.leave_behind(&load, 5_000).await?;
+    load.set_pause(pause);
+    let before = proxied.proxy.forwarded();
+    let restarted = Instant::now();
+    proxied.cluster.member(THIRD).launch()?;
+    proxied.wait_for_transfer(before, 20 * MIB).await?;
+    proxied.proxy.cut();
+    proxied.cluster.member(THIRD).ready().await?;
+    wait_for_snapshot(proxied.cluster.member(THIRD)).await?;
+    let ended = Instant::now();
+    let chunks = proxied.resumed_chunks()?;
+    ensure!(
+        chunks.iter().any(|skip| *skip >= 10),
+        "{engine:?}: no transfer went on where it was: {chunks:?}"
+    );
+    load.progress(100, WAIT).await?;
+    let writes = finish_and_verify(proxied, load).await?;
+    Ok((
+        writes.quantile(0.99, load_started, restarted),
+        writes.quantile(0.99, restarted, ended),
+    ))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_transfer_resumes() -> Result<()> {
+    interrupt_transfer(Engine::RocksDb, SLOW_WRITES)
+        .await
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_an_interrupted_transfer_does_not_delay_puts() -> Result<()> {
     for engine in [Engine::RocksDb, Engine::Memory] {
-        let mut proxied = ProxiedCluster::start(engine, 4 * MIB).await?;
-        let load = Load::start("cut", &urls(&proxied.cluster)[..2], &heavy_writes())?;
-        let load_started = Instant::now();
-        proxied.leave_behind(&load, 5_000).await?;
-        let before = proxied.proxy.forwarded();
-        let restarted = Instant::now();
-        proxied.cluster.member(THIRD).launch()?;
-        proxied.wait_for_transfer(before, 20 * MIB).await?;
-        proxied.proxy.cut();
-        proxied.cluster.member(THIRD).ready().await?;
-        wait_for_snapshot(proxied.cluster.member(THIRD)).await?;
-        let ended = Instant::now();
-        let chunks = proxied.resumed_chunks()?;
+        let (before, during) = interrupt_transfer(engine, heavy_writes().pause).await?;
         ensure!(
-            chunks.iter().any(|skip| *skip >= 10),
-            "{engine:?}: no transfer went on where it was: {chunks:?}"
-        );
-        load.progress(100, WAIT).await?;
-        let writes = finish_and_verify(proxied, load).await?;
-        let latency = writes.quantile(0.99, restarted, ended);
-        ensure!(
-            latency < Duration::from_secs(1),
-            "p99 of puts {latency:?} during the transfer, {:?} before",
-            writes.quantile(0.99, load_started, restarted)
+            during < Duration::from_secs(1),
+            "{engine:?}: p99 of puts {during:?} during the transfer, {before:?} before"
         );
     }
     Ok(())
@@ -212,6 +231,7 @@ async fn an_initial_member_that_starts_after_a_log_purge_gets_the_state() -> Res
         let mut proxied = ProxiedCluster::start_first(engine, 4 * MIB, THIRD).await?;
         let load = Load::start("late", &urls(&proxied.cluster)[..2], &heavy_writes())?;
         load.progress(2_000, WAIT).await?;
+        load.set_pause(SLOW_WRITES);
         wait_for_purge(&proxied.cluster, &[0, 1], 1).await?;
         proxied.cluster.member(THIRD).start().await?;
         wait_for_snapshot(proxied.cluster.member(THIRD)).await?;
@@ -261,6 +281,7 @@ async fn purges_with_a_slow_follower(is_done: impl Fn(usize) -> bool) -> Result<
     let flags = [
         format!("--raft-log-retention-bytes={}", 2 * MIB),
         format!("--quota-backend-bytes={}", 16_u64 << 30),
+        STABLE_LEADER.to_owned(),
     ];
     let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags(flags);
     let mut cluster = Cluster::start(&spec).await?;

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{lazy_clients, put, retry};
 use metastore_cluster_tests::faults::leader;
-use metastore_harness::{Cluster, Engine, Spec, Target};
+use metastore_harness::{Cluster, Engine, Process, Spec, Target};
 
 /// Longer than the members keep a silent connection, so that some are opened and fail.
 const AWAY: Duration = Duration::from_secs(8);
@@ -13,6 +14,9 @@ const INACTIVE: &str = "\"msg\":\"peer became inactive\"";
 const ACTIVE: &str = "\"msg\":\"peer became active\"";
 /// The last line of a start, apart from those of peers.
 const STARTED: &str = "successfully notified init daemon";
+/// Messages that a stalled process causes.
+const STALLS: [&str; 2] = ["apply request took too long", "this process was suspended"];
+const WAIT: Duration = Duration::from_secs(60);
 
 /// Writes until `end`, so that the leader has something to send to each follower.
 async fn write_until(end: Instant, url: &str) -> Result<()> {
@@ -24,52 +28,77 @@ async fn write_until(end: Instant, url: &str) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_log_two_lines_about_an_unreachable_member() -> Result<()> {
-    let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 3)).await?;
+fn is_status(line: &str) -> bool {
+    line.contains(ACTIVE) || line.contains(INACTIVE)
+}
+
+/// Waits until the last line about the status of the peer `id` is `status`. Returns all lines.
+async fn wait_for_status(process: &Process, id: &str, status: &str) -> Result<Vec<String>> {
+    retry("the status of a peer", WAIT, async || {
+        let lines = process.lines();
+        let last = lines
+            .iter()
+            .rfind(|line| is_status(line) && line.contains(id));
+        ensure!(last.is_some_and(|line| line.contains(status)), "{last:?}");
+        Ok(lines)
+    })
+    .await
+}
+
+/// Pauses a follower, then kills it, and checks what the others log. With `allows_stalls`, ignores the lines that a
+/// stall of any member causes.
+async fn check_logs(flags: &[&str], allows_stalls: bool) -> Result<()> {
+    let spec = Spec::new(Target::MetaStore(Engine::Memory), 3).with_flags(flags);
+    let mut cluster = Cluster::start(&spec).await?;
     let leader = leader(&cluster).await?;
     let (follower, url) = ((leader + 1) % 3, cluster.members()[leader].client_url());
     let (peers, url) = ([leader, (leader + 2) % 3], url.to_owned());
-    for peer in peers {
+    let ids = cluster
+        .members()
+        .iter()
+        .map(|member| format!("\"{:x}\"", member.id()));
+    let ids: Vec<String> = ids.collect();
+    let id = &ids[follower];
+    for (peer, other) in [(peers[0], peers[1]), (peers[1], peers[0])] {
         let process = cluster.member(peer).process()?;
         // A start logs more lines, also after the first response to a client.
-        retry(
-            "the end of its start",
-            Duration::from_secs(30),
-            async || {
-                let lines = process.lines();
-                let active = lines.iter().filter(|line| line.contains(ACTIVE)).count();
-                ensure!(active == 2, "{active} peers are active");
-                let has_started = lines.iter().any(|line| line.contains(STARTED));
-                ensure!(has_started, "the member is still starting");
-                Ok(())
-            },
-        )
-        .await?;
+        process
+            .wait_for_line(|line| line.contains(STARTED), WAIT)
+            .await?;
+        wait_for_status(process, &ids[other], ACTIVE).await?;
     }
     for is_killed in [false, true] {
         let mut line_counts = Vec::new();
         for peer in peers {
-            line_counts.push(cluster.member(peer).process()?.lines().len());
+            let process = cluster.member(peer).process()?;
+            line_counts.push(wait_for_status(process, id, ACTIVE).await?.len());
         }
         match is_killed {
             true => drop(cluster.member(follower).kill()?),
             false => cluster.member(follower).pause()?,
         }
         write_until(Instant::now() + AWAY, &url).await?;
+        for peer in peers {
+            wait_for_status(cluster.member(peer).process()?, id, INACTIVE).await?;
+        }
         match is_killed {
             true => cluster.member(follower).start().await?,
             false => cluster.member(follower).resume()?,
         }
         for (peer, line_counts) in peers.into_iter().zip(line_counts) {
             let process = cluster.member(peer).process()?;
-            retry("the member's return", Duration::from_secs(30), async || {
-                let lines = process.lines().split_off(line_counts);
-                ensure!(lines.last().is_some_and(|line| line.contains(ACTIVE)));
-                Ok(())
-            })
-            .await?;
-            let lines = process.lines().split_off(line_counts);
+            let mut lines = wait_for_status(process, id, ACTIVE)
+                .await?
+                .split_off(line_counts);
+            if allows_stalls {
+                lines.retain(|line| match is_status(line) {
+                    true => line.contains(id),
+                    false => !STALLS.iter().any(|stall| line.contains(stall)),
+                });
+                // The follower can miss another probe after its return.
+                let active = lines.iter().position(|line| line.contains(ACTIVE));
+                lines.truncate(active.map_or(0, |position| position + 1));
+            }
             ensure!(
                 lines.len() == 2 && lines[0].contains(INACTIVE),
                 "member {peer} logged {} lines, the other member killed: {is_killed}:\n{}",
@@ -79,4 +108,15 @@ async fn peers_log_two_lines_about_an_unreachable_member() -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peers_log_two_lines_about_an_unreachable_member() -> Result<()> {
+    check_logs(&[STABLE_LEADER], true).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_peers_log_nothing_else_while_a_member_is_unreachable() -> Result<()> {
+    check_logs(&[], false).await
 }

@@ -15,6 +15,8 @@ use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
 use metastore_proto::etcdserverpb::CompactionRequest;
 use tonic::Code;
 
+use crate::offline::{fill, run, save};
+
 const REFUSAL: &str = "etcdserver: no space left on device";
 const WAIT: Duration = Duration::from_secs(90);
 const MEBIBYTES: u64 = 700;
@@ -254,6 +256,35 @@ async fn a_leader_with_a_full_disk_transfers_leadership() -> Result<()> {
     for index in 0..3 {
         ensure!(cluster.member(index).process()?.is_running());
         cluster.member(index).kill()?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_does_not_start_without_enough_disk_space() -> Result<()> {
+    let cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), 1)).await?;
+    fill(&cluster, 70).await?;
+    let file = cluster.directory().join("large.db");
+    save(&cluster.clients(0).await?, &file).await?;
+    let disk = SmallDisk::new(100)?;
+    let data = format!("--data-dir={}", disk.path().join("new").display());
+    let file = file.display().to_string();
+    let source = format!("--from={}", cluster.members()[0].client_url());
+    // An existing file needs disk space for its keys, and a downloaded one also for itself.
+    for (arguments, free_mebibytes) in [
+        (&["snapshot", "restore", &file, &data][..], 60),
+        (&["migrate", "--once", &source, &data], 90),
+    ] {
+        disk.fill(free_mebibytes)?;
+        let rejection = run(arguments)?;
+        let message = String::from_utf8_lossy(&rejection.stderr);
+        ensure!(
+            rejection.status.code() == Some(1),
+            "{arguments:?}: {message}"
+        );
+        ensure!(message.contains("bytes free"), "{arguments:?}: {message}");
+        ensure!(!disk.path().join("new").exists(), "{arguments:?}");
+        disk.free_space()?;
     }
     Ok(())
 }

@@ -13,9 +13,9 @@ use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, put};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::power::{Disk, Loss, Recorder, Recording};
-use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::wait_caught_up;
-use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
+use metastore_cluster_tests::{seeded_random, soak};
+use metastore_harness::{Clients, Cluster, Engine, Spec, Target, seed};
 use metastore_proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashKvRequest, RequestOp, TxnRequest,
     request_op,
@@ -23,6 +23,7 @@ use metastore_proto::etcdserverpb::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+const WAIT: Duration = Duration::from_secs(60);
 /// Restarts are quick, because there are no other members to wait for.
 const FLAGS: [&str; 3] = [
     "--heartbeat-interval=20",
@@ -83,8 +84,7 @@ async fn record(recorder: &Recorder, engine: Engine, rounds: usize) -> Result<Ru
     };
     let name = format!("power{first}");
     let load = Load::start(&name, &[url], &options)?;
-    load.progress(20 * rounds as u64, Duration::from_secs(60))
-        .await?;
+    load.progress(20 * rounds as u64, WAIT).await?;
     let writes = load.finish().await?;
     ensure!(writes.unknown.is_empty(), "{:?}", writes.errors);
     let responses = writes.acknowledged.values();
@@ -258,10 +258,14 @@ async fn record_run(engine: Engine, disk: Disk, rounds: usize) -> Result<Arc<Run
 }
 
 async fn some_power_cuts(engine: Engine) -> Result<()> {
-    let seed = rand::rng().random();
     let run = record_run(engine, Disk::default(), 10).await?;
-    let mut random = StdRng::seed_from_u64(seed);
-    cut(&run, engine, &some_cuts(&run, 60, &mut random), seed).await
+    cut(
+        &run,
+        engine,
+        &some_cuts(&run, 60, &mut seeded_random()),
+        seed(),
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -278,14 +282,13 @@ async fn a_power_cut_loses_nothing_in_memory() -> Result<()> {
 #[ignore = "long: make soak"]
 async fn soak_cuts_the_power_at_every_change() -> Result<()> {
     for engine in [Engine::RocksDb, Engine::Memory] {
-        let seed = rand::rng().random();
         let first = record_run(engine, Disk::default(), 10).await?;
         let mut restarts = 0;
         for loss in Loss::ALL {
             let all: Vec<_> = (0..=first.recording.len())
                 .map(|count| (count, loss))
                 .collect();
-            cut(&first, engine, &all, seed).await?;
+            cut(&first, engine, &all, seed()).await?;
             restarts += all.len();
         }
         soak::report(&format!(
@@ -302,13 +305,12 @@ async fn soak_cuts_the_power_again_and_again() -> Result<()> {
     for engine in [Engine::RocksDb, Engine::Memory] {
         let end = Instant::now() + soak::duration() / 2;
         let (mut disk, mut generations, mut restarts) = (Disk::default(), 0, 0);
+        let mut random = seeded_random();
         while Instant::now() < end {
-            let seed = rand::rng().random();
-            let mut random = StdRng::seed_from_u64(seed);
             // Each run starts on the disk that the previous cut has left.
             let run = record_run(engine, disk, 4).await?;
             let cuts = some_cuts(&run, 20, &mut random);
-            cut(&run, engine, &cuts, seed).await?;
+            cut(&run, engine, &cuts, random.random()).await?;
             generations += 1;
             restarts += cuts.len();
             let (count, loss) = cuts[random.random_range(0..cuts.len())];
@@ -333,13 +335,9 @@ async fn stops_after_disk_failure(engine: Engine, fail: impl Fn(&Recorder, bool)
     let url = cluster.members()[0].client_url().to_owned();
     let options = LoadOptions::default();
     let load = Load::start("failing", std::slice::from_ref(&url), &options)?;
-    load.progress(100, Duration::from_secs(30)).await?;
+    load.progress(100, WAIT).await?;
     fail(&recorder, true);
-    let exit = cluster
-        .member(0)
-        .process()?
-        .wait(Duration::from_secs(30))
-        .await?;
+    let exit = cluster.member(0).process()?.wait(WAIT).await?;
     ensure!(
         exit == metastore_harness::Exit::Code(1),
         "it ended with {exit:?}"
@@ -369,7 +367,7 @@ async fn stops_after_disk_failure(engine: Engine, fail: impl Fn(&Recorder, bool)
         let restored = tempfile::Builder::new()
             .prefix("metastore-power-")
             .tempdir()?;
-        disk.cut(loss, &mut StdRng::seed_from_u64(7))
+        disk.cut(loss, &mut seeded_random())
             .lay_out(restored.path())?;
         let mut cluster = member_on(restored.path(), engine)?;
         cluster.member(0).start().await?;
@@ -415,13 +413,9 @@ async fn a_failed_sync_of_the_engine_stops_the_member_and_loses_nothing() -> Res
         ..LoadOptions::default()
     };
     let load = Load::start("failing", std::slice::from_ref(&url), &options)?;
-    load.progress(200, Duration::from_secs(30)).await?;
+    load.progress(200, WAIT).await?;
     recorder.faults().fail_syncs(true);
-    let exit = cluster
-        .member(0)
-        .process()?
-        .wait(Duration::from_secs(60))
-        .await?;
+    let exit = cluster.member(0).process()?.wait(WAIT).await?;
     ensure!(
         exit == metastore_harness::Exit::Code(1),
         "it ended with {exit:?}"
