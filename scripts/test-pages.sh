@@ -7,6 +7,7 @@
 # METASTORE_BIN selects another program than the debug build. With --build, the script only builds and installs what it needs.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
+. "$root/scripts/packages.sh"
 cd "$root"
 pages=(getting-started operations)
 MAX_SECONDS=300
@@ -54,7 +55,7 @@ done
 command -v ip >/dev/null || install_packages "a network for the commands of the pages" iproute2
 if [ -z "${METASTORE_BIN:-}" ]; then
   # The same build as for the cluster tests.
-  "$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test start_and_stop --no-run
+  "$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --no-run
   METASTORE_BIN="$CARGO_TARGET_DIR/debug/metastore"
 fi
 reference="$(tests/reference/build.sh)"

@@ -20,6 +20,7 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/scripts/packages.sh"
 namespaces=(e2e e2e-abandoned e2e-application e2e-passing e2e-published e2e-restricted e2e-several e2e-several-more e2e-upgraded)
 scratch="$(mktemp -d)"
 
@@ -60,20 +61,16 @@ finish() {
 # Runs the registered cleanup commands.
 tidy() { :; }
 
-operator() {
-  "$root/scripts/cargo.sh" "$1" --manifest-path operator/Cargo.toml --locked --workspace \
-    --features metastore-operator/failpoints "${@:2}"
-}
 in_kubernetes() { "$@" --kubeconfig "$E2E_KUBECONFIG"; }
 
 build() {
   if [ -z "${METASTORE_BIN:-}" ]; then
     # With the same dependencies as the other tests; `cargo build` would select other features.
-    "$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test start_and_stop --no-run
+    "$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --no-run
     METASTORE_BIN="$CARGO_TARGET_DIR/debug/metastore"
   fi
   export METASTORE_BIN
-  suite="$(operator build --bins --test e2e --message-format=json-render-diagnostics |
+  suite="$("$root/scripts/cargo.sh" build "${operator_packages[@]}" --bins --test e2e --message-format=json-render-diagnostics |
     sed -n 's,.*"executable":"\([^"]*/e2e-[^"]*\)".*,\1,p')"
   [ -x "$suite" ] || die "cargo does not tell where it has put the cases"
   choose "$@"
