@@ -5,12 +5,16 @@ set -euo pipefail
 cd "$root"
 
 workspace=.
-tree() { cargo tree --manifest-path "$workspace/Cargo.toml" --locked --edges normal --prefix none --format '{p}' --package "$1" 2>/dev/null; }
 failed=0
 must_not() {
-  local crate="$1"; shift
+  local crate="$1" tree; shift
+  tree="$(cargo tree --quiet --manifest-path "$workspace/Cargo.toml" --locked --edges normal --prefix none --format '{p}' --package "$crate")" ||
+    die "cargo could not list the dependencies of $crate"
+  grep -q "^$crate v" <<<"$tree" || die "cargo listed nothing for $crate"
   for forbidden in "$@"; do
-    if tree "$crate" | grep -q "^$forbidden v"; then
+    # A rule with a misspelt or former name could never fail.
+    grep -qx "name = \"$forbidden\"" "$workspace/Cargo.lock" || die "a rule for $crate names the unknown crate $forbidden"
+    if grep -q "^$forbidden v" <<<"$tree"; then
       echo "forbidden dependency: $crate depends on $forbidden" >&2
       failed=1
     fi
@@ -18,9 +22,11 @@ must_not() {
 }
 only_used_by() {
   local dependency="$1" crate="$2"
+  lists() { grep -qE "^$dependency(\.workspace)? = (\{|\"|true)" "$1"; }
+  lists "$crate/Cargo.toml" || die "a rule is outdated: $crate does not list $dependency"
   while read -r manifest; do
     [ "$manifest" = "$crate/Cargo.toml" ] && continue
-    if grep -qE "^$dependency(\.workspace)? = (\{|\"|true)" "$manifest"; then
+    if lists "$manifest"; then
       echo "forbidden dependency: $manifest lists $dependency, which only $crate may use" >&2
       failed=1
     fi
@@ -45,6 +51,10 @@ for crate in metastore-crd metastore-plan; do must_not "$crate" tokio tonic kube
 must_not metastore-crd metastore-plan
 must_not metastore-archive kube-client metastore-crd metastore-plan
 must_not kubectl-metastore tonic metastore-proto
+if grep -qx 'name = "aws-lc-sys"' operator/Cargo.lock; then
+  echo "forbidden dependency: the operator's workspace has AWS-LC beside ring" >&2
+  failed=1
+fi
 workspace=.
 only_used_by rocksdb server/engine
 only_used_by openraft server/raft

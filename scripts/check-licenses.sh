@@ -20,5 +20,5 @@ if [ ! -x "$deny" ]; then
   fi
 fi
 for workspace in . operator; do
-  "$deny" --locked --manifest-path "$root/$workspace/Cargo.toml" check --config "$root/deny.toml" --hide-inclusion-graph "$@"
+  "$deny" --locked --workspace --manifest-path "$root/$workspace/Cargo.toml" check --config "$root/deny.toml" --hide-inclusion-graph "$@"
 done
