@@ -49,7 +49,7 @@ pub fn reference_binary(name: &str) -> Result<PathBuf> {
 
 /// Returns the path of `metastore` of the release that upgrade tests start from; `tests/released/build.sh` builds it.
 pub fn released_binary() -> Result<PathBuf> {
-    let path = cache_directory()?.join("released/3026a6d/metastore");
+    let path = cache_directory()?.join("released/1f7b0e9/metastore");
     if !path.is_file() {
         bail!("no {}: run tests/released/build.sh first", path.display());
     }

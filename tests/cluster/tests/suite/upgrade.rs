@@ -1,4 +1,5 @@
-//! A running cluster of the last release is upgraded member by member, and goes back the same way.
+//! A running cluster of the last release is upgraded member by member, and goes back the same way. These cases belong
+//! to `make soak`; `server/tests/released.rs` opens recorded data of each release.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -82,11 +83,13 @@ async fn upgrade_and_roll_back(engine: Engine) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the program of the previous release: tests/cluster/run.sh --ignored upgrade::"]
 async fn a_cluster_on_rocksdb_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     upgrade_and_roll_back(Engine::RocksDb).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the program of the previous release: tests/cluster/run.sh --ignored upgrade::"]
 async fn a_cluster_in_memory_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     upgrade_and_roll_back(Engine::Memory).await
 }
@@ -167,6 +170,7 @@ async fn compare_deletions(cluster: &Cluster) -> Result<()> {
 
 /// Both programs must apply the same log to the same data, and open what the other one has written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the program of the previous release: tests/cluster/run.sh --ignored upgrade::"]
 async fn members_of_two_releases_delete_many_keys_equally() -> Result<()> {
     let released = Some(released_binary()?);
     let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(Engine::RocksDb), 3))?;
