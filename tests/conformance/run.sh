@@ -1,14 +1,24 @@
 #!/usr/bin/env bash
-# Compares MetaStore with a real etcd. METASTORE_TARGETS (rocksdb,memory) selects the storage engines, METASTORE_SIZES (1,3) the numbers
-# of members.
+# Compares MetaStore with a real etcd; arguments are passed to the test program. Needs no privileges.
+#   METASTORE_TARGETS (rocksdb,memory)   the storage engines
+#   METASTORE_SIZES (1,3)                the numbers of members, for the cases that support both
+#   METASTORE_SEED                       the first seed of generated input
+#   METASTORE_DIFFERENTIAL_SECONDS       the time for which further seeds are tried
+#   METASTORE_TIME_LIMITS=1              also checks the limits of real time, which need an idle machine
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
-"$root/scripts/install-protoc.sh"
+. "$root/scripts/packages.sh"
+# The cases of DNS discovery serve port 53 in namespaces of their own.
+PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || install_packages "a network namespace" iproute2
 "$root/tests/reference/build.sh"
-# Also builds the binary, with the same dependencies as the tests below; `cargo build` would select other features.
-"$root/scripts/cargo.sh" build --locked --workspace --exclude metastore-simulation --test start_and_stop --example lock --example elect --example transfer
+# Also builds the binary, with the same dependencies as the tests below; `cargo build` alone would select other features.
+"$root/scripts/cargo.sh" build "${server_packages[@]}" --test start_and_stop --example lock --example elect --example transfer
+suite=("$root/scripts/cargo.sh" test "${server_packages[@]}" --test conformance --)
+if [ $# -gt 0 ]; then
+  cases="$("${suite[@]}" --list "$@")"
+  grep -q ': test$' <<<"$cases" || die "no case matches: $*"
+fi
 say "targets: ${METASTORE_TARGETS:-all}, sizes: ${METASTORE_SIZES:-all}"
-# The cases of DNS discovery serve port 53, and mount another /etc/resolv.conf for their members.
-unshare --mount mount --bind /dev/null /etc/resolv.conf || die "this suite mounts files in namespaces of its own: run it as root"
-exec "$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test conformance -- --test-threads="${TEST_THREADS:-6}" "$@"
+# A case mostly waits, for elections and for leases.
+exec "${suite[@]}" --test-threads="${TEST_THREADS:-12}" "$@"

@@ -16,6 +16,7 @@ use crate::build;
 use crate::coverage::Coverage;
 use crate::generate::{FENCE_KEY, FENCE_WATCH, Generator, ObservedState, STREAMS, Step, deletes};
 use crate::keepalive::KeepAlive;
+use crate::reference::{Run, last_success, reason_to_repeat, repeat_if_etcd, report_repetition};
 use crate::runner::{Setup, open};
 use crate::session::Session;
 pub use crate::session::Tamper;
@@ -89,75 +90,69 @@ pub async fn run(
     coverage: &Arc<Mutex<Coverage>>,
     bug: Option<&Bug>,
 ) -> Result<Outcome> {
-    let setup = Setup::default();
-    let (reference, other) =
-        futures::join!(open(&setup, Target::Etcd, size), open(&setup, target, size));
-    let tamper = bug.map(|bug| bug.tamper);
-    let reference = Driver::new(reference?.counted_by(coverage.clone())).await?;
-    let other = Driver::new(other?.tampered_by(tamper)).await?;
-    Pair {
-        reference,
-        other,
-        history: Vec::new(),
-    }
-    .run(seed, steps)
-    .await
-}
-
-struct Pair {
-    reference: Driver,
-    other: Driver,
-    history: Vec<String>,
-}
-
-impl Pair {
-    async fn run(mut self, seed: u64, steps: usize) -> Result<Outcome> {
-        let mut generator = Generator::new(seed);
-        let mut observed = ObservedState {
-            revision: 1,
-            compacted: 0,
-            ..ObservedState::default()
+    let start_reference = async || {
+        let session = open(&Setup::default(), Target::Etcd, size).await?;
+        Driver::new(session.counted_by(coverage.clone())).await
+    };
+    let start_other = async || {
+        let session = open(&Setup::default(), target, size).await?;
+        Driver::new(session.tampered_by(bug.map(|bug| bug.tamper))).await
+    };
+    let (reference, other) = futures::join!(
+        repeat_if_etcd(Target::Etcd, &start_reference),
+        repeat_if_etcd(target, start_other)
+    );
+    let (mut reference, mut other) = (reference?, other?);
+    let mut generator = Generator::new(seed);
+    let mut observed = ObservedState {
+        revision: 1,
+        compacted: 0,
+        ..ObservedState::default()
+    };
+    let mut history = Vec::new();
+    for number in 0..steps {
+        let step = generator.step(&observed);
+        let (expected, actual) = futures::join!(reference.run(&step), other.run(&step));
+        history.push(step.clone());
+        let (mut references, targets) = (vec![expected], [actual]);
+        // With a bug, a difference is the expected result.
+        while (bug.is_none() || last_success(&references).is_none())
+            && let Some(reason) = reason_to_repeat(&references, &targets)
+        {
+            report_repetition(&format!("seed {seed}, step {number}: {reason}"));
+            reference = repeat_if_etcd(Target::Etcd, &start_reference).await?;
+            references.push(reference.replay(&history).await);
+        }
+        let [actual] = targets;
+        let Some(expected) = last_success(&references) else {
+            let failures = [&references[0].failure, &actual.failure];
+            bail!("etcd itself, METASTORE_SEED={seed}, step {number}: {step:?}: {failures:?}");
         };
-        for number in 0..steps {
-            let step = generator.step(&observed);
-            let (expected, actual) =
-                futures::join!(self.reference.perform(&step), self.other.perform(&step));
-            let expected_text = self.reference.session.take();
-            let actual_text = self.other.session.take();
-            self.history.push(format!("{number}: {step:?}"));
-            let differences = expected_text.differences(&actual_text);
-            if !differences.is_empty() || expected.is_err() != actual.is_err() {
-                return Ok(Outcome::Different(self.report(
-                    &expected,
-                    &actual,
-                    &summary(&differences),
-                )));
-            }
-            expected
-                .with_context(|| format!("etcd itself, seed {seed}, step {number}: {step:?}"))?;
-            self.reference.update(&mut observed, &step);
+        if !actual.conforms_to(&references) {
+            return Ok(Outcome::Different(report(&history, expected, &actual)));
         }
-        Ok(Outcome::Equal)
+        reference.update(&mut observed, &step);
     }
+    Ok(Outcome::Equal)
+}
 
-    fn report(&self, expected: &Result<()>, actual: &Result<()>, differences: &str) -> String {
-        let step_limit = std::env::var("METASTORE_STEPS_SHOWN");
-        let step_limit = step_limit.ok().and_then(|text| text.parse().ok());
-        let start = self
-            .history
-            .len()
-            .saturating_sub(step_limit.unwrap_or(STEPS_SHOWN));
-        let mut text = format!(
-            "last steps:\n{}\n{differences}",
-            self.history[start..].join("\n")
-        );
-        for (name, outcome) in [("etcd", expected), ("the target", actual)] {
-            if let Err(error) = outcome {
-                text.push_str(&format!("\n{name}: {error:#}"));
-            }
-        }
-        text
+fn report(history: &[Step], expected: &Run, actual: &Run) -> String {
+    let step_limit = std::env::var("METASTORE_STEPS_SHOWN");
+    let step_limit = step_limit.ok().and_then(|text| text.parse().ok());
+    let start = history
+        .len()
+        .saturating_sub(step_limit.unwrap_or(STEPS_SHOWN));
+    let mut text = "last steps:\n".to_owned();
+    for (number, step) in history.iter().enumerate().skip(start) {
+        text.push_str(&format!("{number}: {step:?}\n"));
     }
+    text.push_str(&summary(
+        &expected.transcript.differences(&actual.transcript),
+    ));
+    if let Some(failure) = &actual.failure {
+        text.push_str(&format!("\nthe target: {failure}"));
+    }
+    text
 }
 
 /// Executes the calls on one target.
@@ -192,6 +187,28 @@ impl Driver {
             compacted: None,
             watched: None,
         })
+    }
+
+    /// Executes a call, and returns what it has recorded.
+    async fn run(&mut self, step: &Step) -> Run {
+        (self.compacted, self.watched) = (None, None);
+        let result = self.perform(step).await;
+        Run {
+            transcript: self.session.take(),
+            failure: result.err().map(|error| format!("{error:#}")),
+        }
+    }
+
+    /// Executes calls until one fails, and returns what the last one has recorded.
+    async fn replay(&mut self, steps: &[Step]) -> Run {
+        let mut last = Run::default();
+        for step in steps {
+            last = self.run(step).await;
+            if last.failure.is_some() {
+                break;
+            }
+        }
+        last
     }
 
     /// Executes a call. A rejection is a valid response; only a broken stream is an error.

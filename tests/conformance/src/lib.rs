@@ -13,6 +13,7 @@ pub mod differential;
 mod generate;
 mod keepalive;
 pub mod mask;
+mod reference;
 mod render;
 mod runner;
 mod server_stream;
@@ -22,7 +23,10 @@ mod watch_stream;
 mod wire;
 
 pub use keepalive::KeepAlive;
-pub use runner::{Endpoint, Setup, check, check_with, runtime, sizes, targets};
+pub use reference::{repeat_if_etcd, start_cluster};
+pub use runner::{
+    Endpoint, SHORT_TTL, Setup, check, check_with, runtime, sizes, targets, time_limit,
+};
 pub use server_stream::ServerStream;
 pub use session::{Session, expect, fails};
 pub use transcript::{Difference, Entry, Transcript};

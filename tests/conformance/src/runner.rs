@@ -1,23 +1,30 @@
 //! Runs a case against etcd and MetaStore, and compares the transcripts.
 //!
 //! `METASTORE_TARGETS` (default `rocksdb,memory`; `etcd` compares etcd with itself) and `METASTORE_SIZES` (default
-//! `1,3`) select the targets of a run. Each run also executes the cases on etcd. If a target cannot be started, the
-//! case fails.
+//! `1,3`) select the targets of a run. Each run also executes the cases on etcd. No selection skips a case: one that
+//! supports none of the sizes runs with its own. If a target cannot be started, the case fails.
 
 use std::env;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};
 use metastore_harness::{Cluster, Engine, Spec, Target};
 use tokio::sync::Mutex;
 
-use crate::session::Session;
-use crate::transcript::{Transcript, summary};
+use crate::reference::{Run, last_success, reason_to_repeat, report_repetition};
+use crate::session::{Session, TIMEOUT};
+use crate::transcript::summary;
 
 const CASE: Duration = Duration::from_secs(180);
 const LOG_LINES: usize = 15;
+
+/// The TTL in seconds of a lease that must outlive a few requests and then expire. It is longer than a member's timeout
+/// of a request.
+pub const SHORT_TTL: i64 = 10;
 
 /// The member of a cluster of three to which a case connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,10 +133,7 @@ fn check_boxed(setup: &Setup, case: Case<'_>) -> Result<()> {
 fn check_targets(setup: &Setup, case: Case<'_>) -> Result<()> {
     runtime()?.block_on(async {
         let mut failures = Vec::new();
-        for size in sizes()?
-            .into_iter()
-            .filter(|size| setup.sizes.contains(size))
-        {
+        for size in select_sizes(&setup.sizes, &sizes()?) {
             compare_targets(setup, size, case, &mut failures).await?;
         }
         if failures.is_empty() {
@@ -149,12 +153,13 @@ pub fn runtime() -> Result<tokio::runtime::Runtime> {
         .context("a runtime")
 }
 
-struct Run {
-    target: Target,
-    ran: bool,
-    transcript: Transcript,
-    failure: Option<String>,
-    logs: String,
+/// Returns the supported sizes that are selected, or all of them if none is.
+fn select_sizes(supported: &[usize], selected: &[usize]) -> Vec<usize> {
+    let mut sizes = supported.to_vec();
+    if sizes.iter().any(|size| selected.contains(size)) {
+        sizes.retain(|size| selected.contains(size));
+    }
+    sizes
 }
 
 async fn compare_targets(
@@ -163,67 +168,71 @@ async fn compare_targets(
     case: Case<'_>,
     failures: &mut Vec<String>,
 ) -> Result<()> {
-    let mut targets = vec![Target::Etcd];
-    targets.extend(self::targets()?);
-    let mut runs = join_all(
-        targets
-            .into_iter()
-            .map(|target| run(setup, target, size, case)),
-    )
-    .await
-    .into_iter();
-    let reference = runs.next().context("etcd runs first")?;
-    if let Some(failure) = reference.failure {
-        bail!(
-            "etcd itself, {size} member(s), breaks what the case says: {failure}\n{}",
-            reference.logs
-        );
+    let targets = targets()?;
+    let start = |target: &Target| run(setup, *target, size, case);
+    let (reference, runs) =
+        futures::join!(start(&Target::Etcd), join_all(targets.iter().map(start)));
+    let mut references = vec![reference];
+    while let Some(reason) = reason_to_repeat(&references, &runs) {
+        report_repetition(&reason);
+        references.push(start(&Target::Etcd).await);
     }
-    for run in runs {
-        // A target that did not start has only this error.
-        let differences = match run.ran {
-            true => reference.transcript.differences(&run.transcript),
-            false => Vec::new(),
-        };
-        if differences.is_empty() && run.failure.is_none() {
+    let reference = last_success(&references);
+    if reference.is_none() {
+        let failure = references.last().and_then(|run| run.failure.as_deref());
+        failures.push(format!(
+            "== etcd itself, {size} member(s), breaks what the case says: {}",
+            failure.unwrap_or_default()
+        ));
+    }
+    for (target, run) in targets.iter().zip(&runs) {
+        if run.conforms_to(&references) {
             continue;
         }
-        let mut text = format!("== {} with {size} member(s)", run.target);
-        if let Some(failure) = run.failure {
+        let mut text = String::new();
+        // A target that did not start has only its error.
+        let has_started = run.failure.is_none() || !run.transcript.entries.is_empty();
+        if let Some(reference) = reference.filter(|_| has_started) {
+            let differences = reference.transcript.differences(&run.transcript);
+            if !differences.is_empty() {
+                text.push_str(&format!("\ndiffers from etcd:\n{}", summary(&differences)));
+            }
+        }
+        if let Some(failure) = &run.failure {
             text.push_str(&format!("\nfails: {failure}"));
         }
-        if !differences.is_empty() {
-            text.push_str(&format!("\ndiffers from etcd:\n{}", summary(&differences)));
+        if !text.is_empty() {
+            failures.push(format!("== {target} with {size} member(s){text}"));
         }
-        failures.push(format!("{text}\n{}", run.logs));
     }
     Ok(())
 }
 
 async fn run(setup: &Setup, target: Target, size: usize, case: Case<'_>) -> Run {
-    let mut run = Run {
-        target,
-        ran: false,
-        transcript: Transcript::default(),
-        failure: None,
-        logs: String::new(),
-    };
-    match open(setup, target, size).await {
-        Ok(session) => {
-            let outcome = tokio::time::timeout(setup.timeout, case(session.clone())).await;
-            run.ran = true;
-            run.transcript = session.transcript();
-            run.failure = match outcome {
-                Ok(outcome) => outcome.err().map(|error| format!("{error:#}")),
-                Err(_) => Some(format!("the case was not done after {:?}", setup.timeout)),
+    let session = match open(setup, target, size).await {
+        Ok(session) => session,
+        Err(error) => {
+            return Run {
+                failure: Some(format!("cannot run: {error:#}")),
+                ..Run::default()
             };
-            if run.failure.is_some() {
-                run.logs = session.cluster().await.log_tails(LOG_LINES);
-            }
         }
-        Err(error) => run.failure = Some(format!("cannot run: {error:#}")),
+    };
+    // A panic, for example at an index of a response, must end only this half.
+    let half = AssertUnwindSafe(case(session.clone())).catch_unwind();
+    let mut failure = match tokio::time::timeout(setup.timeout, half).await {
+        Ok(Ok(outcome)) => outcome.err().map(|error| format!("{error:#}")),
+        Ok(Err(_)) => Some("the case panicked".to_owned()),
+        Err(_) => Some(format!("the case was not done after {:?}", setup.timeout)),
+    };
+    if let Some(failure) = &mut failure {
+        failure.push('\n');
+        failure.push_str(&session.cluster().await.log_tails(LOG_LINES));
     }
-    run
+    Run {
+        transcript: session.transcript(),
+        failure,
+    }
 }
 
 pub(crate) async fn open(setup: &Setup, target: Target, size: usize) -> Result<Session> {
@@ -259,7 +268,32 @@ pub fn targets() -> Result<Vec<Target>> {
 /// Returns the cluster sizes of this run.
 pub fn sizes() -> Result<Vec<usize>> {
     let list = env::var("METASTORE_SIZES").unwrap_or_else(|_| "1,3".into());
-    list.split(',')
-        .map(|size| size.trim().parse().context("METASTORE_SIZES"))
-        .collect()
+    let size = |size: &str| match size.trim() {
+        "1" => Ok(1),
+        "3" => Ok(3),
+        size => bail!("METASTORE_SIZES: {size:?} is neither 1 nor 3"),
+    };
+    list.split(',').map(size).collect()
+}
+
+/// Returns `limit` if `METASTORE_TIME_LIMITS` is set, which needs an idle machine. Otherwise returns the timeout that
+/// only detects a hang.
+pub fn time_limit(limit: Duration) -> Duration {
+    match env::var_os("METASTORE_TIME_LIMITS") {
+        Some(_) => limit,
+        None => TIMEOUT,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::select_sizes;
+
+    #[test]
+    fn no_selection_of_sizes_skips_a_case() {
+        assert_eq!(select_sizes(&[1, 3], &[1, 3]), [1, 3]);
+        assert_eq!(select_sizes(&[1, 3], &[3]), [3]);
+        assert_eq!(select_sizes(&[1], &[3]), [1]);
+        assert_eq!(select_sizes(&[3], &[1]), [3]);
+    }
 }

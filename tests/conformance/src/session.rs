@@ -22,7 +22,7 @@ use crate::transcript::Transcript;
 use crate::wire::method_messages;
 
 /// The timeout of each response.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 const MESSAGE_BYTES: usize = 512 << 20;
 

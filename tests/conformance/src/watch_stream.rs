@@ -111,7 +111,7 @@ impl WatchStream {
     /// Requests progress until there is a response, because a server can ignore requests while a watch lags. Returns
     /// the revision. Any other response is an error.
     pub async fn progress(&mut self) -> Result<i64> {
-        for _ in 0..25 {
+        for _ in 0..30 {
             let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
             let request = Bytes::from(
                 WatchRequest {
@@ -138,7 +138,7 @@ impl WatchStream {
                 return Ok(response.header.unwrap_or_default().revision);
             }
         }
-        bail!("no progress notification after 25 requests")
+        bail!("no progress notification after 30 requests")
     }
 
     /// Returns and records the next response.

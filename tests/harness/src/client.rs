@@ -84,7 +84,7 @@ pub async fn connect_tls(
 fn endpoint(url: &str) -> Result<Endpoint> {
     Ok(Endpoint::from_shared(url.to_owned())
         .with_context(|| format!("the URL {url}"))?
-        .connect_timeout(Duration::from_secs(10))
+        .connect_timeout(Duration::from_secs(60))
         .tcp_nodelay(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20))

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 /// The start of HTTP/2 with empty settings.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Opens connections to a port, and sends no request on them. They are closed when the returned value is dropped.
 pub async fn idle_connections(url: &str, count: usize) -> Result<Vec<TcpStream>> {

@@ -34,7 +34,7 @@ pub use http::{HttpResponse, first_lines, get, post, request};
 pub use identity::{cluster_id, member_id};
 pub use idle::idle_connections;
 pub use member::{Engine, Member, Target};
-pub use name_server::NameServer;
+pub use name_server::{NameServer, in_network_namespace};
 pub use paths::{cache_directory, metastore_binary, reference_binary, released_binary};
 pub use ports::Port;
 pub use process::{Exit, Process};

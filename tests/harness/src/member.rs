@@ -14,7 +14,7 @@ use crate::paths::{metastore_binary, reference_binary};
 use crate::process::{Exit, Process};
 
 const START: Duration = Duration::from_secs(60);
-const STOP: Duration = Duration::from_secs(30);
+const STOP: Duration = Duration::from_secs(60);
 
 /// The log message of etcd and of MetaStore when they can serve clients.
 const READY: &str = "ready to serve client requests";

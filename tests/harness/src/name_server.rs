@@ -1,16 +1,17 @@
 //! A DNS server for tests on a loopback address, and commands that let programs use only this server.
 //!
-//! Requires root, for port 53 and for a mount namespace with another `/etc/resolv.conf`.
+//! Port 53 and a mount namespace with another `/etc/resolv.conf` need privileges, which [`in_network_namespace`] gives
+//! to the test of an ordinary user.
 
-use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::{env, fs};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use simple_dns::rdata::{A, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use tempfile::TempDir;
@@ -24,6 +25,36 @@ for file in "$0"/*; do
 done
 exec "$@"
 "#;
+
+/// Runs a program after it has enabled the loopback interface. An ordinary user's `PATH` can lack the directory of `ip`.
+const ENABLE_LOOPBACK: &str = r#"PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$0" "$@""#;
+/// The variable that is set for a test in its namespaces.
+const IN_NAMESPACE: &str = "METASTORE_TEST_IN_NAMESPACE";
+
+/// Runs the body of the calling test in a new process, as root of a user namespace whose network has only loopback.
+pub fn in_network_namespace(body: impl FnOnce() -> Result<()>) -> Result<()> {
+    if env::var_os(IN_NAMESPACE).is_some() {
+        return body();
+    }
+    let thread = std::thread::current();
+    let test = thread.name().context("the name of the test")?;
+    let output = Command::new("unshare")
+        .args(["--user", "--map-root-user", "--net"])
+        .args(["sh", "-c", ENABLE_LOOPBACK])
+        .arg(env::current_exe()?)
+        .args(["--exact", "--include-ignored", "--color=never", test])
+        .env(IN_NAMESPACE, "1")
+        .stderr(Stdio::inherit())
+        .output()
+        .context("starting unshare (util-linux)")?;
+    let report = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        report.contains("running 1 test"),
+        "{test} did not run; it needs unprivileged user namespaces and ip (iproute2)\n{report}"
+    );
+    ensure!(output.status.success(), "{report}");
+    Ok(())
+}
 
 /// A running server. Dropping it stops it.
 pub struct NameServer {
@@ -44,7 +75,8 @@ impl NameServer {
         let [high, low] = number.number().to_be_bytes();
         let address = Ipv4Addr::new(127, 53, high, low);
         let socket = UdpSocket::bind((address, 53));
-        let socket = socket.with_context(|| format!("port 53 of {address}, which needs root"))?;
+        let socket = socket
+            .with_context(|| format!("port 53 of {address}, which needs in_network_namespace"))?;
         let etc = tempfile::tempdir().context("a folder")?;
         fs::write(
             etc.path().join("resolv.conf"),

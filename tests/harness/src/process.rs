@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 const MAX_LINES: usize = 20_000;
 /// Timeout for pausing a process.
-const PAUSE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(60);
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,20 +7,19 @@ mod jwt;
 pub(crate) mod matrix;
 pub(crate) mod steps;
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use metastore_conformance::build::{
     IntoOp, all, delete, delete_range, get, put, range, txn, watch, watch_prefix,
 };
-use metastore_conformance::{Session, Setup, check_with, expect, fails};
+use metastore_conformance::{SHORT_TTL, Session, Setup, check_with, expect, fails};
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::Code;
 
+use crate::metrics::load::eventually;
 use steps::{
     change_hash, change_password, disable, enable, forbid, grant_role, permit, revoke_role,
     role_add, role_delete, role_get, role_list, status, user_add, user_delete, user_get, user_list,
@@ -227,14 +226,12 @@ fn user_changes_are_validated_in_the_order_of_etcd() -> Result<()> {
 }
 
 /// If another member has issued the token, etcd may reject it for a moment, although it should wait.
-async fn wait_until_token_is_known(ann: &Session) {
+async fn wait_until_token_is_known(ann: &Session) -> Result<()> {
     let unrecorded = ann.unrecorded();
-    for _ in 0..100 {
-        match unrecorded.range(get("a/1")).await {
-            Ok(_) => return,
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
+    eventually("the token should be accepted", async || {
+        Ok(unrecorded.range(get("a/1")).await.is_ok())
+    })
+    .await
 }
 
 #[test]
@@ -245,7 +242,7 @@ fn a_token_is_valid_on_every_member() -> Result<()> {
             let session = t.at(issuer).await?.authenticated("ann", "ann").await?;
             for verifier in 0..t.size() {
                 let other_member = session.over(t.at(verifier).await?.channel());
-                wait_until_token_is_known(&other_member).await;
+                wait_until_token_is_known(&other_member).await?;
                 other_member
                     .put(put("a/1", format!("{issuer} {verifier}")))
                     .await?;
@@ -266,7 +263,7 @@ fn a_token_is_valid_on_a_member_that_was_stopped_when_it_was_issued() -> Result<
         let ann = t.authenticated("ann", "ann").await?;
         t.cluster().await.member(stopped).start().await?;
         let restarted = ann.over(t.at(stopped).await?.channel());
-        wait_until_token_is_known(&restarted).await;
+        wait_until_token_is_known(&restarted).await?;
         restarted.put(put("a/1", "1")).await?;
         Ok(())
     })
@@ -490,7 +487,7 @@ fn leases_expire_with_authentication_enabled() -> Result<()> {
     check_with(&single_member(), async |t| {
         enable_auth(t).await?;
         let ann = t.authenticated("ann", "ann").await?;
-        ann.lease_grant(2, 1).await?;
+        ann.lease_grant(SHORT_TTL, 1).await?;
         ann.put(pb::PutRequest {
             lease: 1,
             ..put("a/1", "1")

@@ -32,6 +32,7 @@ async fn remaining_ttl(t: &Session, id: i64) -> Result<i64> {
 }
 
 #[test]
+#[ignore = "waits for five minutes; make soak runs it"]
 fn a_new_leader_continues_with_the_stored_ttl_of_a_lease() -> Result<()> {
     let setup = Setup::three()
         .flags(&["--feature-gates=LeaseCheckpoint=true"])

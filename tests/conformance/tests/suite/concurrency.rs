@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use crate::locks::{delivered_events, metric_value};
 
 const TTL: Duration = Duration::from_secs(10);
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the tests wait for something that must not happen.
 const MOMENT: Duration = Duration::from_millis(300);
 

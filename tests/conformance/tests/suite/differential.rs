@@ -11,44 +11,37 @@ use metastore_conformance::differential::{
     Bug, ERRORS, Outcome, REQUESTS, Tamper::Requests, Tamper::Responses, covered, require_equal,
     run,
 };
-use metastore_conformance::{runtime, sizes, targets};
-use metastore_harness::Target;
+use metastore_conformance::{runtime, targets};
+use metastore_harness::{Target, seed};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use prost::Message;
 
 const STEPS: usize = 1200;
+/// The number of seeds of a target, and the limit of further ones until all fields and errors have occurred.
+const MIN_RUNS: u64 = 2;
+const MAX_RUNS: u64 = 8;
 
-fn seconds() -> Result<u64> {
-    env::var("METASTORE_DIFFERENTIAL_SECONDS").map_or(Ok(20), |text| {
-        text.parse().context("METASTORE_DIFFERENTIAL_SECONDS")
-    })
-}
-
-fn seed() -> Result<Option<u64>> {
-    env::var("METASTORE_SEED")
-        .ok()
-        .map(|text| text.parse().context("METASTORE_SEED"))
-        .transpose()
+/// Returns the time for which further seeds are tried; none by default.
+fn duration() -> Result<Duration> {
+    let seconds = env::var("METASTORE_DIFFERENTIAL_SECONDS").map_or(Ok(0), |text| text.parse());
+    let seconds = seconds.context("METASTORE_DIFFERENTIAL_SECONDS")?;
+    Ok(Duration::from_secs(seconds))
 }
 
 fn differ(size: usize) -> Result<()> {
-    if !sizes()?.contains(&size) {
-        return Ok(());
-    }
+    let duration = duration()?;
     let coverage = Arc::new(Mutex::new(Coverage::of(&REQUESTS, &ERRORS)));
     runtime()?.block_on(async {
         for target in targets()? {
             let start = Instant::now();
-            let duration = Duration::from_secs(seconds()?);
             let mut runs = 0;
-            // Continues after the configured time, up to eight runs, until everything is covered.
-            while runs == 0
+            while runs < MIN_RUNS
                 || start.elapsed() < duration
-                || runs < 8 && !covered(&coverage).missing().is_empty()
+                || runs < MAX_RUNS && !covered(&coverage).missing().is_empty()
             {
-                let seed = seed()?.unwrap_or_else(rand::random);
+                let seed = seed().wrapping_add(runs);
                 let outcome = run(target, size, seed, STEPS, &coverage, None).await?;
                 require_equal(outcome, target, seed)?;
                 runs += 1;
@@ -62,10 +55,11 @@ fn differ(size: usize) -> Result<()> {
     })?;
     let coverage = covered(&coverage);
     eprintln!("{coverage}");
+    let missing = coverage.missing();
     ensure!(
-        seed()?.is_some() || coverage.missing().is_empty(),
-        "never met: {:?}",
-        coverage.missing()
+        missing.is_empty(),
+        "never met with METASTORE_SEED={}: {missing:?}",
+        seed()
     );
     Ok(())
 }
@@ -345,12 +339,11 @@ fn response_bugs_of_other_calls() -> Vec<Bug> {
 #[test]
 fn injected_bugs_are_detected() -> Result<()> {
     let coverage = Arc::new(Mutex::new(Coverage::default()));
+    let seed = seed();
     runtime()?.block_on(async {
         // Without a bug there must be no difference.
-        let seed_of_control = seed()?.unwrap_or_else(rand::random);
-        let outcome_without_bug =
-            run(Target::Etcd, 1, seed_of_control, 3 * STEPS, &coverage, None).await?;
-        require_equal(outcome_without_bug, Target::Etcd, seed_of_control)?;
+        let outcome_without_bug = run(Target::Etcd, 1, seed, 3 * STEPS, &coverage, None).await?;
+        require_equal(outcome_without_bug, Target::Etcd, seed)?;
         let mut undetected = Vec::new();
         for bug in request_bugs_of_reads_and_writes()
             .into_iter()
@@ -358,21 +351,16 @@ fn injected_bugs_are_detected() -> Result<()> {
             .chain(response_bugs_of_reads_and_writes())
             .chain(response_bugs_of_other_calls())
         {
-            let outcome = run(
-                Target::Etcd,
-                1,
-                seed()?.unwrap_or_else(rand::random),
-                3 * STEPS,
-                &coverage,
-                Some(&bug),
-            )
-            .await?;
+            let outcome = run(Target::Etcd, 1, seed, 3 * STEPS, &coverage, Some(&bug)).await?;
             match outcome {
                 Outcome::Equal => undetected.push(bug.name),
                 Outcome::Different(_) => eprintln!("caught: {}", bug.name),
             }
         }
-        ensure!(undetected.is_empty(), "not caught: {undetected:?}");
+        ensure!(
+            undetected.is_empty(),
+            "not caught with METASTORE_SEED={seed}: {undetected:?}"
+        );
         Ok(())
     })
 }

@@ -11,7 +11,7 @@ use metastore_harness::{Cluster, Exit, Process, Spec, Target, cluster_id, member
 use metastore_proto::etcdserverpb::MemberListRequest;
 
 /// Longer than the timeout of a member.
-const TIMEOUT: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns etcd and the targets that are compared with it.
 fn all_targets() -> Result<Vec<Target>> {

@@ -12,7 +12,7 @@ use etcd_client::{
 };
 use metastore_conformance::{Session, check, expect};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn connect(t: &Session) -> Result<Client> {
     Ok(Client::connect([t.url()], None).await?)

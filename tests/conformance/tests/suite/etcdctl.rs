@@ -58,7 +58,7 @@ pub(crate) async fn etcdctl_with(
     let mut stdin = child.stdin.take().context("its stdin")?;
     stdin.write_all(input.as_bytes()).await?;
     drop(stdin);
-    let output = tokio::time::timeout(Duration::from_secs(30), child.wait_with_output()).await;
+    let output = tokio::time::timeout(Duration::from_secs(60), child.wait_with_output()).await;
     let output = output.with_context(|| format!("etcdctl {arguments:?} does not end"))??;
     let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -223,7 +223,7 @@ fn watch_prints_past_and_new_events() -> Result<()> {
         let mut read_lines = async |count: usize| {
             let mut text = Vec::new();
             for _ in 0..count {
-                let line = tokio::time::timeout(Duration::from_secs(20), lines.next_line()).await;
+                let line = tokio::time::timeout(Duration::from_secs(60), lines.next_line()).await;
                 text.push(line.context("no event")??.context("the watch ended")?);
             }
             Ok::<_, anyhow::Error>(text.join("\n"))

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::downgrade::wait_for_cluster_version;
 use crate::etcdctl::{command, etcdctl};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the tests wait for something that must not happen.
 const MOMENT: Duration = Duration::from_millis(300);
 
@@ -164,7 +164,7 @@ fn subjects(text: &str) -> String {
 
 #[test]
 fn the_checks_of_load_and_memory_finish() -> Result<()> {
-    let setup = Setup::single().with_timeout(Duration::from_secs(150));
+    let setup = Setup::single().with_timeout(Duration::from_secs(300));
     check_with(&setup, async |t| {
         for check in ["datascale", "perf"] {
             let arguments = [
@@ -176,7 +176,7 @@ fn the_checks_of_load_and_memory_finish() -> Result<()> {
             ];
             let child = command(t, &arguments)?.spawn()?;
             // The load of `perf` always lasts a minute.
-            let output = timeout(Duration::from_secs(100), child.wait_with_output()).await;
+            let output = timeout(Duration::from_secs(180), child.wait_with_output()).await;
             let text = String::from_utf8(output.context("it goes on")??.stdout)?;
             ensure!(!text.contains("ERROR"), "{text}");
             t.record(format!("check {check} is about"), subjects(&text));

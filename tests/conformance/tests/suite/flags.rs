@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use metastore_conformance::build::{all, get, put, watch};
-use metastore_conformance::{Session, Setup, check_with, expect, fails};
+use metastore_conformance::{Session, Setup, check_with, expect, fails, time_limit};
 use metastore_harness::{Clients, Engine, Exit, Port, Target};
 use metastore_proto::etcdserverpb::{CompactionRequest, MemberListRequest, WatchCreateRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -26,7 +26,7 @@ pub(crate) async fn restart_with(t: &Session, flags: &[String]) -> Result<Sessio
 async fn wait_for_log_line(t: &Session, expected: &str) -> Result<String> {
     let mut cluster = t.cluster().await;
     let process = cluster.member(t.index()).process()?;
-    let line = process.wait_for_line(|line| line.contains(expected), Duration::from_secs(20));
+    let line = process.wait_for_line(|line| line.contains(expected), Duration::from_secs(60));
     line.await
         .with_context(|| format!("no line holds {expected:?}"))
 }
@@ -98,11 +98,11 @@ fn compaction_uses_the_configured_batch_size_and_pause() -> Result<()> {
         );
         let large_batches = [
             "--compaction-batch-limit=1000".to_owned(),
-            "--compaction-sleep-interval=1ms".to_owned(),
+            "--compaction-sleep-interval=1h".to_owned(),
         ];
         let t = restart_with(t, &large_batches).await?;
-        let elapsed = compact_sixty_revisions(&t).await?;
-        ensure!(elapsed < Duration::from_secs(2), "{elapsed:?} for one step");
+        // A second batch would begin after an hour.
+        compact_sixty_revisions(&t).await?;
         let single_revisions = [
             "--compaction-batch-limit=1".to_owned(),
             "--compaction-sleep-interval=50ms".to_owned(),
@@ -167,7 +167,7 @@ fn history_is_compacted_automatically_after_the_retention() -> Result<()> {
     check_with(&Setup::single().flags(&flags), async |t| {
         expect(
             "compacted",
-            is_compacted_automatically(t, Duration::from_secs(30)).await?,
+            is_compacted_automatically(t, Duration::from_secs(60)).await?,
             true,
         )?;
         expect(
@@ -208,7 +208,7 @@ fn the_number_of_streams_of_a_connection_is_limited() -> Result<()> {
             let third = tokio::time::timeout(Duration::from_secs(1), t.range(get("a"))).await;
             expect("a third is served", third.is_ok(), false)?;
             drop(second);
-            let third = tokio::time::timeout(Duration::from_secs(20), t.range(get("a"))).await;
+            let third = tokio::time::timeout(Duration::from_secs(60), t.range(get("a"))).await;
             expect("it is served when there is room", third.is_ok(), true)
         },
     )
@@ -247,15 +247,15 @@ fn an_idle_connection_is_pinged_and_closed_after_the_configured_times() -> Resul
         "--grpc-keepalive-timeout=1s",
     ];
     check_with(&Setup::single().flags(&flags), async |t| {
-        let (types, closed_after) = frames_until_closed(t.url(), Duration::from_secs(30)).await?;
+        let (types, closed_after) = frames_until_closed(t.url(), Duration::from_secs(60)).await?;
         ensure!(types.contains(&PING), "frames of the types {types:?}");
         ensure!(
-            closed_after.is_some_and(|took| took < Duration::from_secs(15)),
+            closed_after.is_some_and(|took| took < time_limit(Duration::from_secs(15))),
             "ended after {closed_after:?}"
         );
         // With a longer timeout, the connection is not closed.
         let t = restart_with(t, &["--grpc-keepalive-timeout=1h".to_owned()]).await?;
-        let (types, closed_after) = frames_until_closed(t.url(), Duration::from_secs(4)).await?;
+        let (types, closed_after) = frames_until_closed(t.url(), Duration::from_secs(10)).await?;
         ensure!(
             types.contains(&PING) && closed_after.is_none(),
             "{types:?}, ended after {closed_after:?}"

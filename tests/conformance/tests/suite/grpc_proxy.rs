@@ -23,7 +23,7 @@ use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, Unlock
 use tonic::Status;
 use tonic::codec::CompressionEncoding::Gzip;
 
-const START: Duration = Duration::from_secs(20);
+const START: Duration = Duration::from_secs(60);
 const NO_FLAGS: &[&str] = &[];
 
 /// A running proxy.

@@ -12,7 +12,7 @@ const CONNECTIONS: usize = 400;
 /// Enough for new files of the log and of the engine.
 const WRITES: usize = 40;
 const VALUE_BYTES: usize = 1 << 20;
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn connected_clients_are_served_when_the_connection_limit_is_reached() -> Result<()> {

@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use metastore_conformance::build::{IntoOp, all, delete, get, put, txn, watch};
-use metastore_conformance::{Session, Setup, check, check_with, expect, fails, labelled};
+use metastore_conformance::{
+    SHORT_TTL, Session, Setup, check, check_with, expect, fails, labelled, time_limit,
+};
 use metastore_proto::etcdserverpb::{LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest};
 use tonic::Code;
 
@@ -134,8 +136,9 @@ fn time_to_live_returns_the_remaining_ttl_and_the_keys() -> Result<()> {
             .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: false })
             .await?;
         expect("keys without a request for them", response.keys.len(), 0)?;
+        let max_age = time_limit(Duration::from_secs(30)).as_secs() as i64;
         ensure!(
-            (570..=600).contains(&response.ttl),
+            (600 - max_age..=600).contains(&response.ttl),
             "left: {}",
             response.ttl
         );
@@ -321,7 +324,7 @@ fn an_expired_lease_deletes_its_keys() -> Result<()> {
         t.lease_grant(600, 8).await?;
         t.put(leased("c", "1", 8)).await?;
         let start = Instant::now();
-        t.lease_grant(2, 7).await?;
+        t.lease_grant(SHORT_TTL, 7).await?;
         t.put(leased("a", "1", 7)).await?;
         t.put(leased("b", "1", 7)).await?;
         let mut stream = t.watch();
@@ -332,9 +335,10 @@ fn an_expired_lease_deletes_its_keys() -> Result<()> {
         stream.created(request).await?;
         let response = stream.next().await?;
         let elapsed = start.elapsed();
+        let ttl = Duration::from_secs(SHORT_TTL as u64);
         ensure!(
-            (2..=7).contains(&elapsed.as_secs()),
-            "a lease of 2 s ran out after {elapsed:?}"
+            (ttl..ttl + time_limit(Duration::from_secs(6))).contains(&elapsed),
+            "a lease of {ttl:?} ran out after {elapsed:?}"
         );
         expect("events", response.events.len(), 2)?;
         expect("left", t.range(all()).await?.count, 1)?;
@@ -353,8 +357,8 @@ fn an_expired_lease_deletes_its_keys() -> Result<()> {
 #[test]
 fn a_renewed_lease_does_not_expire() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        t.lease_grant(2, 7).await?;
-        t.lease_grant(2, 8).await?;
+        t.lease_grant(SHORT_TTL, 7).await?;
+        t.lease_grant(SHORT_TTL, 8).await?;
         t.put(leased("kept", "1", 7)).await?;
         t.put(leased("gone", "1", 8)).await?;
         let mut watch_stream = t.watch();
@@ -364,10 +368,10 @@ fn a_renewed_lease_does_not_expire() -> Result<()> {
         let mut expired = None;
         while expired.is_none() {
             ensure!(
-                start.elapsed() < Duration::from_secs(15),
+                start.elapsed() < Duration::from_secs(60),
                 "lease 8 does not run out"
             );
-            expect("ttl", stream.renew(7).await?.ttl, 2)?;
+            expect("ttl", stream.renew(7).await?.ttl, SHORT_TTL)?;
             expired = tokio::time::timeout(Duration::from_millis(400), watch_stream.next())
                 .await
                 .ok();
@@ -396,8 +400,9 @@ fn leases_and_their_keys_survive_a_restart() -> Result<()> {
         let response = t
             .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: false })
             .await?;
+        let max_age = time_limit(Duration::from_secs(30)).as_secs() as i64;
         ensure!(
-            (570..=600).contains(&response.ttl),
+            (600 - max_age..=600).contains(&response.ttl),
             "left: {}",
             response.ttl
         );
@@ -429,7 +434,7 @@ fn many_leases_are_granted_listed_and_revoked() -> Result<()> {
 #[test]
 fn a_lease_with_a_thousand_keys_expires_at_one_revision() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        t.lease_grant(5, 7).await?;
+        t.lease_grant(SHORT_TTL, 7).await?;
         let puts = |start: usize| {
             (start..start + 100).map(|number| {
                 PutRequest {

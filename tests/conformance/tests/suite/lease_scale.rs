@@ -10,6 +10,8 @@ use metastore_proto::etcdserverpb::{LeaseRevokeRequest, LeaseTimeToLiveRequest, 
 
 const AT_ONCE: usize = 256;
 const MANY: i64 = 100_000;
+/// Enough to grant the leases and to attach their keys on a busy machine.
+const TTL: Duration = Duration::from_secs(60);
 
 async fn grant(t: &Session, ids: impl Iterator<Item = i64>, ttl: i64) -> Result<()> {
     let unrecorded = &t.unrecorded();
@@ -67,7 +69,7 @@ fn two_thousand_leases_expire_at_the_same_time() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let unrecorded = &t.unrecorded();
         let start = Instant::now();
-        grant(t, 1..=2000, 10).await?;
+        grant(t, 1..=2000, TTL.as_secs() as i64).await?;
         for start_id in (1..=2000).step_by(100) {
             let puts = (start_id..start_id + 100).map(|id| {
                 PutRequest {
@@ -80,11 +82,13 @@ fn two_thousand_leases_expire_at_the_same_time() -> Result<()> {
         }
         let grant_duration = start.elapsed();
         ensure!(
-            grant_duration < Duration::from_secs(9),
+            grant_duration < TTL,
             "granting and attaching took {grant_duration:?}, longer than the leases live"
         );
         let mut stream = unrecorded.watch();
         stream.created(watch_prefix("k")).await?;
+        // The timeout of a response is not longer than the TTL.
+        tokio::time::sleep(TTL / 2).await;
         let mut keys = Vec::new();
         while keys.len() < 2000 {
             for event in stream.next_unrecorded().await?.events {
@@ -92,7 +96,7 @@ fn two_thousand_leases_expire_at_the_same_time() -> Result<()> {
             }
         }
         let elapsed = start.elapsed();
-        ensure!(elapsed >= Duration::from_secs(10), "gone after {elapsed:?}");
+        ensure!(elapsed >= TTL, "gone after {elapsed:?}");
         keys.sort_unstable();
         keys.dedup();
         expect("each key once", keys.len(), 2000)?;

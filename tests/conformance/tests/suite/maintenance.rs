@@ -81,7 +81,7 @@ fn raft_indexes_and_sizes_grow() -> Result<()> {
                 break after;
             }
             ensure!(
-                start.elapsed() < Duration::from_secs(30),
+                start.elapsed() < Duration::from_secs(60),
                 "{before:?} {after:?}"
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -304,7 +304,7 @@ fn hash_returns_the_revision() -> Result<()> {
         let start = Instant::now();
         while unrecorded.hash().await?.hash != unrecorded.hash().await?.hash {
             ensure!(
-                start.elapsed() < Duration::from_secs(30),
+                start.elapsed() < Duration::from_secs(60),
                 "the hash changes and changes"
             );
         }

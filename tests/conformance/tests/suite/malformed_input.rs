@@ -23,7 +23,7 @@ async fn connect(url: &str) -> Result<TcpStream> {
 }
 
 /// Timeout until the member closes a connection after invalid data.
-const CLOSED_WITHIN: Duration = Duration::from_secs(10);
+const CLOSED_WITHIN: Duration = Duration::from_secs(60);
 
 /// A TLS record with an alert.
 const ALERT: &[u8] = b"\x15\x03";
@@ -136,8 +136,10 @@ async fn expect_served(t: &Session) -> Result<()> {
 
 #[test]
 fn random_bytes_on_every_port() -> Result<()> {
+    let seed = metastore_harness::seed();
+    eprintln!("METASTORE_SEED={seed}");
     check_with(&Setup::single(), async |t| {
-        let mut random = StdRng::seed_from_u64(7);
+        let mut random = StdRng::seed_from_u64(seed);
         let ports = Ports::open(t).await?;
         for url in &ports.urls {
             for length in [1, 9, 100, 5000, 200_000] {
@@ -278,13 +280,15 @@ impl<'a> Secure<'a> {
 
 #[test]
 fn random_bytes_on_ports_with_tls() -> Result<()> {
+    let seed = metastore_harness::seed();
+    eprintln!("METASTORE_SEED={seed}");
     let setup = Setup {
         client_tls: true,
         peer_tls: true,
         ..Setup::single()
     };
     check_with(&setup, async |t| {
-        let mut random = StdRng::seed_from_u64(8);
+        let mut random = StdRng::seed_from_u64(seed);
         let secure = Secure::of(t).await?;
         for url in &secure.urls {
             for length in [1, 9, 100, 5000, 200_000] {

@@ -112,7 +112,7 @@ async fn retry_until_healthy<T>(mut request: impl AsyncFnMut() -> Result<T, Stat
             Err(status) if status.code() == Code::Unavailable => {}
             response => return Ok(response?),
         }
-        ensure!(start.elapsed() < Duration::from_secs(30), "never healthy");
+        ensure!(start.elapsed() < Duration::from_secs(60), "never healthy");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -181,7 +181,7 @@ fn a_cluster_grows_from_one_to_three_members_and_shrinks_again() -> Result<()> {
             );
             let mut cluster = t.cluster().await;
             let process = cluster.member(index).process()?;
-            let exit = process.wait(Duration::from_secs(30)).await?;
+            let exit = process.wait(Duration::from_secs(60)).await?;
             expect("the end of a removed member", exit, Exit::Code(0))?;
         }
         t.put(put("a", "2")).await?;
@@ -243,7 +243,7 @@ fn a_learner_serves_serializable_reads_and_is_promoted() -> Result<()> {
         // The learner applies its promotion a little later than the leader.
         let start = Instant::now();
         while learner.unrecorded().status().await?.is_learner {
-            ensure!(start.elapsed().as_secs() < 10, "still a learner");
+            ensure!(start.elapsed().as_secs() < 60, "still a learner");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         learner.unrecorded().put(put("a", "3")).await?;
@@ -298,7 +298,7 @@ fn failed_and_successful_promotions_are_counted() -> Result<()> {
         let (_, id) = add_and_start(t, &[0], true).await?;
         let start = Instant::now();
         while let Err(status) = promote(&unrecorded, id).await {
-            ensure!(start.elapsed().as_secs() < 30, "{status}");
+            ensure!(start.elapsed().as_secs() < 60, "{status}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let page = Page::get(t).await?;
@@ -411,7 +411,7 @@ async fn wait_until_voters(t: &Session) -> Result<()> {
         let mut lines = page.lines();
         match lines.find_map(|line| line.strip_prefix("metastore_raft_voters ")) {
             None | Some("3") => return Ok(()),
-            Some(voters) => ensure!(start.elapsed() < Duration::from_secs(30), "{voters} votes"),
+            Some(voters) => ensure!(start.elapsed() < Duration::from_secs(60), "{voters} votes"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -492,7 +492,7 @@ fn membership_changes_cannot_cost_the_quorum() -> Result<()> {
         t.cluster().await.member(failed).kill()?;
         let start = Instant::now();
         while t.unrecorded().put(put("a", "1")).await.is_err() {
-            ensure!(start.elapsed() < Duration::from_secs(30), "no leader");
+            ensure!(start.elapsed() < Duration::from_secs(60), "no leader");
         }
         let unrecorded = t.unrecorded();
         let unhealthy = "etcdserver: unhealthy cluster";
@@ -509,7 +509,7 @@ fn membership_changes_cannot_cost_the_quorum() -> Result<()> {
         let mut cluster = t.cluster().await;
         let member = cluster.member(failed);
         member.launch()?;
-        let exit = member.process()?.wait(Duration::from_secs(30)).await?;
+        let exit = member.process()?.wait(Duration::from_secs(60)).await?;
         ensure!(
             exit == Exit::Code(1) || exit == Exit::Code(0),
             "a removed member came back: {exit:?}"

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::{IntoOp, delete_range, put, txn, watch};
-use metastore_conformance::{expect, runtime, sizes, targets};
+use metastore_conformance::{expect, runtime, sizes, start_cluster, targets};
 use metastore_harness::{
     Clients, Cluster, Engine, Exit, Process, Signal, Spec, Target, metastore_binary,
     reference_binary,
@@ -184,7 +184,7 @@ async fn restored(
 #[test]
 fn snapshots_preserve_data_from_etcd_to_metastore_and_back() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let original = content(&etcd, 0).await?;
         let etcd_snapshot = etcd.directory().join("there.db");
@@ -217,7 +217,7 @@ fn snapshots_preserve_data_from_etcd_to_metastore_and_back() -> Result<()> {
 #[test]
 fn bumped_revisions_are_the_same_as_with_etcdutl() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let file = etcd.directory().join("there.db");
         save(&etcd, &file).await?;
@@ -268,7 +268,7 @@ async fn watch_from_past(cluster: &Cluster) -> Result<(bool, i64)> {
 #[test]
 fn the_status_of_files_is_the_same_as_with_etcdutl() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let file = etcd.directory().join("one.db");
         save(&etcd, &file).await?;
@@ -304,7 +304,7 @@ async fn compare_output(file: &Path, command: &[&str], format: &str) -> Result<(
 #[test]
 fn a_killed_restore_can_be_repeated() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let file = etcd.directory().join("there.db");
         save(&etcd, &file).await?;
@@ -338,7 +338,7 @@ fn a_killed_restore_can_be_repeated() -> Result<()> {
 #[test]
 fn a_running_etcd_is_migrated_while_clients_write() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         for target in targets()? {
             let stop = Arc::new(AtomicBool::new(false));

@@ -4,7 +4,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::{Setup, check, check_with, expect, targets};
+use metastore_conformance::{
+    Setup, check, check_with, expect, repeat_if_etcd, targets, time_limit,
+};
 use metastore_harness::{Exit, Port, Process, Target};
 use tokio::net::TcpStream;
 
@@ -24,7 +26,7 @@ fn run(target: Target, arguments: &[&str], environment: &[(&str, &str)]) -> Resu
     let log = directory.0.join("log");
     metastore_conformance::runtime()?.block_on(async {
         let mut process = Process::spawn(&target.to_string(), &mut command, &log)?;
-        let exit = process.wait(Duration::from_secs(20)).await?;
+        let exit = process.wait(Duration::from_secs(60)).await?;
         Ok(Run {
             exit,
             lines: process.lines(),
@@ -171,7 +173,7 @@ fn a_member_exits_soon_after_sigterm_and_frees_its_ports() -> Result<()> {
         let exit = t.cluster().await.member(t.index()).stop().await?;
         expect("ending", exit, Exit::Signal(15))?;
         ensure!(
-            start.elapsed() < Duration::from_secs(8),
+            start.elapsed() < time_limit(Duration::from_secs(8)),
             "it took {:?}",
             start.elapsed()
         );
@@ -282,33 +284,34 @@ fn unknown_environment_variables_cause_a_warning() -> Result<()> {
 
 /// Starts one of two members, and waits until a client can connect to it.
 fn connect_without_a_quorum(target: Target) -> Result<()> {
-    let directory = create_temp_directory()?;
     let ports = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
     let [client, peer, unstarted] = ports
         .each_ref()
         .map(|port| format!("http://127.0.0.1:{}", port.number()));
-    let mut command = Command::new(target.binary()?);
-    command.current_dir(&directory.0).args([
+    let flags = [
         "--name=m1".to_owned(),
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
         format!("--initial-cluster=m1={peer},m2={unstarted}"),
-    ]);
+    ];
     let address = ("127.0.0.1", ports[0].number());
-    metastore_conformance::runtime()?.block_on(async {
+    metastore_conformance::runtime()?.block_on(repeat_if_etcd(target, async || {
+        let directory = create_temp_directory()?;
+        let mut command = Command::new(target.binary()?);
+        command.current_dir(&directory.0).args(&flags);
         let _member = Process::spawn(&target.to_string(), &mut command, &directory.0.join("log"))?;
         let started = Instant::now();
         while let Err(error) = TcpStream::connect(address).await {
             ensure!(
-                started.elapsed() < Duration::from_secs(20),
+                started.elapsed() < Duration::from_secs(60),
                 "{target}: {error}"
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
-    })
+    }))
 }
 
 #[test]

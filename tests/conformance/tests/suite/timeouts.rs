@@ -175,7 +175,7 @@ fn without_a_leader_writes_exceed_their_deadline_and_reads_time_out() -> Result<
         let unrecorded = t.unrecorded();
         let start = Instant::now();
         while unrecorded.status().await?.leader != 0 {
-            ensure!(start.elapsed() < Duration::from_secs(30), "a leader stays");
+            ensure!(start.elapsed() < Duration::from_secs(60), "a leader stays");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let writes = writes().map(|request| (request, TOO_LATE));

@@ -536,7 +536,7 @@ fn members_can_present_a_separate_client_certificate() -> Result<()> {
                     "no connection as {expected}"
                 );
                 let handshake = accept_client_name(&listener, ca, &server_identity);
-                let limit = std::time::Duration::from_secs(20);
+                let limit = std::time::Duration::from_secs(60);
                 match tokio::time::timeout(limit, handshake)
                     .await
                     .context("no connection")?

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use metastore_conformance::build::{get, put};
-use metastore_conformance::{Session, fails, runtime, targets};
-use metastore_harness::{Cluster, Spec, Target};
+use metastore_conformance::{Session, fails, runtime, start_cluster, targets};
+use metastore_harness::{Spec, Target};
 use metastore_proto::etcdserverpb as pb;
 use tokio::sync::Mutex;
 use tonic::Code;
@@ -15,7 +15,7 @@ use super::enable_auth;
 use super::steps::role_add;
 
 async fn start(target: Target, flags: &[String]) -> Result<Session> {
-    let cluster = Cluster::start(&Spec::new(target, 1).with_flags(flags)).await?;
+    let cluster = start_cluster(&Spec::new(target, 1).with_flags(flags)).await?;
     let session = Session::open(Arc::new(Mutex::new(cluster)), 0).await?;
     enable_auth(&session).await?;
     Ok(session)

@@ -364,11 +364,11 @@ fn every_method_has_a_row() {
 
 #[test]
 fn every_method_checks_its_caller() -> Result<()> {
-    let setup = Setup::default().flags(&["--bcrypt-cost=4", "--auth-token-ttl=4"]);
+    let setup = Setup::default().flags(&["--bcrypt-cost=4", "--auth-token-ttl=10"]);
     check_with(&setup, async |t| {
         set_up(t).await?;
         let expired = t.authenticated("with", "with").await?;
-        tokio::time::sleep(Duration::from_secs(6)).await;
+        tokio::time::sleep(Duration::from_secs(12)).await;
         let root = t.authenticated("root", "root").await?;
         let callers = [
             ("anonymous", t.clone()),

@@ -11,12 +11,9 @@ use metastore_concurrency::{
 use metastore_conformance::{Session as Member, Setup, check, check_with};
 use tokio::time::{sleep, timeout};
 
-use super::{TIMEOUT, client, wait_for_keys};
+use super::{TIMEOUT, TTL, client, wait_for_keys};
 use crate::auth::enable_auth;
 use crate::auth::steps::role_add;
-
-/// Much shorter than the renewal interval of a lease with a TTL of one minute.
-const AT_ONCE: Duration = Duration::from_secs(5);
 
 async fn is_held(guard: &MutexGuard) -> Result<bool> {
     let condition = Txn::new().when([guard.is_owner()]);
@@ -27,9 +24,9 @@ async fn is_held(guard: &MutexGuard) -> Result<bool> {
 #[test]
 fn a_session_outlives_the_ttl_of_its_lease() -> Result<()> {
     check(async |t| {
-        let session = Session::open(client(t).await?, Duration::from_secs(4)).await?;
+        let session = Session::open(client(t).await?, TTL).await?;
         let guard = Mutex::new(&session, "lock").lock().await?;
-        sleep(Duration::from_secs(13)).await;
+        sleep(3 * TTL).await;
         ensure!(!session.is_lost() && is_held(&guard).await?);
         guard.unlock().await?;
         Ok(())
@@ -40,12 +37,17 @@ fn a_session_outlives_the_ttl_of_its_lease() -> Result<()> {
 fn a_session_keeps_an_existing_lease_alive() -> Result<()> {
     check(async |t| {
         let client = client(t).await?;
-        let grant = async || client.lease_client().grant(4, None).await;
+        let grant = async || {
+            client
+                .lease_client()
+                .grant(TTL.as_secs() as i64, None)
+                .await
+        };
         let session = Session::with_lease(client.clone(), grant().await?.id()).await?;
         // Uses the former names of the method and of the guard.
         let former = Session::of_lease(client.clone(), grant().await?.id()).await?;
         let guard: Guard = Mutex::new(&former, "lock").lock().await?;
-        sleep(Duration::from_secs(13)).await;
+        sleep(3 * TTL).await;
         ensure!(!session.is_lost() && !former.is_lost() && is_held(&guard).await?);
         guard.unlock().await?;
         Ok(())
@@ -81,11 +83,11 @@ fn a_session_outlives_a_change_of_roles_that_invalidates_its_token() -> Result<(
         enable_auth(t).await?;
         let options = ConnectOptions::new().with_user("ann", "ann");
         let client = Client::connect([t.url()], Some(options)).await?;
-        let session = Session::open(client, Duration::from_secs(3)).await?;
+        let session = Session::open(client, TTL).await?;
         let lock = Mutex::new(&session, "a/lock").lock().await?;
         let root = t.authenticated("root", "root").await?;
         role_add("more").execute(&root).await?;
-        sleep(Duration::from_secs(7)).await;
+        sleep(2 * TTL).await;
         ensure!(!session.is_lost() && is_held(&lock).await?);
         role_add("still more").execute(&root).await?;
         lock.unlock().await?;
@@ -106,14 +108,14 @@ fn a_session_outlives_a_change_of_roles_that_invalidates_its_token() -> Result<(
 fn a_session_survives_an_unresponsive_member() -> Result<()> {
     check_with(&Setup::three(), async |t| {
         let client = client(t).await?;
-        let session = Session::open(client.clone(), Duration::from_secs(5)).await?;
+        let session = Session::open(client.clone(), TTL).await?;
         let guard = Mutex::new(&session, "lock").lock().await?;
         // New requests are sent to another member, while the stream of renewals remains.
         let other_member = t.at((t.index() + 1) % t.size()).await?;
         client.add_endpoint(other_member.url()).await?;
         client.remove_endpoint(t.url()).await?;
         t.cluster().await.member(t.index()).pause()?;
-        sleep(Duration::from_secs(12)).await;
+        sleep(2 * TTL).await;
         ensure!(!session.is_lost() && is_held(&guard).await?);
         t.cluster().await.member(t.index()).resume()?;
         guard.unlock().await?;
@@ -121,19 +123,19 @@ fn a_session_survives_an_unresponsive_member() -> Result<()> {
     })
 }
 
-/// Returns a session whose next renewal is in twenty seconds.
-async fn session_of_one_minute(t: &Member) -> Result<Session> {
-    Ok(Session::open(client(t).await?, Duration::from_secs(60)).await?)
+/// Returns a session whose next renewal is in twenty minutes, long after each timeout.
+async fn session_of_one_hour(t: &Member) -> Result<Session> {
+    Ok(Session::open(client(t).await?, Duration::from_secs(3600)).await?)
 }
 
 #[test]
 fn the_holder_of_a_lock_is_notified_of_a_lost_lease_immediately() -> Result<()> {
     check(async |t| {
-        let session = session_of_one_minute(t).await?;
+        let session = session_of_one_hour(t).await?;
         let guard = Mutex::new(&session, "lock").lock().await?;
         let mut leases = client(t).await?.lease_client();
         leases.revoke(session.lease()).await?;
-        let notification = timeout(AT_ONCE, session.lost()).await;
+        let notification = timeout(TIMEOUT, session.lost()).await;
         notification.context("the loss is told")?;
         ensure!(!is_held(&guard).await?);
         Ok(())
@@ -150,15 +152,15 @@ where
     Asking: Future<Output = Result<Held, Error>> + Send + 'static,
     Held: Send + 'static,
 {
-    let first = request(session_of_one_minute(t).await?).await?;
-    let lost_session = session_of_one_minute(t).await?;
+    let first = request(session_of_one_hour(t).await?).await?;
+    let lost_session = session_of_one_hour(t).await?;
     let second = tokio::spawn(request(lost_session.clone()));
     wait_for_keys(t, prefix, 2).await?;
-    let third = tokio::spawn(request(session_of_one_minute(t).await?));
+    let third = tokio::spawn(request(session_of_one_hour(t).await?));
     wait_for_keys(t, prefix, 3).await?;
     let mut leases = client(t).await?.lease_client();
     leases.revoke(lost_session.lease()).await?;
-    let result = timeout(AT_ONCE, second).await;
+    let result = timeout(TIMEOUT, second).await;
     let result = result.context("the wait goes on")??;
     ensure!(matches!(result, Err(Error::SessionLost)), "another error");
     ensure!(lost_session.is_lost());

@@ -1,13 +1,30 @@
-//! Discovery by the SRV records of a domain. The members use a DNS server of the test, which needs permissions that
-//! run.sh checks.
+//! Discovery by the SRV records of a domain. The members use a DNS server of the test, in a network
+//! namespace.
 
 mod gateway;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::runtime;
-use metastore_harness::{CertificateAuthority, Cluster, Exit, NameServer, Spec};
+use metastore_conformance::{repeat_if_etcd, runtime};
+use metastore_harness::{
+    CertificateAuthority, Cluster, Exit, NameServer, Spec, Target, in_network_namespace,
+};
 
 use super::{all_targets, check_membership, exit_and_errors, prepare_members};
+
+/// Runs a case in a network namespace.
+fn check_in_namespace(case: impl Future<Output = Result<()>>) -> Result<()> {
+    in_network_namespace(|| runtime()?.block_on(case))
+}
+
+/// Runs a case for etcd and for each target, in a network namespace.
+fn check_all_targets(case: impl AsyncFn(Target) -> Result<()>) -> Result<()> {
+    check_in_namespace(async {
+        for target in all_targets()? {
+            repeat_if_etcd(target, async || case(target).await).await?;
+        }
+        Ok(())
+    })
+}
 
 async fn start(cluster: &mut Cluster) -> Result<()> {
     for index in 0..cluster.members().len() {
@@ -55,68 +72,62 @@ fn serve_records(cluster: &mut Cluster, service: &str) -> Result<(NameServer, Ve
 
 #[test]
 fn members_discover_each_other_by_srv_records() -> Result<()> {
-    for target in all_targets()? {
-        runtime()?.block_on(async {
-            let flags = [
-                "--discovery-srv=metastore.test",
-                "--discovery-srv-name=blue",
-            ];
-            let spec = Spec::new(target, 3).with_flags(flags);
-            let spec = spec.with_flags(["--initial-cluster-token=found"]);
-            let mut cluster = prepare_members(&spec)?;
-            let (_server, ports) = serve_records(&mut cluster, "_etcd-server-blue")?;
-            start(&mut cluster).await?;
-            let urls = HOSTS.iter().zip(&ports);
-            let urls: Vec<_> = urls
-                .map(|(host, port)| format!("http://{host}:{port}"))
-                .collect();
-            check_membership(&cluster, &urls, "found").await?;
-            // A member with data does not resolve the records.
-            cluster.member(0).stop().await?;
-            cluster.member(0).start().await?;
-            check_membership(&cluster, &urls, "found").await
-        })?;
-    }
-    Ok(())
+    check_all_targets(async |target| {
+        let flags = [
+            "--discovery-srv=metastore.test",
+            "--discovery-srv-name=blue",
+        ];
+        let spec = Spec::new(target, 3).with_flags(flags);
+        let spec = spec.with_flags(["--initial-cluster-token=found"]);
+        let mut cluster = prepare_members(&spec)?;
+        let (_server, ports) = serve_records(&mut cluster, "_etcd-server-blue")?;
+        start(&mut cluster).await?;
+        let urls = HOSTS.iter().zip(&ports);
+        let urls: Vec<_> = urls
+            .map(|(host, port)| format!("http://{host}:{port}"))
+            .collect();
+        check_membership(&cluster, &urls, "found").await?;
+        // A member with data does not resolve the records.
+        cluster.member(0).stop().await?;
+        cluster.member(0).start().await?;
+        check_membership(&cluster, &urls, "found").await
+    })
 }
 
 /// etcd requires this if no CA is configured: otherwise, control over the domain name would be enough to define its
 /// members.
 #[test]
 fn without_a_ca_certificates_must_contain_the_discovery_domain() -> Result<()> {
-    for target in all_targets()? {
-        runtime()?.block_on(async {
-            let spec = Spec::new(target, 3).with_peer_tls();
-            let flags = ["--peer-trusted-ca-file=", "--peer-client-cert-auth=false"];
-            let spec = spec
-                .with_flags(flags)
-                .with_flags(["--discovery-srv=metastore.test"]);
-            let mut cluster = prepare_members(&spec)?;
-            let ca = CertificateAuthority::generate(&cluster.directory().join("domain"))?;
-            let identity = ca.issue("domain", &["metastore.test"])?;
-            let (_server, ports) = serve_records(&mut cluster, "_etcd-server-ssl")?;
-            for index in 0..3 {
-                let member = cluster.member(index);
-                let system_ca_file = ca.file().display().to_string();
-                member
-                    .environment_mut()
-                    .push(("SSL_CERT_FILE".to_owned(), system_ca_file));
-                let files = [
-                    format!("--peer-cert-file={}", identity.certificate_file.display()),
-                    format!("--peer-key-file={}", identity.key_file.display()),
-                    "--initial-cluster-token=found".to_owned(),
-                ];
-                member.flags_mut().extend(files.map(Into::into));
-            }
-            start(&mut cluster).await?;
-            let urls = HOSTS.iter().zip(&ports);
-            let urls: Vec<_> = urls
-                .map(|(host, port)| format!("https://{host}:{port}"))
-                .collect();
-            check_membership(&cluster, &urls, "found").await
-        })?;
-    }
-    Ok(())
+    check_all_targets(async |target| {
+        let spec = Spec::new(target, 3).with_peer_tls();
+        let flags = ["--peer-trusted-ca-file=", "--peer-client-cert-auth=false"];
+        let spec = spec
+            .with_flags(flags)
+            .with_flags(["--discovery-srv=metastore.test"]);
+        let mut cluster = prepare_members(&spec)?;
+        let ca = CertificateAuthority::generate(&cluster.directory().join("domain"))?;
+        let identity = ca.issue("domain", &["metastore.test"])?;
+        let (_server, ports) = serve_records(&mut cluster, "_etcd-server-ssl")?;
+        for index in 0..3 {
+            let member = cluster.member(index);
+            let system_ca_file = ca.file().display().to_string();
+            member
+                .environment_mut()
+                .push(("SSL_CERT_FILE".to_owned(), system_ca_file));
+            let files = [
+                format!("--peer-cert-file={}", identity.certificate_file.display()),
+                format!("--peer-key-file={}", identity.key_file.display()),
+                "--initial-cluster-token=found".to_owned(),
+            ];
+            member.flags_mut().extend(files.map(Into::into));
+        }
+        start(&mut cluster).await?;
+        let urls = HOSTS.iter().zip(&ports);
+        let urls: Vec<_> = urls
+            .map(|(host, port)| format!("https://{host}:{port}"))
+            .collect();
+        check_membership(&cluster, &urls, "found").await
+    })
 }
 
 #[test]
@@ -148,7 +159,7 @@ fn unusable_dns_records_are_rejected_with_the_errors_of_etcd() -> Result<()> {
             "--initial-cluster-state=existing",
         ],
     ];
-    runtime()?.block_on(async {
+    check_in_namespace(async {
         let server = NameServer::start(&records)?;
         for case in cases {
             let mut results = Vec::new();

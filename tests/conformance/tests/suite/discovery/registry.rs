@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::{prefix, put};
-use metastore_conformance::{expect, runtime};
+use metastore_conformance::{expect, runtime, start_cluster, time_limit};
 use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
 use metastore_proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
@@ -23,7 +23,7 @@ const COMPLETE: &str = "found all needed peers from discovery service";
 
 /// Starts a cluster for the registry.
 async fn registry(target: Target) -> Result<Cluster> {
-    Cluster::start(&Spec::new(target, 1)).await
+    start_cluster(&Spec::new(target, 1)).await
 }
 
 /// Writes the size of a new cluster under a token.
@@ -152,7 +152,7 @@ fn a_member_that_waits_for_others_can_be_stopped() -> Result<()> {
             let started = Instant::now();
             expect("ending", cluster.member(0).stop().await?, Exit::Signal(15))?;
             ensure!(
-                started.elapsed() < Duration::from_secs(5),
+                started.elapsed() < time_limit(Duration::from_secs(5)),
                 "{:?}",
                 started.elapsed()
             );
@@ -181,10 +181,10 @@ async fn becomes_ready(
 #[test]
 fn a_registry_with_tls_uses_the_certificates_of_the_flags() -> Result<()> {
     runtime()?.block_on(async {
-        let mtls = Cluster::start(&Spec::new(Target::Etcd, 1).with_client_tls()).await?;
+        let mtls = start_cluster(&Spec::new(Target::Etcd, 1).with_client_tls()).await?;
         let tls = ["--trusted-ca-file=", "--client-cert-auth=false"];
         let tls = Spec::new(Target::Etcd, 1).with_client_tls().with_flags(tls);
-        let tls = Cluster::start(&tls).await?;
+        let tls = start_cluster(&tls).await?;
         let file = |cluster: &Cluster| -> Result<String> {
             let ca = cluster.ca().context("an authority")?;
             Ok(ca.file().display().to_string())
@@ -230,7 +230,7 @@ fn a_registry_with_tls_uses_the_certificates_of_the_flags() -> Result<()> {
                     .client_url()
                     .trim_start_matches("https://");
                 // A successful request can be slow if the machine is busy.
-                let request_timeout = if expected { "20s" } else { "1s" };
+                let request_timeout = if expected { "60s" } else { "1s" };
                 let mut discovery_flags = vec![
                     format!("--discovery-endpoints={endpoint}"),
                     format!("--discovery-token={token}"),

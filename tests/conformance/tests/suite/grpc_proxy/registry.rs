@@ -10,7 +10,7 @@ use metastore_proto::etcdserverpb::MemberListRequest;
 
 use super::Proxy;
 
-const FLAGS: [&str; 2] = ["--resolver-prefix=proxies", "--resolver-ttl=2"];
+const FLAGS: [&str; 2] = ["--resolver-prefix=proxies", "--resolver-ttl=10"];
 
 /// Waits until a proxy lists `count` proxies. Returns their addresses.
 async fn wait_for_proxies(p: &Session, count: usize) -> Result<Vec<String>> {
@@ -29,7 +29,7 @@ async fn wait_for_proxies(p: &Session, count: usize) -> Result<Vec<String>> {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let result = tokio::time::timeout(Duration::from_secs(20), registration).await;
+    let result = tokio::time::timeout(Duration::from_secs(60), registration).await;
     result.with_context(|| format!("there are never {count} proxies"))?
 }
 
@@ -53,7 +53,7 @@ fn clients_learn_the_addresses_of_all_registered_proxies() -> Result<()> {
             t.record("a registered proxy", text.replace(&address, "<address>"));
         }
         second.process.signal(Signal::TERM)?;
-        second.process.wait(Duration::from_secs(10)).await?;
+        second.process.wait(Duration::from_secs(60)).await?;
         wait_for_proxies(&p, 1).await?;
         Ok(())
     })

@@ -10,7 +10,7 @@ use metastore_harness::{CertificateAuthority, Clients, Exit, Identity, Process, 
 
 use super::{Proxy, START};
 
-const REQUEST: Duration = Duration::from_secs(30);
+const REQUEST: Duration = Duration::from_secs(60);
 
 /// The members require client certificates.
 fn client_tls() -> Setup {

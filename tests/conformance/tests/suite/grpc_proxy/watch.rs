@@ -91,7 +91,7 @@ fn a_watch_continues_when_its_member_fails() -> Result<()> {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             };
-            tokio::time::timeout(Duration::from_secs(30), write).await?;
+            tokio::time::timeout(Duration::from_secs(60), write).await?;
             let events = stream.events(1).await?;
             let value = events[0].1.kv.clone().unwrap_or_default().value;
             expect("the value", value.as_ref(), index.to_string().as_bytes())?;

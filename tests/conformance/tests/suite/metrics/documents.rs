@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use metastore_conformance::{Session, runtime, sizes, targets};
+use metastore_conformance::{Session, runtime, targets};
 use metastore_harness::{Cluster, Spec, Target};
 use tokio::sync::Mutex;
 
@@ -107,7 +107,8 @@ fn the_documents_list_all_metrics_of_a_member() -> Result<()> {
         .into_iter()
         .filter(|target| *target != Target::Etcd)
     {
-        for size in sizes()? {
+        // Some metrics exist only with peers.
+        for size in [1, 3] {
             runtime()?.block_on(compare_cluster(target, size))?;
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use metastore_conformance::build::put;
-use metastore_conformance::{Session, runtime, sizes, targets};
+use metastore_conformance::{Session, repeat_if_etcd, runtime, targets};
 use metastore_harness::{Cluster, Spec, Target};
 use tokio::sync::Mutex;
 
@@ -114,11 +114,9 @@ async fn transfer_snapshot(target: Target) -> Result<BTreeSet<String>> {
 
 #[test]
 fn snapshot_transfers_are_counted_on_both_sides() -> Result<()> {
-    if !sizes()?.contains(&3) {
-        return Ok(());
-    }
     runtime()?.block_on(async {
-        let reference = transfer_snapshot(Target::Etcd).await?;
+        let reference =
+            repeat_if_etcd(Target::Etcd, async || transfer_snapshot(Target::Etcd).await).await?;
         for target in targets()? {
             let families = transfer_snapshot(target).await?;
             if families != reference {

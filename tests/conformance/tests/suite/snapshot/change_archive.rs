@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use metastore_conformance::build::{delete_range, put};
-use metastore_conformance::{expect, runtime, targets};
+use metastore_conformance::{expect, runtime, start_cluster, targets};
 use metastore_harness::{Cluster, Exit, Process, Signal, Spec, Target, metastore_binary};
 use metastore_proto::etcdserverpb::CompactionRequest;
 
@@ -75,7 +75,7 @@ async fn content_after_compaction(cluster: &Cluster, expected: &Content) -> Resu
 }
 
 async fn compare_restored_revisions(source: Target, target: Target) -> Result<()> {
-    let cluster = Cluster::start(&Spec::new(source, 1)).await?;
+    let cluster = start_cluster(&Spec::new(source, 1)).await?;
     let mut clients = cluster.clients(0).await?;
     write_history(&mut clients, 77).await?;
     let snapshot = cluster.directory().join("there.db");
@@ -146,7 +146,7 @@ async fn expect_archive_rejected(
 fn changes_of_another_cluster_are_not_appended_to_an_archive() -> Result<()> {
     runtime()?.block_on(async {
         for target in targets()? {
-            let cluster = Cluster::start(&Spec::new(target, 1)).await?;
+            let cluster = start_cluster(&Spec::new(target, 1)).await?;
             let mut clients = cluster.clients(0).await?;
             write_history(&mut clients, 77).await?;
             let directory = cluster.directory().join("kept");
@@ -167,7 +167,7 @@ fn changes_of_another_cluster_are_not_appended_to_an_archive() -> Result<()> {
             wait_until_archived(&mut follower, newest).await?;
             stop(follower).await?;
 
-            let other_cluster = Cluster::start(&Spec::new(target, 1)).await?;
+            let other_cluster = start_cluster(&Spec::new(target, 1)).await?;
             let mut other_clients = other_cluster.clients(0).await?;
             other_clients.kv.put(put("first", "x")).await?;
             write_history(&mut other_clients, 77).await?;

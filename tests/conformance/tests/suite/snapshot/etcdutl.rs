@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use metastore_conformance::{expect, runtime, targets};
+use metastore_conformance::{expect, runtime, start_cluster, targets};
 use metastore_harness::{Cluster, Spec, Target, metastore_binary, reference_binary};
 use tokio::process::Command;
 
@@ -148,7 +148,7 @@ const OWN_TEXT: &[&[&str]] = &[
 #[test]
 fn command_lines_of_etcdutl_have_the_same_output_and_exit_codes() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let file = etcd.directory().join("one.db");
         save(&etcd, &file).await?;
@@ -192,7 +192,7 @@ fn command_lines_of_etcdutl_have_the_same_output_and_exit_codes() -> Result<()> 
 #[test]
 fn the_status_of_a_snapshot_without_its_checksum_has_a_warning() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         save(&etcd, &etcd.directory().join("one.db")).await?;
         let file = fs::File::options()
             .write(true)
@@ -251,7 +251,7 @@ fn every_flag_of_etcdutl_is_documented() -> Result<()> {
 #[test]
 fn a_runbook_with_etcdutl_works_on_a_member() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let file = etcd.directory().join("one.db");
         save(&etcd, &file).await?;
@@ -291,7 +291,7 @@ fn a_runbook_with_etcdutl_works_on_a_member() -> Result<()> {
 #[test]
 fn data_of_etcd_and_other_versions_are_rejected_without_a_change() -> Result<()> {
     runtime()?.block_on(async {
-        let mut etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let mut etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         etcd.member(0).stop().await?;
         let directory = etcd.directory().to_owned();
         let link = link(&directory)?;
@@ -314,7 +314,7 @@ fn data_of_etcd_and_other_versions_are_rejected_without_a_change() -> Result<()>
         ensure!(fs::read(&database)? == before, "the database has changed");
         expect("files", fs::read_dir(&data_dir)?.count(), names)?;
 
-        let mut metastore = Cluster::start(&Spec::new(targets()?[0], 1)).await?;
+        let mut metastore = start_cluster(&Spec::new(targets()?[0], 1)).await?;
         metastore.member(0).stop().await?;
         let flag = format!("--data-dir={}", metastore.members()[0].data_dir().display());
         let arguments = ["migrate", &flag, "--target-version=3.6"];

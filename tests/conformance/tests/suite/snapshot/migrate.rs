@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use metastore_conformance::build::put;
-use metastore_conformance::{Session, expect, runtime, targets};
+use metastore_conformance::{Session, expect, runtime, start_cluster, targets};
 use metastore_harness::{Cluster, Exit, Port, Process, Signal, Spec, Target, metastore_binary};
 use metastore_proto::etcdserverpb::{CompactionRequest, HashKvRequest};
 
@@ -80,7 +80,7 @@ async fn finish(mut migration: Process) -> Result<()> {
 #[test]
 fn an_aborted_migration_can_be_restarted() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let url = etcd.members()[0].client_url();
         for target in targets()? {
@@ -121,7 +121,7 @@ fn a_cluster_with_users_is_migrated_despite_failed_members() -> Result<()> {
 
 async fn migrate_during_failures(target: Target) -> Result<()> {
     let spec = Spec::new(Target::Etcd, 3).with_flags(["--bcrypt-cost=4"]);
-    let etcd = Cluster::start(&spec).await?;
+    let etcd = start_cluster(&spec).await?;
     write_history(&mut etcd.clients(2).await?, 77).await?;
     // No process listens on this port.
     let unused_port = Port::reserve()?;
@@ -175,7 +175,7 @@ fn authentication_that_is_enabled_during_a_migration_is_migrated() -> Result<()>
     runtime()?.block_on(async {
         for target in targets()? {
             let spec = Spec::new(Target::Etcd, 1).with_flags(["--bcrypt-cost=4"]);
-            let etcd = Cluster::start(&spec).await?;
+            let etcd = start_cluster(&spec).await?;
             write_history(&mut etcd.clients(0).await?, 77).await?;
             let etcd = shared(etcd);
             let t = Session::open(etcd.clone(), 0).await?;
@@ -202,7 +202,7 @@ fn authentication_that_is_enabled_during_a_migration_is_migrated() -> Result<()>
 fn a_file_finishes_a_migration_which_can_disable_authentication() -> Result<()> {
     runtime()?.block_on(async {
         let spec = Spec::new(Target::Etcd, 1).with_flags(["--bcrypt-cost=4"]);
-        let etcd = shared(Cluster::start(&spec).await?);
+        let etcd = shared(start_cluster(&spec).await?);
         let t = Session::open(etcd.clone(), 0).await?;
         enable_auth(&t).await?;
         for target in targets()? {
@@ -230,7 +230,7 @@ fn a_file_finishes_a_migration_which_can_disable_authentication() -> Result<()> 
 #[test]
 fn three_members_start_with_the_data_of_one_migration() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         write_history(&mut etcd.clients(0).await?, 77).await?;
         let expected = super::content(&etcd, 0).await?;
         for target in targets()? {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use metastore_conformance::build::{delete, get, put};
-use metastore_conformance::{Session, expect, runtime, sizes, targets};
+use metastore_conformance::{Session, expect, runtime, sizes, start_cluster, targets};
 use metastore_harness::{Cluster, Spec, Target};
 use metastore_proto::etcdserverpb as pb;
 use tokio::sync::Mutex;
@@ -92,7 +92,7 @@ async fn save(cluster: &Shared, file: &Path) -> Result<()> {
 fn snapshots_preserve_users_and_roles_from_etcd_to_metastore_and_back() -> Result<()> {
     runtime()?.block_on(async {
         let spec = Spec::new(Target::Etcd, 1).with_flags(["--bcrypt-cost=4"]);
-        let etcd = shared(Cluster::start(&spec).await?);
+        let etcd = shared(start_cluster(&spec).await?);
         let t = Session::open(etcd.clone(), 0).await?;
         t.put(put("a/1", "1")).await?;
         user_without_password("cert").execute(&t).await?;
@@ -129,7 +129,7 @@ fn snapshots_preserve_users_and_roles_from_etcd_to_metastore_and_back() -> Resul
 fn a_restore_can_add_a_root_user_or_disable_authentication() -> Result<()> {
     runtime()?.block_on(async {
         let spec = Spec::new(Target::Etcd, 1).with_flags(["--bcrypt-cost=4"]);
-        let etcd = shared(Cluster::start(&spec).await?);
+        let etcd = shared(start_cluster(&spec).await?);
         enable_auth(&Session::open(etcd.clone(), 0).await?).await?;
         let file = etcd.lock().await.directory().join("there.db");
         save(&etcd, &file).await?;

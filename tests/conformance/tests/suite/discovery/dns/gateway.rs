@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use metastore_conformance::build::{get, put};
-use metastore_conformance::{expect, runtime};
+use metastore_conformance::{expect, start_cluster};
 use metastore_harness::{
     Clients, Cluster, Engine, NameServer, Port, Process, Spec, Target, connect,
 };
 
-use super::port_of;
+use super::{check_in_namespace, port_of};
 
 const READY: &str = "ready to proxy client requests";
 
@@ -31,15 +31,15 @@ async fn gateway(
         .directory()
         .join(format!("gateway-{}.log", port.number()));
     let mut process = Process::spawn(&format!("gateway of {target}"), &mut command, &log)?;
-    let ready = process.wait_for_line(|line| line.contains(READY), Duration::from_secs(20));
+    let ready = process.wait_for_line(|line| line.contains(READY), Duration::from_secs(60));
     ready.await?;
     Ok((port, process))
 }
 
 #[test]
 fn the_gateway_discovers_members_by_srv_records() -> Result<()> {
-    runtime()?.block_on(async {
-        let cluster = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+    check_in_namespace(async {
+        let cluster = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
         let member_port = port_of(cluster.members()[0].client_url())?;
         let records = [
             (
@@ -86,7 +86,7 @@ fn the_gateway_discovers_members_by_srv_records() -> Result<()> {
             command.args(["gateway", "start", "--discovery-srv=nowhere.test"]);
             let log = cluster.directory().join("refused.log");
             let mut process = Process::spawn("gateway", &mut command, &log)?;
-            let exit = process.wait(Duration::from_secs(20)).await?;
+            let exit = process.wait(Duration::from_secs(60)).await?;
             expect("ending", exit, metastore_harness::Exit::Code(1))?;
             let output = process.lines().join("\n");
             ensure!(
