@@ -19,7 +19,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
@@ -27,7 +26,7 @@ use object_store::{ClientOptions, ObjectStore};
 use reqwest::Certificate;
 
 use crate::http_client::{BucketConnector, retry_config};
-use aws::s3_store;
+use aws::{s3_builder_from_env, s3_store};
 
 /// Variables of a pod whose service account has an identity in AWS; one of them is set.
 const AWS_IDENTITY_ENV: [&str; 2] = [
@@ -82,7 +81,7 @@ pub(crate) fn open(
                 key("AWS_SECRET_ACCESS_KEY", "secretAccessKey")?;
             }
             let service = service.or_variables(variable);
-            let builder = AmazonS3Builder::from_env().with_retry(retry_config());
+            let builder = s3_builder_from_env().with_retry(retry_config());
             (s3_store(builder, first, &service)?, rest)
         }
         "gs" => {
@@ -183,7 +182,8 @@ fn azure_store(
 
 #[cfg(test)]
 mod tests {
-    use object_store::RetryConfig;
+    use object_store::aws::AmazonS3Builder;
+    use object_store::{ObjectStoreExt as _, RetryConfig};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
@@ -192,6 +192,7 @@ mod tests {
     use tokio_rustls::rustls::pki_types::pem::PemObject as _;
     use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+    use crate::stopped_clock::stop_clock;
     use crate::trial_member::make_certificates;
 
     use super::*;
@@ -271,6 +272,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_service_with_a_private_ca_is_trusted_if_the_ca_is_configured() {
+        let _clock = stop_clock();
         let directory = tempfile::tempdir().unwrap();
         make_certificates(directory.path()).unwrap();
         let endpoint = empty_service(directory.path()).await;
@@ -308,6 +310,30 @@ mod tests {
             b"HTTP/1.1 200 OK\r\nETag: \"1\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
         socket.write_all(response).await.unwrap();
         String::from_utf8(request).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_file_in_azure_is_deleted_with_a_batch_request() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let service = BucketArgs {
+            endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
+            ..BucketArgs::default()
+        };
+        let builder = MicrosoftAzureBuilder::new().with_access_key("c2VjcmV0");
+        let store = azure_store(builder, ("orders", "backups"), &service).unwrap();
+        let path = Path::from("monday.db");
+        // The response is not that of a batch.
+        let (_, request) = tokio::join!(store.delete(&path), receive_upload(listener, b"--\r\n"));
+        for start in [
+            "POST /backups?restype=container&comp=batch ",
+            "authorization: SharedKey orders:",
+            "DELETE /backups/monday.db ",
+        ] {
+            assert!(
+                request.lines().any(|line| line.starts_with(start)),
+                "{request}"
+            );
+        }
     }
 
     #[tokio::test]

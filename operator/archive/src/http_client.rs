@@ -273,11 +273,13 @@ impl Body for ResponseBody {
 mod tests {
     use std::future::{pending, poll_fn};
 
+    use futures::{TryStreamExt as _, poll};
     use object_store::aws::{AmazonS3, AmazonS3Builder};
     use object_store::path::Path;
-    use object_store::{ObjectStore as _, PutPayload};
+    use object_store::{ObjectStoreExt as _, PutPayload};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
+    use tokio::time::{advance, pause, resume};
 
     use super::*;
 
@@ -317,7 +319,7 @@ mod tests {
     #[tokio::test]
     async fn a_download_continues_where_its_connection_stalled() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let bucket = bucket(&listener, Duration::from_secs(1), 5);
+        let bucket = bucket(&listener, IDLE_TIMEOUT, 5);
         tokio::spawn(async move {
             let start = "HTTP/1.1 200 OK\r\nETag: \"1\"\r\nContent-Length: 10\r\n\r\nfirst";
             let _stalled = respond(&listener, start).await;
@@ -329,7 +331,14 @@ mod tests {
             }
         });
         let file = bucket.get(&Path::from("monday.db")).await.unwrap();
-        assert_eq!(file.bytes().await.unwrap(), "first-last");
+        let mut chunks = file.into_stream();
+        assert_eq!(chunks.try_next().await.unwrap().unwrap(), "first");
+        assert!(poll!(chunks.try_next()).is_pending());
+        pause();
+        advance(IDLE_TIMEOUT).await;
+        resume();
+        let rest: Vec<Bytes> = chunks.try_collect().await.unwrap();
+        assert_eq!(rest.concat(), b"-last");
     }
 
     #[tokio::test]

@@ -44,5 +44,8 @@ mod verify;
 #[cfg(test)]
 #[path = "../../help/snapshot.rs"]
 mod help_snapshot;
+#[cfg(test)]
+#[path = "../../src/stopped_clock.rs"]
+mod stopped_clock;
 
 pub use command::run;

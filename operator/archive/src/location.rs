@@ -11,7 +11,7 @@ use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
-use object_store::{ObjectMeta, ObjectStore};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use sha2::{Digest as _, Sha256};
 use tokio::fs::File;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, sink};
@@ -211,7 +211,7 @@ impl BackupLocation {
     pub(crate) fn child(&self, name: &str) -> Self {
         Self {
             store: self.store.clone(),
-            path: self.path.child(name),
+            path: self.path.clone().join(name),
             local: self.local.as_ref().map(|directory| directory.join(name)),
         }
     }

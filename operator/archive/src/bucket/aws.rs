@@ -1,5 +1,6 @@
 //! Buckets of S3: regions of AWS and their partitions, and other services.
 
+use std::env;
 use std::sync::Arc;
 
 use object_store::ObjectStore;
@@ -49,6 +50,21 @@ fn aws_url(service: &str, region: &str) -> Option<String> {
     aws_domain(region).map(|domain| format!("https://{service}.{region}.{domain}"))
 }
 
+/// Returns a builder with the settings of all variables `AWS_*` except `AWS_ENDPOINT_URL_S3`, which `object_store` would
+/// prefer to the configured endpoint.
+pub(super) fn s3_builder_from_env() -> AmazonS3Builder {
+    let settings = env::vars_os().filter_map(|(name, value)| {
+        let name = name.to_str().filter(|name| name.starts_with("AWS_"))?;
+        let key: AmazonS3ConfigKey = name.to_ascii_lowercase().parse().ok()?;
+        Some((key, value.into_string().ok()?))
+    });
+    settings
+        .filter(|(key, _)| *key != AmazonS3ConfigKey::S3Endpoint)
+        .fold(AmazonS3Builder::new(), |builder, (key, value)| {
+            builder.with_config(key, value)
+        })
+}
+
 /// Returns a bucket; `builder` has the credentials.
 pub(super) fn s3_store(
     builder: AmazonS3Builder,
@@ -61,6 +77,8 @@ pub(super) fn s3_store(
         .with_http_connector(connector(service)?)
         .with_bucket_name(bucket)
         .with_region(region)
+        // Some providers do not support `DeleteObjects`.
+        .with_disable_bulk_delete(true)
         .with_virtual_hosted_style_request(service.virtual_hosted_style);
     for (setting, value) in [
         ("aws_server_side_encryption", &service.encryption),
