@@ -34,6 +34,8 @@ mod tls;
 
 #[cfg(test)]
 mod layout;
+#[cfg(test)]
+mod stopped_clock;
 
 #[cfg(test)]
 #[path = "../help/snapshot.rs"]

@@ -328,6 +328,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::stopped_clock::stop_clock;
 
     fn client_with_certificate() -> MemberClient {
         let now = std::time::SystemTime::now();
@@ -342,6 +343,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_url_of_a_member_determines_whether_tls_is_used() {
+        let _clock = stop_clock();
         const START_OF_HTTP2: &[u8] = b"PRI ";
         const START_OF_TLS: &[u8] = &[22, 3, 1];
         for (scheme, expected) in [("http", START_OF_HTTP2), ("https", START_OF_TLS)] {
@@ -358,11 +360,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_frozen_member_does_not_delay_requests() {
-        // The kernel accepts the connection, but no program reads from it.
+        let clock = stop_clock();
         let frozen = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", frozen.local_addr().unwrap());
         let members = client_with_certificate();
-        let result = tokio::time::timeout(2 * REQUEST_TIMEOUT, members.status(&url)).await;
+        let status = tokio::time::timeout(2 * REQUEST_TIMEOUT, members.status(&url));
+        // The member has the connection, but never reads from it.
+        let connection = async {
+            let (connection, _) = frozen.accept().await.unwrap();
+            connection.readable().await.unwrap();
+            drop(clock);
+            connection
+        };
+        let (result, _connection) = tokio::join!(status, connection);
         assert_eq!(result.unwrap().unwrap_err().code(), Code::Unavailable);
     }
 }

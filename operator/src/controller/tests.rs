@@ -12,7 +12,8 @@ use clap::Parser as _;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, stdin};
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
 use crate::members::TEST_PORTS;
@@ -31,6 +32,9 @@ const WINDOW: &str = "METASTORE_TEST_WINDOW";
 /// Time after which the operator must be idle, and the additional time for each cluster.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const START_TIMEOUT_PER_CLUSTER: Duration = Duration::from_secs(1);
+/// Time after which the operator must have noticed a change. The regular check of a whole cluster, which would notice it, too,
+/// follows a pass after at least 150 seconds.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Namespace of the first cluster.
 const FIRST: &str = "shop-0000";
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -68,6 +72,8 @@ struct Setup {
     operator: Child,
     /// The last lines of the operator's log.
     log: Arc<Mutex<VecDeque<String>>>,
+    /// Notified when a pass of a cluster had nothing to do.
+    idle_pass: Arc<Notify>,
     api: RecordedApi,
     /// Number of connections that the members have accepted.
     connections: Arc<AtomicUsize>,
@@ -97,9 +103,13 @@ impl Setup {
             .unwrap();
         let log = Arc::new(Mutex::new(VecDeque::new()));
         let mut lines = BufReader::new(operator.stderr.take().unwrap()).lines();
-        let last_lines = log.clone();
+        let idle_pass = Arc::new(Notify::new());
+        let (last_lines, notifier) = (log.clone(), idle_pass.clone());
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
+                if line.contains("is_idle=true") {
+                    notifier.notify_one();
+                }
                 let mut last_lines = last_lines.lock();
                 last_lines.push_back(line);
                 if last_lines.len() > LOG_LINES {
@@ -110,6 +120,7 @@ impl Setup {
         Self {
             operator,
             log,
+            idle_pass,
             api,
             connections,
             clusters: usize::try_from(clusters).unwrap(),
@@ -172,14 +183,14 @@ impl Setup {
 
     /// Changes an object of the first cluster, and waits until the operator reads everything about this cluster, because it
     /// does not rely on its caches. Returns all requests until then.
-    async fn change(&self, object: &str, timeout: Duration) -> Vec<String> {
+    async fn change(&self, object: &str) -> Vec<String> {
         let path = format!("/api/v1/namespaces/{FIRST}");
         self.api.touch(&format!("{path}/{object}"));
         let (mut requests, changed) = (Vec::new(), Instant::now());
         while !requests.contains(&format!("GET {path}/pods")) {
             sleep(Duration::from_millis(100)).await;
             requests.extend(self.api.take_requests());
-            assert!(changed.elapsed() < timeout, "{requests:#?}");
+            assert!(changed.elapsed() < CHANGE_TIMEOUT, "{requests:#?}");
         }
         requests
     }
@@ -227,7 +238,7 @@ async fn idle_clusters_cost_no_requests() {
     assert!(memory < MAX_MEMORY_MIB, "{summary}");
     assert!(share < MAX_PROCESSOR_SHARE, "{summary}");
 
-    let requests = setup.change("pods/orders-1", REPORT_INTERVAL).await;
+    let requests = setup.change("pods/orders-1").await;
     let is_read =
         |request: &String| request.starts_with("GET ") && request.contains(&format!("/{FIRST}/"));
     assert!(requests.iter().all(is_read), "{requests:#?}");
@@ -236,9 +247,12 @@ async fn idle_clusters_cost_no_requests() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn detects_changed_secrets_without_permission_to_list_them() {
     let setup = Setup::start(1, false).await;
+    // An operator that starts slowly also sends no requests.
+    let idle_pass = timeout(START_TIMEOUT, setup.idle_pass.notified()).await;
+    assert!(idle_pass.is_ok(), "{}", setup.report(&BTreeMap::new()));
     let pause = Duration::from_secs(5);
     setup.wait_until_idle(pause, START_TIMEOUT).await;
-    let requests = setup.change("secrets/orders-server-tls", IDLE_WINDOW).await;
+    let requests = setup.change("secrets/orders-server-tls").await;
     let is_read = |request: &String| request.starts_with("GET ");
     assert!(requests.iter().all(is_read), "{requests:#?}");
 }

@@ -64,9 +64,11 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::stopped_clock::stop_clock;
 
     #[tokio::test]
     async fn reads_the_last_log_id_from_metrics() {
+        let _clock = stop_clock();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {

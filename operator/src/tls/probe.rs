@@ -131,6 +131,7 @@ mod tests {
     use super::super::ca::CertificateAuthority;
     use super::super::issue::{self, Subject};
     use super::*;
+    use crate::stopped_clock::stop_clock;
 
     fn leaf(authority: &PemKeyPair) -> PemKeyPair {
         let subject = Subject {
@@ -184,6 +185,7 @@ mod tests {
 
     #[tokio::test]
     async fn distinguishes_accepted_rejected_and_unreachable() {
+        let _clock = stop_clock();
         let (current, next) = (authority("present"), authority("next"));
         let pair = leaf(&current);
         let trusting_one = member(&pair.certificate, &pair.key, &[&current]).await;
@@ -219,6 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_trusts_only_the_former_ca_accepts_members_of_its_successor() {
+        let _clock = stop_clock();
         let (former, successor) = (authority("former"), authority("successor"));
         let pair = leaf(&successor);
         let bridge = issue::cross_sign(&former, &successor, SystemTime::now()).unwrap();
@@ -240,6 +243,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_trusts_only_the_first_ca_accepts_members_of_the_next_three() {
+        let _clock = stop_clock();
         let mut now = SystemTime::now();
         let mut ca = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
         let first = ca.signer.clone();

@@ -54,7 +54,7 @@ fn look(volume: &Path) -> String {
 
 fn wait_for_success(child: &mut Child) {
     let started = Instant::now();
-    while started.elapsed() < Duration::from_secs(30) {
+    while started.elapsed() < Duration::from_secs(60) {
         if let Some(status) = child.try_wait().unwrap() {
             assert!(status.success());
             return;

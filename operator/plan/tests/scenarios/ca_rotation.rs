@@ -16,6 +16,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::observed;
+use crate::seeds::seeds;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -272,7 +273,7 @@ fn rotate(seed: u64, waits_for_members: bool) -> Option<u32> {
 
 #[test]
 fn all_connections_work_during_a_rotation_only_if_members_confirm_each_phase() {
-    assert!((0..1000).all(|seed| rotate(seed, true).is_some()));
+    assert!(seeds(1000).all(|seed| rotate(seed, true).is_some()));
     assert!((0..1000).any(|seed| rotate(seed, false).is_none()));
 }
 

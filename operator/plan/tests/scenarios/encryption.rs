@@ -12,6 +12,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::observed;
 use crate::rollout_steps::{apply_step, restart_pod};
+use crate::seeds::seeds;
 use crate::steps::{check_observed, find_condition};
 use crate::text::cluster;
 
@@ -309,7 +310,7 @@ fn steps(mut next_failure: impl FnMut() -> Option<Ordinal>) -> String {
 fn all_clients_and_members_can_connect_while_tls_is_enabled() {
     expect!["Retemplate Restart Restart MoveLeader Restart Remember Encrypt Encrypt Encrypt Retemplate Restart Restart MoveLeader Restart Remember"]
         .assert_eq(&steps(|| None));
-    for seed in 0..100 {
+    for seed in seeds(100) {
         let mut random = StdRng::seed_from_u64(seed);
         let steps = steps(|| random.random_bool(0.3).then(|| random.random_range(0..3)));
         assert!(steps.ends_with("Remember"), "{steps}");

@@ -20,6 +20,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::observed;
 use crate::rollout_steps::{apply_step, restart_pod};
+use crate::seeds::seeds;
 use crate::text::cluster;
 
 const OPERATOR: &str = "{}";
@@ -267,7 +268,7 @@ fn all_clients_and_members_can_connect_while_the_issuer_changes() {
         .iter()
         .flat_map(|from| all.iter().map(move |to| (from, to)));
     for (from, to) in pairs.filter(|(from, to)| from != to) {
-        for seed in 0..20 {
+        for seed in seeds(20) {
             let mut random = StdRng::seed_from_u64(seed);
             let steps = steps(from, to, || {
                 let fails = random.random_bool(0.2).then(|| random.random_range(0..3));

@@ -35,6 +35,8 @@ mod restore;
 mod rolling_update;
 mod rollout_steps;
 mod scheduling;
+#[path = "../seeds/mod.rs"]
+mod seeds;
 mod steps;
 mod tasks;
 mod terminating_volumes;

@@ -11,6 +11,8 @@
 mod episode;
 mod maintenance;
 mod reapplied;
+#[path = "../seeds/mod.rs"]
+mod seeds;
 mod template;
 mod world;
 
@@ -19,14 +21,19 @@ use std::collections::BTreeSet;
 use episode::{Conditions, CrashPoint, Interruptions, run};
 use metastore_plan::Step;
 use metastore_plan::safety_rules::{Rule, SAFETY_RULES};
+use seeds::seeds;
 
 /// Number of passes in one episode.
 const ROUNDS: u64 = 1_000;
 
 /// Returns where the operator was interrupted.
-fn episodes(rules: &[Rule], conditions: Conditions, rounds: u64) -> Result<Interruptions, String> {
+fn episodes(
+    rules: &[Rule],
+    conditions: Conditions,
+    seeds: impl Iterator<Item = u64>,
+) -> Result<Interruptions, String> {
     let mut interruptions = Interruptions::new();
-    for seed in 0..rounds / ROUNDS {
+    for seed in seeds {
         let points = run(rules, conditions, seed, ROUNDS)
             .map_err(|violation| format!("seed {seed}, {conditions:?}: {violation}"))?;
         interruptions.extend(points);
@@ -37,14 +44,14 @@ fn episodes(rules: &[Rule], conditions: Conditions, rounds: u64) -> Result<Inter
 #[test]
 fn a_million_random_steps_lose_no_quorum_no_write_and_no_identity() {
     for conditions in [Conditions::Exact, Conditions::Stale] {
-        episodes(SAFETY_RULES, conditions, 500_000)
+        episodes(SAFETY_RULES, conditions, seeds(500))
             .unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
 
 #[test]
 fn the_operator_can_crash_at_any_point_of_a_step() {
-    let interruptions = episodes(SAFETY_RULES, Conditions::Interrupted, 400_000)
+    let interruptions = episodes(SAFETY_RULES, Conditions::Interrupted, seeds(400))
         .unwrap_or_else(|violation| panic!("{violation}"));
     let steps_at = |point: CrashPoint| -> BTreeSet<&str> {
         let matching = interruptions
@@ -76,7 +83,7 @@ fn the_simulation_fails_without_any_one_of_the_rules() {
             .filter(|rule| rule.name != missing.name)
             .copied()
             .collect();
-        let result = episodes(&remaining, Conditions::Exact, 300_000);
+        let result = episodes(&remaining, Conditions::Exact, 0..300);
         assert!(result.is_err(), "nothing needs the rule: {}", missing.name);
     }
 }

@@ -131,7 +131,7 @@ fn is_finished(task: &MetaStoreTask) -> bool {
 #[test]
 fn no_manifest_runs_twice_whenever_its_object_is_deleted_and_applied_again() {
     let mut runs = 0;
-    for seed in 0..200 {
+    for seed in crate::seeds(200) {
         let mut simulation = Simulation::new(seed);
         simulation.run_all(200);
         runs += simulation.runs.len();
