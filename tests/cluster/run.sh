@@ -69,5 +69,7 @@ if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missin
 "$root/tests/reference/build.sh" >&2
 if is_selected upgrade::; then "$root/tests/released/build.sh" >&2; fi
 
-export RUST_TEST_THREADS="${TEST_THREADS:-4}"
+# The regular cases wait most of the time; those of `make soak` measure it, or keep the processors busy.
+if [ -z "$ignored" ]; then threads=6; else threads=2; fi
+export RUST_TEST_THREADS="${TEST_THREADS:-$threads}"
 exec "$program" $ignored "${options[@]}" --exact "${cases[@]}"

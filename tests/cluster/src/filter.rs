@@ -66,17 +66,28 @@ async fn forward(
         client.set_nodelay(true)?;
         copy_bidirectional(&mut client, server).await
     };
-    let is_dropped = dropped.wait_for(|processes| opened_by(processes, port));
-    tokio::select! {
-        biased;
-        _ = is_dropped => {}
-        result = forwarding => return result.map(drop),
+    if !is_dropped(&mut dropped, port).await {
+        tokio::select! {
+            () = wait_for_change(&mut dropped, port, true) => {}
+            result = forwarding => return result.map(drop),
+        }
     }
     // Both streams stay open.
-    let _ = dropped
-        .wait_for(|processes| !opened_by(processes, port))
-        .await;
+    wait_for_change(&mut dropped, port, false).await;
     Ok(())
+}
+
+/// Waits for a change after which [`is_dropped`] is `expected`, or for the end of the filter.
+async fn wait_for_change(dropped: &mut watch::Receiver<Vec<u32>>, port: u16, expected: bool) {
+    while dropped.changed().await.is_ok() && is_dropped(dropped, port).await != expected {}
+}
+
+/// Returns whether the connection from this port is dropped now. The search is slow on a machine with many sockets, and
+/// must not delay other connections.
+async fn is_dropped(dropped: &mut watch::Receiver<Vec<u32>>, port: u16) -> bool {
+    let processes = dropped.borrow_and_update().clone();
+    let search = tokio::task::spawn_blocking(move || opened_by(&processes, port));
+    search.await.unwrap_or(false)
 }
 
 /// Returns whether one of the processes has a TCP socket with this local port.

@@ -180,21 +180,25 @@ impl Load {
         self.pause.send_replace(pause);
     }
 
-    /// Waits for a number of further acknowledgements.
+    /// Waits for a number of further acknowledgements. Fails if there is none for `timeout`.
     pub async fn progress(&self, acknowledgements: u64, timeout: Duration) -> Result<()> {
-        let target = self.acknowledgements.acknowledged() + acknowledgements;
-        retry("writes are acknowledged", timeout, async || {
-            let count = self.acknowledgements.acknowledged();
-            let error = self
-                .acknowledgements
-                .last_error
-                .lock()
-                .map(|error| error.clone());
-            let error = error.unwrap_or_default();
-            anyhow::ensure!(count >= target, "{count} of {target}; last error: {error}");
-            Ok(())
-        })
-        .await
+        let mut previous = self.acknowledgements.acknowledged();
+        let target = previous + acknowledgements;
+        while previous < target {
+            previous = retry("a write is acknowledged", timeout, async || {
+                let count = self.acknowledgements.acknowledged();
+                let error = self
+                    .acknowledgements
+                    .last_error
+                    .lock()
+                    .map(|error| error.clone());
+                let error = error.unwrap_or_default();
+                anyhow::ensure!(count > previous, "{count} of {target}; last error: {error}");
+                Ok(count)
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     /// Stops the writers and returns their results.

@@ -24,8 +24,10 @@ const MIB: u64 = 1 << 20;
 const STANDSTILL: Duration = Duration::from_secs(3600);
 /// The member that joins three others.
 const NEW: usize = 3;
-/// The API rejects a removal without waiting for the log. A removal that outlasts this number of writes waits for raft.
-const WRITES_DURING_REMOVAL: u64 = 500;
+/// The API rejects a removal without waiting for the log. A removal that outlasts this time, and then this number of
+/// writes, waits for raft.
+const REJECTION_TIME: Duration = Duration::from_secs(2);
+const WRITES_DURING_REMOVAL: u64 = 20;
 
 /// Requests a removal that would leave raft without a quorum, until the API accepts it. Returns the pending request.
 async fn pending_removal(url: &str, id: u64, load: &Load) -> Result<JoinHandle<Result<()>>> {
@@ -37,6 +39,7 @@ async fn pending_removal(url: &str, id: u64, load: &Load) -> Result<JoinHandle<R
             cluster.member_remove(request).await?;
             anyhow::Ok(())
         });
+        tokio::time::sleep(REJECTION_TIME).await;
         load.progress(WRITES_DURING_REMOVAL, WAIT).await?;
         if !removal.is_finished() {
             return Ok(removal);
@@ -74,17 +77,20 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
     let leader_index = leader(&membership.cluster).await?;
     let (dead, removed) = ((leader_index + 1) % 3, (leader_index + 2) % 3);
     let url = membership.url(leader_index);
-    // The new member does not receive this value, and then lacks more of the log than a member that gets a vote may
+    // The new member does not receive this value, and then lacks more entries than a member that gets a vote may
     // lack.
     let large = put("large", vec![7_u8; 1 << 20]);
-    lazy_clients(&url)?.kv.put(large).await?;
+    let mut kv = lazy_clients(&url)?.kv;
+    kv.put(large).await?;
+    for _ in 0..200 {
+        kv.put(put("small", "value")).await?;
+    }
     let options = LoadOptions {
         writers: 4,
         pause: Duration::from_millis(5),
         ..LoadOptions::default()
     };
     let load = Load::start("removal", std::slice::from_ref(&url), &options)?;
-    load.progress(1_000, WAIT).await?;
     // The log reaches the new member over a connection that either of the two has opened.
     for index in [leader_index, NEW] {
         proxies[index].set_pace(STANDSTILL);

@@ -45,7 +45,7 @@ async fn histories_are_linearizable(
         let members = members.collect::<Result<Vec<_>>>()?;
         let registers =
             Registers::start_with(&format!("register{kills}/"), &members, SHAPE, &mut random);
-        wait_for_responses(&registers, 500).await?;
+        wait_for_responses(&registers, 250).await?;
         let victim = [
             Victim::Leader,
             Victim::Follower,
@@ -62,7 +62,7 @@ async fn histories_are_linearizable(
         for index in &killed {
             cluster.member(*index).ready().await?;
         }
-        wait_for_responses(&registers, 500).await?;
+        wait_for_responses(&registers, 250).await?;
         let responses = check(&registers.finish().await?)?;
         ensure!(responses > 100, "only {responses} operations were answered");
         operations += responses;

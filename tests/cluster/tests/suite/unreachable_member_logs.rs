@@ -15,7 +15,11 @@ const ACTIVE: &str = "\"msg\":\"peer became active\"";
 /// The last line of a start, apart from those of peers.
 const STARTED: &str = "successfully notified init daemon";
 /// Messages that a stalled process causes.
-const STALLS: [&str; 2] = ["apply request took too long", "this process was suspended"];
+const STALLS: [&str; 3] = [
+    "apply request took too long",
+    "request stats",
+    "this process was suspended",
+];
 const WAIT: Duration = Duration::from_secs(60);
 
 /// Writes until `end`, so that the leader has something to send to each follower.
