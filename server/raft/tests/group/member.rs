@@ -128,7 +128,8 @@ pub(crate) async fn start_all(
 ) -> (TempDir, Vec<Member>) {
     let temp_dir = tempfile::tempdir().expect("a directory");
     let (network, mut members) = (Network::new(), Vec::new());
-    for &id in ids {
+    // The first member campaigns when it starts, so the others must be reachable by then.
+    for &id in ids.iter().rev() {
         let directory = temp_dir.path().join(id.to_string());
         let network_link = NetworkLink::new(id);
         let mut options = options((id, ids), &directory, network.connect(network_link.clone()));
@@ -137,6 +138,7 @@ pub(crate) async fn start_all(
         }
         members.push(Member::run(&network, network_link, &directory, options, None).await);
     }
+    members.reverse();
     until("all members know the leader", || {
         let leader = members[0].leader();
         leader != 0 && members.iter().all(|member| member.leader() == leader)
