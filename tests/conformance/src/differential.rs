@@ -90,12 +90,17 @@ pub async fn run(
     coverage: &Arc<Mutex<Coverage>>,
     bug: Option<&Bug>,
 ) -> Result<Outcome> {
+    let setup = match size {
+        1 => Setup::default(),
+        // An election on a busy machine would let a call fail.
+        _ => Setup::default().flags(&["--election-timeout=3000"]),
+    };
     let start_reference = async || {
-        let session = open(&Setup::default(), Target::Etcd, size).await?;
+        let session = open(&setup, Target::Etcd, size).await?;
         Driver::new(session.counted_by(coverage.clone())).await
     };
     let start_other = async || {
-        let session = open(&Setup::default(), target, size).await?;
+        let session = open(&setup, target, size).await?;
         Driver::new(session.tampered_by(bug.map(|bug| bug.tamper))).await
     };
     let (reference, other) = futures::join!(

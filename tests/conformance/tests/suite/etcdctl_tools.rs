@@ -163,6 +163,7 @@ fn subjects(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "writes for more than a minute; make soak runs it"]
 fn the_checks_of_load_and_memory_finish() -> Result<()> {
     let setup = Setup::single().with_timeout(Duration::from_secs(300));
     check_with(&setup, async |t| {

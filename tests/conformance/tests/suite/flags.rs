@@ -98,10 +98,10 @@ fn compaction_uses_the_configured_batch_size_and_pause() -> Result<()> {
         );
         let large_batches = [
             "--compaction-batch-limit=1000".to_owned(),
-            "--compaction-sleep-interval=1h".to_owned(),
+            "--compaction-sleep-interval=15s".to_owned(),
         ];
         let t = restart_with(t, &large_batches).await?;
-        // A second batch would begin after an hour.
+        // The pauses between batches of ten would exceed the timeout of the request.
         compact_sixty_revisions(&t).await?;
         let single_revisions = [
             "--compaction-batch-limit=1".to_owned(),

@@ -31,6 +31,7 @@ async fn lease_count(t: &Session) -> Result<usize> {
 }
 
 #[test]
+#[ignore = "fills the processor for a long time; make soak runs it"]
 fn a_hundred_thousand_leases_exist_at_the_same_time() -> Result<()> {
     let setup = Setup::single().with_timeout(Duration::from_secs(500));
     check_with(&setup, async |t| {

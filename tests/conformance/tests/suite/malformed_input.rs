@@ -389,7 +389,9 @@ static CONNECTED: Mutex<()> = Mutex::const_new(());
 
 #[test]
 fn ten_thousand_idle_connections() -> Result<()> {
-    check_with(&Setup::single(), async |t| {
+    // The timeout includes the wait for the other targets.
+    let setup = Setup::single().with_timeout(Duration::from_secs(600));
+    check_with(&setup, async |t| {
         let lock = CONNECTED.lock().await;
         for url in urls(t).await {
             let mut open = Vec::new();

@@ -23,7 +23,7 @@ const COMPLETE: &str = "found all needed peers from discovery service";
 
 /// Starts a cluster for the registry.
 async fn registry(target: Target) -> Result<Cluster> {
-    start_cluster(&Spec::new(target, 1)).await
+    start_cluster(&Spec::new(target, 1).with_flags(["--bcrypt-cost=4"])).await
 }
 
 /// Writes the size of a new cluster under a token.
@@ -49,11 +49,14 @@ async fn registered(registry: &Cluster, token: &str) -> Result<Vec<(String, Stri
 }
 
 /// Returns the flags of a member that uses the first member of `registry`.
-fn registry_flags(registry: &Cluster, token: &str) -> [String; 2] {
+fn registry_flags(registry: &Cluster, token: &str) -> [String; 4] {
     let endpoint = registry.members()[0].client_url();
     [
         format!("--discovery-endpoints={endpoint}"),
         format!("--discovery-token={token}"),
+        // The default timeouts are too short for a busy machine.
+        "--discovery-dial-timeout=60s".to_owned(),
+        "--discovery-request-timeout=60s".to_owned(),
     ]
 }
 

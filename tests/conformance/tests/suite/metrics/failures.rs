@@ -82,7 +82,7 @@ fn a_watcher_is_slow_until_it_has_read_all_events() -> Result<()> {
         eventually("the watcher should be slow", async || {
             for _ in 0..50 {
                 let key = format!("slow/{}", written_events % 10);
-                unrecorded.put(put(key, vec![b'x'; 10_000])).await?;
+                unrecorded.put(put(key, vec![b'x'; 100_000])).await?;
                 written_events += 1;
             }
             Ok(value(t, SLOW_WATCHERS).await? == 1.0)

@@ -113,6 +113,7 @@ async fn transfer_snapshot(target: Target) -> Result<BTreeSet<String>> {
 }
 
 #[test]
+#[ignore = "writes 11,000 keys one after another; make soak runs it"]
 fn snapshot_transfers_are_counted_on_both_sides() -> Result<()> {
     runtime()?.block_on(async {
         let reference =

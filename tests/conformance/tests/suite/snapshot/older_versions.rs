@@ -120,7 +120,13 @@ fn is_of_the_file(command: &str) -> bool {
 /// Compares the responses of a restored member.
 async fn compare_restored(cluster: &Cluster, recording: &str) -> Result<()> {
     let url = cluster.members()[0].client_url();
-    let access = ["--endpoints", url, "--user=root:secret"];
+    let access = [
+        "--endpoints",
+        url,
+        "--user=root:secret",
+        "--dial-timeout=60s",
+        "--command-timeout=60s",
+    ];
     for (command, expected) in
         recorded_commands(recording).filter(|(command, _)| !is_of_the_file(command))
     {
