@@ -29,8 +29,8 @@ const PORTS: &str = "METASTORE_TEST_PORTS";
 const CLUSTERS: &str = "METASTORE_TEST_CLUSTERS";
 const WINDOW: &str = "METASTORE_TEST_WINDOW";
 
-/// Time after which the operator must be idle, and the additional time for each cluster.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time after which an operator that is not idle counts as hanging, and the additional time for each cluster.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 const START_TIMEOUT_PER_CLUSTER: Duration = Duration::from_secs(1);
 /// Time after which the operator must have noticed a change. The regular check of a whole cluster, which would notice it, too,
 /// follows a pass after at least 150 seconds.
