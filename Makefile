@@ -1,99 +1,150 @@
-# Main targets: `make run`, `make test` and `make e2e`.
+# `make help` lists the targets: it prints the comments that begin with `##`.
 
 CARGO := scripts/cargo.sh
+E2E_CASES := tls:: serial::member_crash:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
+	quorum_recovery:: charts::the_
 
 SHELL := /bin/bash
 
-.PHONY: run build test directions scripts documents licenses advisories check unit coverage operator charts e2e e2e-full circle crds manifests conformance conformance-all pages cluster apiserver simulate simulations soak bench bench-kubernetes bench-huge cost cost-update release check-release reproduce arm64 publish clean
+.PHONY: $(shell sed -n 's/^\#\# \([a-z0-9-]*\): .*/\1/p' Makefile)
 
-## run: build and start a member on 127.0.0.1:2379 with data in ./default.etcd
+### Build
+
+## run: start a member on 127.0.0.1:2379 with data in ./default.etcd; ENGINE=memory builds it without RocksDB, ARGS are its flags
 run:
-	@$(CARGO) run --release --package metastore -- $(ARGS)
+	@scripts/run.sh $(ARGS)
 
-## build: build the release binary and print its path
+## build: build the member with all optimisations, and print its path
 build:
 	@$(CARGO) build --release --package metastore
 	@. scripts/environment.sh && echo "$$CARGO_TARGET_DIR/release/metastore"
 
-## test: run all tests that do not need Kubernetes
+## crds: generate crds/, its copy in the operator's chart, docs/*/reference.md and the schema of charts/metastore from operator/crd
+crds:
+	@$(CARGO) run --quiet --manifest-path operator/Cargo.toml --package metastore-crd --example crds
+	@$(CARGO) run --quiet --manifest-path operator/Cargo.toml --package metastore-crd --example reference
+	@rm -rf charts/metastore-operator/files && cp -r crds charts/metastore-operator/files
+
+## manifests: render manifests/ from the operator's chart
+manifests:
+	@scripts/manifests.sh
+
+## clean: delete what cargo has compiled
+clean:
+	@. scripts/environment.sh && rm -rf "$$CARGO_TARGET_DIR"
+
+## help: list the targets
+help:
+	@sed -n 's/^### \(.*\)/\n\1/p; s/^## \([^:]*\): /\1\t/p' Makefile | awk -F '\t' 'NF < 2 { print; next } { printf "  %-22s%s\n", $$1, $$2 }'
+
+### Tier 1: `make test`, without privileges
+
+## test: run the targets of this tier
 test:
-	@scripts/phases.sh directions scripts documents licenses check operator coverage simulations cluster conformance pages cost
+	@scripts/phases.sh build-tests unit simulations cluster-unprivileged conformance-rocksdb
+
+## build-tests: build the programs of this tier
+build-tests:
+	@scripts/build-tests.sh
+
+## unit: run the unit tests of both workspaces; CRATE=mvcc selects one crate, ARGS are for `cargo test`
+unit:
+	@scripts/test-units.sh $(CRATE) $(ARGS)
+
+## simulations: run clusters with faults in virtual time, under 60 fixed seeds
+simulations:
+	@tests/simulation/run.sh --faults --seeds 1..61
+
+## cluster-unprivileged: test crashes, failovers and snapshot transfers with real processes
+cluster-unprivileged:
+	@tests/cluster/run.sh --unprivileged
+
+## conformance-rocksdb: compare MetaStore on RocksDB with a real etcd; with three members only where a case needs them
+conformance-rocksdb:
+	@METASTORE_TARGETS=rocksdb METASTORE_SIZES=1 tests/conformance/run.sh
+
+### Tier 2: `.ci/run`, which runs tier 1 and these as root
+
+## lint: run the next six targets
+lint:
+	@scripts/phases.sh documents directions features licenses scripts check
+
+## documents: check that all pages exist in both languages and have no broken links
+documents:
+	@scripts/check-documents.sh
 
 ## directions: check the directions of dependencies between crates
 directions:
 	@scripts/check-directions.sh
 
-## scripts: test the scripts on machines without the required packages, the workflows of GitHub, the patches in tests/simulation/bugs,
-## and the list of decoders for libFuzzer
+## features: check that the tests of one crate need no dependency to be compiled again
+features:
+	@scripts/check-features.sh
+
+## licenses: check the licences and sources of all dependencies
+licenses:
+	@scripts/check-licenses.sh
+
+## scripts: test the build scripts, and check the workflows of GitHub, the simulation's bugs and the list of decoders
 scripts:
 	@scripts/test-scripts.sh
 	@scripts/check-workflows.sh
 	@tests/simulation/bugs.sh --check
 	@fuzz/run.sh --check
 
-## documents: check that all pages exist in both languages and have no broken links
-documents:
-	@scripts/check-documents.sh
-
-## licenses: check the licences and sources of all dependencies
-licenses:
-	@scripts/check-licenses.sh
-
-## advisories: check whether dependencies have known vulnerabilities; needs GitHub
-advisories:
-	@scripts/check-licenses.sh advisories
-
 ## check: check the formatting, and run clippy
 check:
 	@scripts/check.sh
 
-## unit: run the tests of all crates; those of the test harness start a real etcd
-unit:
-	@scripts/install-protoc.sh
-	@tests/reference/build.sh >/dev/null
-	@$(CARGO) test --workspace --exclude metastore-simulation --locked
-	@$(CARGO) test --package metastore-simulation --locked
+## build-ci: build the programs of both tiers
+build-ci: build-tests
+	@tests/cluster/run.sh --privileged --build
+	@scripts/test-pages.sh --build
+	@tests/kubernetes/run.sh --build $(E2E_CASES)
 
-## operator: lint and test the crates of the operator, which have a separate workspace
-operator:
-	@diff --recursive --no-dereference crds charts/metastore-operator/files || { echo "the chart has other CRDs: run \`make crds\`" >&2; exit 1; }
-	@$(CARGO) clippy --manifest-path operator/Cargo.toml --workspace --all-targets --locked -- -D warnings
-	@$(CARGO) clippy --manifest-path operator/Cargo.toml --workspace --test e2e --locked -- -D warnings
-	@$(CARGO) test --manifest-path operator/Cargo.toml --workspace --locked
+## test-without-root: run `make test` in a user namespace, as a user without privileges
+test-without-root:
+	@unshare --user --map-user=1000 --map-group=1000 $(MAKE) --no-print-directory test
 
-## charts: test what the Helm charts render; needs the Helm of `make e2e`, which runs this too
+## cluster-privileged: test full disks, power failures, memory limits and locked memory; needs loop devices, FUSE and control groups
+cluster-privileged:
+	@tests/cluster/run.sh --privileged
+	@scripts/test-units.sh metastore --test flags memory_is_locked_with_the_flag
+
+## pages: run the commands of the pages for getting started and for operations
+pages:
+	@scripts/test-pages.sh
+
+## e2e: test the main functions of the operator on a real Kubernetes, which it starts
+e2e:
+	@tests/kubernetes/run.sh $(E2E_CASES)
+
+## charts: test what the Helm charts render; a part of e2e
 charts:
 	@tests/charts/run.sh
 
-## e2e: test the main functions of the operator on a real Kubernetes, which it starts; needs root, and 17 minutes of a core the first time
-e2e:
-	@tests/kubernetes/run.sh tls:: serial::member_crash:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume quorum_recovery:: charts::the_
+## operator: lint and test only the operator's workspace; a part of check and unit
+operator:
+	@scripts/check.sh --operator
+	@scripts/test-units.sh --operator
 
-## e2e-full: like e2e, with all cases
-e2e-full:
-	@tests/kubernetes/run.sh
+### Tier 3: `make soak`, which takes hours and draws new seeds
 
-## circle: like e2e-full, on a Kubernetes that stores its own objects in three members of MetaStore
-circle:
-	@LAB_STORE=metastore tests/kubernetes/run.sh
+## soak: run the lines of tests/soak/list.txt, and write docs/soak.md; SOAK=<pattern> selects some
+soak:
+	@tests/soak/run.sh
 
-## crds: generate crds/, its copy in the operator's chart, docs/*/reference.md and the schema of charts/metastore from operator/crd;
-## `make operator` compares them
-crds:
-	@$(CARGO) run --quiet --manifest-path operator/Cargo.toml --package metastore-crd --example crds
-	@$(CARGO) run --quiet --manifest-path operator/Cargo.toml --package metastore-crd --example reference
-	@rm -rf charts/metastore-operator/files && cp -r crds charts/metastore-operator/files
-
-## manifests: render manifests/ from the operator's chart; `make e2e-full` compares them
-manifests:
-	@scripts/manifests.sh
-
-## coverage: like unit, and measure the line coverage of each crate; fails below 80 % in total
+## coverage: measure the line coverage of the server's unit tests; fails below 80 %
 coverage:
-	@scripts/install-protoc.sh
-	@tests/reference/build.sh >/dev/null
 	@scripts/coverage.sh
-	@$(CARGO) test --package metastore-simulation --locked
+
+## cost: count the instructions per operation; fails at 3 % more than in docs/performance/cost.md
+cost:
+	@benches/cost/run.sh
+
+## cost-update: like cost, and write that page
+cost-update:
+	@benches/cost/run.sh --update
 
 ## conformance: compare MetaStore with a real etcd, for both engines, with one member and three
 conformance:
@@ -103,51 +154,55 @@ conformance:
 conformance-all:
 	@METASTORE_DIFFERENTIAL_SECONDS=300 tests/conformance/run.sh
 
-## pages: run the commands of the pages for getting started and for operations; needs root
-pages:
-	@scripts/test-pages.sh
-
-## apiserver: test kube-apiserver 1.34 and 1.37 on MetaStore (building them takes about 15 minutes, once per machine)
-apiserver:
-	@tests/apiserver/run.sh
-
-## cluster: test crashes, power failures, full disks and snapshot transfers; needs root, loop devices and FUSE
+## cluster: run the cluster tests of both other tiers
 cluster:
 	@tests/cluster/run.sh
 
-## simulate: run clusters with virtual time under ten seeds; SEEDS="--seed 7 --story" repeats one and describes what happened
+## simulate: run the optimised simulation under ten seeds; SEEDS="--seed 7 --story" repeats one and describes what happened
 simulate:
 	@$(CARGO) run --quiet --profile simulation --package metastore-simulation --locked -- --faults $(SEEDS)
 
-## simulations: run clusters with virtual time under 60 seeds, and under new ones for two minutes; uses the program that `make coverage` builds
-simulations:
-	@$(CARGO) run --quiet --package metastore-simulation --locked -- --faults --seeds 1..61 --for 2m
+## apiserver: test kube-apiserver 1.34 and 1.37 on MetaStore
+apiserver:
+	@tests/apiserver/run.sh
 
-## soak: run the long tests, which take hours, and write docs/soak.md
-soak:
-	@tests/soak/run.sh
+## e2e-full: like e2e, with all cases
+e2e-full:
+	@tests/kubernetes/run.sh
+
+## circle: like e2e-full, on a Kubernetes that stores its own objects in three members of MetaStore
+circle:
+	@LAB_STORE=metastore tests/kubernetes/run.sh
+
+## arm64: run the tests of the engine and the raft log for arm64, in qemu
+arm64:
+	@release/test-arm64.sh
+
+## reproduce: compile and pack a release twice, and compare the checksums
+reproduce:
+	@release/reproduce.sh --compile
+
+### Benchmarks
 
 ## bench: measure MetaStore and etcd, with fsync
 bench:
 	@benches/load/run.sh
 
-## bench-kubernetes: measure Kubernetes on MetaStore and on etcd, with 1,000 simulated nodes, and write docs/performance/kubernetes.md
+## bench-kubernetes: measure Kubernetes with 1,000 simulated nodes on both, and write docs/performance/kubernetes.md
 bench-kubernetes:
 	@benches/kubernetes/run.sh
 
-## bench-huge: measure a store of 10 M keys and 50 GB with 8 GiB of memory, for docs/performance.md; needs root and 170 GB of disk
+## bench-huge: measure a store of 10 M keys and 50 GB with 8 GiB of memory; needs root and 170 GB of disk
 bench-huge:
 	@benches/huge/run.sh
 
-## cost: instructions per operation; one that costs 3 % more than docs/performance/cost.md says fails
-cost:
-	@benches/cost/run.sh
+### Releases
 
-## cost-update: as cost, and writes that page
-cost-update:
-	@benches/cost/run.sh --update
+## advisories: check whether dependencies have known vulnerabilities; needs GitHub
+advisories:
+	@scripts/check-licenses.sh advisories
 
-## release: write a release of the last commit to dist/: programs, packages, images and charts, for x86-64 and arm64; without Docker
+## release: write programs, packages, images and charts of the last commit to dist/, for x86-64 and arm64; without Docker
 release:
 	@release/build.sh
 
@@ -155,17 +210,6 @@ release:
 check-release:
 	@release/check.sh
 
-## reproduce: compile and pack a release twice, and compare the checksums
-reproduce:
-	@release/reproduce.sh --compile
-
-## arm64: run the tests of the engine and the raft log for arm64, in qemu
-arm64:
-	@release/test-arm64.sh
-
 ## publish: push the images and charts of dist/ to a registry
 publish:
 	@release/publish.sh
-
-clean:
-	@. scripts/environment.sh && rm -rf "$$CARGO_TARGET_DIR"

@@ -1,11 +1,9 @@
 #!/usr/bin/env bash
 # Checks the workflows of GitHub with actionlint, and their shell commands with shellcheck.
-#   scripts/check-workflows.sh [--build]    with --build, only installs these two
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/go.sh"
 . "$root/scripts/conda.sh"
-[ "${*:---build}" = --build ] || die "usage: check-workflows.sh [--build]"
 cache="$METASTORE_CACHE/release"
 mkdir -p "$cache"
 install_or_build actionlint "$root/release/tools" github.com/rhysd/actionlint actionlint
@@ -15,7 +13,6 @@ if has_conda; then
   PATH="$cache:$PATH"
 fi
 command -v shellcheck >/dev/null || install_packages "checking the workflows" shellcheck
-[ $# -eq 0 ] || exit 0
 
 cd "$root"
 "$cache/actionlint" .github/workflows/*.yaml

@@ -1,21 +1,29 @@
 #!/usr/bin/env bash
-# Checks the formatting of both workspaces, and runs clippy, which must report no warning.
+# Checks the formatting, and runs clippy, which must report no warning:
+#   scripts/check.sh [--operator]    both workspaces, or only that of the operator
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
+. "$root/scripts/packages.sh"
 
 for component in fmt clippy; do
   cargo "$component" --version >/dev/null 2>&1 && continue
   say "cargo $component is not installed; installing it with rustup"
   rustup component add rustfmt clippy >&2 || die "please add it: rustup component add rustfmt clippy"
 done
-"$root/scripts/install-protoc.sh"
 cd "$root"
-cargo fmt --all --check
+clippy() { scripts/cargo.sh clippy "$@" -- -D warnings; }
+
+# `--all-targets` does not include targets with `test = false`, so these are named.
+if [ "${1:-}" != --operator ]; then
+  cargo fmt --all --check
+  cargo fmt --manifest-path fuzz/Cargo.toml --check
+  clippy "${server_packages[@]}" --all-targets
+  clippy "${server_packages[@]}" --test conformance --test cluster --test apiserver --test cost
+  clippy "${simulation_packages[@]}" --package metastore-blocking --all-targets
+fi
 cargo fmt --manifest-path operator/Cargo.toml --all --check
-cargo fmt --manifest-path fuzz/Cargo.toml --check
-# With the simulation, cargo would select the simulated threads for all crates, and not check the others.
-scripts/cargo.sh clippy --workspace --exclude metastore-simulation --all-targets --locked -- -D warnings
-scripts/cargo.sh clippy --package metastore-blocking --package metastore-simulation --all-targets --locked -- -D warnings
-# `--all-targets` does not include targets with `test = false`.
-scripts/cargo.sh clippy --workspace --exclude metastore-simulation --test conformance --test cluster --test apiserver --test cost --locked -- -D warnings
+clippy "${operator_packages[@]}" --all-targets
+clippy "${operator_packages[@]}" --test e2e
+# The program of a release has no failpoints.
+clippy --locked --manifest-path operator/Cargo.toml --package metastore-operator --package metastore-test-features --bins
 echo "the formatting is correct, and clippy reports no warnings"

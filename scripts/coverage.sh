@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests of `make unit` and prints the line coverage of each crate. Fails if a test fails, or if the total coverage is below
+# Runs the unit tests of the server and prints the line coverage of each crate. Fails if a test fails, or if the total coverage is below
 # LEAST per cent. Only the crates of the workspace are compiled for this; dependencies are shared with other builds.
 # Arguments such as `-p metastore-mvcc` select crates; then there is no minimum.
 #   COVERAGE_LINES=<file>   file for the sources with the execution count of each line
@@ -14,10 +14,14 @@ llvm="$(rustc --print target-libdir)/../bin"
 if [ ! -x "$llvm/llvm-cov" ]; then
   say "measuring the coverage needs llvm-tools; installing them with rustup"
   if ! rustup component add llvm-tools >&2; then
-    say "THE COVERAGE IS NOT MEASURED: rustup could not install llvm-tools. The tests run without it"
-    exec "$root/scripts/cargo.sh" test --locked "$@"
+    command -v micromamba >/dev/null || die "measuring the coverage needs llvm-tools, which rustup could not install"
+    version="$(rustc --version --verbose | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
+    llvm="$METASTORE_CACHE/llvm-tools-$version/bin"
+    [ -x "$llvm/llvm-cov" ] || micromamba create --yes --quiet --prefix "${llvm%/*}" --channel conda-forge "llvm-tools=$version" >&2 ||
+      die "measuring the coverage needs llvm-tools, which neither rustup nor micromamba could install"
   fi
 fi
+"$root/tests/reference/build.sh" >/dev/null
 
 counts="$(mktemp -d "${TMPDIR:-/tmp}/metastore-coverage.XXXXXX")"
 trap 'rm -rf "$counts"' EXIT
@@ -45,5 +49,6 @@ report report | awk -v least="$LEAST" '
     close("sort -n")
     reached = all ? 100 - 100 * all_missed / all : 0
     printf "%6.1f %%  of %6d  all\n", reached, all
+    printf "soak: %.1f %% of %d lines\n", reached, all
     if (reached < least) { printf "error: less than %d %%\n", least > "/dev/stderr"; exit 1 }
   }'

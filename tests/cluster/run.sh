@@ -3,6 +3,7 @@
 #   tests/cluster/run.sh [--unprivileged | --privileged] [OPTION...] [FILTER...]
 #   --unprivileged   only the cases that any user can run
 #   --privileged     only those in the module `privileged`, which need root, loop devices, /dev/fuse and control groups
+#   --build          only builds and installs what the cases need
 #   TEST_THREADS     number of cases that run at the same time
 #   METASTORE_SEED   the seed of kills, orders and power cuts
 # Options and filters are those of Rust's test programs; --ignored selects the cases of `make soak`. Each filter must match a case.
@@ -13,12 +14,13 @@ here="$(cd "$(dirname "$0")" && pwd)"
 # mkfs.ext4 is there.
 PATH="$PATH:/usr/sbin:/sbin"
 
-tier=all ignored="" lists="" filters=() selection=() options=()
+tier=all ignored="" lists="" only_builds="" filters=() selection=() options=()
 while [ $# -gt 0 ]; do
   case "$1" in
     --unprivileged | --privileged) [ "$tier" = all ] || die "give only one of --unprivileged and --privileged"; tier="${1#--}" ;;
     --ignored | --include-ignored) ignored="$1" ;;
     --list) lists=yes ;;
+    --build) only_builds=yes ;;
     --exact | --skip=*) selection+=("$1") ;;
     --skip) selection+=("$1" "${2?$1 needs a value}"); shift ;;
     --test-threads | --color | --format | --logfile) options+=("$1" "${2?$1 needs a value}"); shift ;;
@@ -68,6 +70,7 @@ fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
 "$root/tests/reference/build.sh" >&2
 if is_selected upgrade::; then "$root/tests/released/build.sh" >&2; fi
+[ -z "$only_builds" ] || exit 0
 
 # The regular cases wait most of the time; those of `make soak` measure it, or keep the processors busy.
 if [ -z "$ignored" ]; then threads=6; else threads=2; fi

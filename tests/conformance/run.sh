@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Compares MetaStore with a real etcd; arguments are passed to the test program. Needs no privileges.
+#   --build                              only builds and installs what the cases need
 #   METASTORE_TARGETS (rocksdb,memory)   the storage engines
 #   METASTORE_SIZES (1,3)                the numbers of members, for the cases that support both
 #   METASTORE_SEED                       the first seed of generated input
@@ -14,6 +15,7 @@ PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || install_packages "a net
 "$root/tests/reference/build.sh"
 # Also builds the binary, with the same dependencies as the tests below; `cargo build` alone would select other features.
 "$root/scripts/cargo.sh" build "${server_packages[@]}" --test start_and_stop --example lock --example elect --example transfer
+[ "${1:-}" != --build ] || exec "$root/scripts/cargo.sh" test "${server_packages[@]}" --test conformance --no-run
 suite=("$root/scripts/cargo.sh" test "${server_packages[@]}" --test conformance --)
 if [ $# -gt 0 ]; then
   cases="$("${suite[@]}" --list "$@")"

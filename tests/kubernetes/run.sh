@@ -84,7 +84,8 @@ build() {
   programs="$("$here/lab/build.sh" "${more[@]}")"
   released=""
   if is_chosen release_upgrade::; then
-    released="$("$root/tests/released/build.sh" operator)"
+    # The case needs a release that serves only v1alpha1.
+    released="$("$root/tests/released/build.sh" operator 3026a6d)"
     export E2E_RELEASED_CHART="$released/charts/metastore-operator"
   fi
   reference="$("$root/tests/reference/build.sh")"

@@ -2,6 +2,7 @@
 # Runs the long tests one after another. Each line of list.txt has the form "description | command". Writes docs/soak.md with the date,
 # the commit, the duration and the result of each test. The result is in the lines of the output that begin with "soak: ".
 #   SOAK=<pattern>           runs only the matching lines; the report keeps the results of the others
+#   METASTORE_SEED           seed of the random tests; by default a new one
 #   METASTORE_SOAK_SECONDS   duration of tests without an end of their own (600)
 #   METASTORE_SOAK_SEEDS     number of simulated clusters (100000)
 set -uo pipefail
@@ -15,7 +16,11 @@ git diff --quiet HEAD -- . ':!docs/soak.md' || commit="$commit, changed"
 rows="$(mktemp)"
 output="$(mktemp)"
 trap 'rm -f "$rows" "$output"' EXIT
-failed=0
+failed=0 selected=0
+
+# Random tests have fixed seeds everywhere else.
+export METASTORE_SEED="${METASTORE_SEED:-$SRANDOM}"
+export PROPTEST_RNG_SEED="$METASTORE_SEED"
 
 # Keeps the result of an earlier run, if there is one.
 previous_result() { [ ! -f "$report" ] || grep -F "| $1 |" "$report"; }
@@ -26,9 +31,10 @@ while IFS='|' read -r name command; do
     previous_result "$name" >>"$rows"
     continue
   fi
-  say "soak: $name"
+  selected=$((selected + 1))
+  say "soak: $name (METASTORE_SEED=$METASTORE_SEED)"
   started="$(date +%s)"
-  if bash -c "$command" </dev/null >"$output" 2>&1; then result="passed"; else result="FAILED"; failed=1; fi
+  if bash -c "$command" </dev/null >"$output" 2>&1; then result="passed"; else result="FAILED with METASTORE_SEED=$METASTORE_SEED"; failed=1; fi
   seconds="$(($(date +%s) - started))"
   # In the first of these lines, the test program prints the test's name before the result.
   summary="$(sed -n -E 's/^(test [^ ]+ \.\.\. )?soak: //p' "$output" | paste -sd ';' | sed 's/;/; /g; s/|/\//g')"
@@ -37,6 +43,7 @@ while IFS='|' read -r name command; do
   say "$result after $seconds s: $summary"
   echo "| $(date -u +'%Y-%m-%d %H:%M') | $commit | $name | $seconds s | $result${summary:+: $summary} |" >>"$rows"
 done < <(sed -e '/^#/d' -e '/^$/d' "$here/list.txt")
+[ "$selected" -gt 0 ] || die "no line of $here/list.txt matches SOAK=${SOAK:-}"
 
 {
   echo "# Soak"

@@ -28,7 +28,7 @@ mod writer;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 pub use backup::claim;
 pub use cert_manager::CertManager;
@@ -79,4 +79,14 @@ pub fn wait_until<T>(
         );
         sleep(POLL_INTERVAL);
     }
+}
+
+/// Returns the seed of a case: that of `E2E_SEED` or `METASTORE_SEED`, or a fixed one.
+pub fn seed() -> Result<u64> {
+    let seed = match std::env::var("E2E_SEED").or_else(|_| std::env::var("METASTORE_SEED")) {
+        Ok(seed) => seed.parse().context("the seed is no number")?,
+        Err(_) => 1,
+    };
+    eprintln!("E2E_SEED={seed}");
+    Ok(seed)
 }

@@ -12,12 +12,14 @@ use metastore_history::{History, Registers, Shape, check};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
 use tonic::Status;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::cluster::Cluster;
 use crate::kubectl::node_address;
-use crate::{SHORT_TIMEOUT, has_time_limits};
+use crate::{SHORT_TIMEOUT, has_time_limits, seed};
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -225,7 +227,9 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
 
 async fn run_clients(to: &Endpoint, stop: &AtomicBool) -> Result<Responses> {
     let members = (0..CONNECTIONS).map(|_| KvClient::new(to.connect_lazy()));
-    let registers = Registers::start("registers/", &members.collect::<Vec<_>>(), REGISTERS);
+    let members: Vec<_> = members.collect();
+    let mut random = StdRng::seed_from_u64(seed()?);
+    let registers = Registers::start_with("registers/", &members, REGISTERS, &mut random);
     let mut responses = write(to, stop).await;
     responses.history = registers.finish().await?;
     Ok(responses)

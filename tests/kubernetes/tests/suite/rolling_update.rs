@@ -2,7 +2,7 @@
 //! members.
 
 use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, apply, kubectl, next_version, wait, wait_until};
+use metastore_kubernetes_tests::{Cluster, apply, kubectl, next_version, seed, wait, wait_until};
 use serde_json::json;
 
 use crate::TIMEOUT;
@@ -140,16 +140,6 @@ fn a_supervised_rollout_updates_the_leader_after_approval() -> Result<()> {
         "{leader} was not restarted"
     );
     Ok(())
-}
-
-/// Returns the seed of a case: that of `E2E_SEED` or `METASTORE_SEED`, or a fixed one.
-fn seed() -> Result<u64> {
-    let seed = match std::env::var("E2E_SEED").or_else(|_| std::env::var("METASTORE_SEED")) {
-        Ok(seed) => seed.parse().context("the seed is no number")?,
-        Err(_) => 1,
-    };
-    eprintln!("E2E_SEED={seed}");
-    Ok(seed)
 }
 
 #[test]

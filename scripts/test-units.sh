@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Runs the tests that `cargo test` finds:
+#   scripts/test-units.sh                          those of both workspaces
+#   scripts/test-units.sh CRATE [ARGUMENT...]      those of one crate, such as mvcc or plan; the arguments are for `cargo test`
+#   scripts/test-units.sh --operator               those of the operator's workspace
+set -euo pipefail
+. "$(dirname "$0")/environment.sh"
+. "$root/scripts/packages.sh"
+cd "$root"
+
+main() {
+  case "${1:-}" in
+    "")
+      tests/reference/build.sh >/dev/null
+      scripts/cargo.sh test "${server_packages[@]}"
+      scripts/cargo.sh test "${simulation_packages[@]}"
+      test_operator
+      ;;
+    --operator) test_operator ;;
+    *) test_crate "$@" ;;
+  esac
+}
+
+test_operator() {
+  diff --recursive --no-dereference crds charts/metastore-operator/files || die "the chart has other CRDs: run \`make crds\`"
+  scripts/cargo.sh test "${operator_packages[@]}"
+}
+
+test_crate() {
+  local workspace crates package all=()
+  for workspace in . operator; do
+    crates="$(cargo tree --locked --manifest-path "$workspace/Cargo.toml" --workspace --depth 0 --prefix none | cut -d' ' -f1 | grep .)"
+    all+=("${crates//$'\n'/ }")
+    package="$(grep -m 1 -xF -e "$1" -e "metastore-${1//_/-}" <<<"$crates")" || continue
+    # These tests start a real etcd.
+    case "$package" in metastore | metastore-harness) tests/reference/build.sh >/dev/null ;; esac
+    exec scripts/cargo.sh test --locked --manifest-path "$workspace/Cargo.toml" --package "$package" \
+      --package metastore-test-features "${@:2}"
+  done
+  die "there is no crate $1, but these: ${all[*]}"
+}
+
+main "$@"
