@@ -23,7 +23,6 @@ if [ "${1:-}" != --operator ]; then
 fi
 cargo fmt --manifest-path operator/Cargo.toml --all --check
 clippy "${operator_packages[@]}" --all-targets
-clippy "${operator_packages[@]}" --test e2e
-# The program of a release has no failpoints.
-clippy --locked --manifest-path operator/Cargo.toml --package metastore-operator --package metastore-test-features --bins
+# Without failpoints, like the program of a release.
+clippy --locked --manifest-path operator/Cargo.toml --workspace --bins --test e2e
 echo "the formatting is correct, and clippy reports no warnings"
