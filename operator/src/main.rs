@@ -51,7 +51,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Options of the allocator: it returns free memory immediately. After a start the operator needs much less than while it
 /// reads all objects and connects to all members, and the buffers of idle connections are mostly unused.
 #[allow(unsafe_code, reason = "the allocator reads a symbol of this name")]
-#[unsafe(export_name = "_rjem_malloc_conf")]
+#[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_OPTIONS: &u8 = &b"narenas:1,dirty_decay_ms:0,muzzy_decay_ms:0\0"[0];
 
 #[tokio::main]
@@ -63,4 +63,21 @@ async fn main() -> anyhow::Result<()> {
         .with_writer(std::io::stderr)
         .init();
     controller::run_operator(arguments).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    /// The name of the symbol depends on the features of jemalloc, which ignores a symbol of another name.
+    #[test]
+    fn the_allocator_reads_its_options() -> anyhow::Result<()> {
+        let output = Command::new(std::env::current_exe()?)
+            .arg("--list")
+            .env("MALLOC_CONF", "confirm_conf:true")
+            .output()?;
+        let report = String::from_utf8_lossy(&output.stderr);
+        assert!(report.contains("Set conf value: narenas:1"), "{report}");
+        Ok(())
+    }
 }
