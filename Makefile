@@ -49,7 +49,7 @@ build-tests:
 
 ## unit: run the unit tests of both workspaces; CRATE=mvcc selects one crate, ARGS are for `cargo test`
 unit:
-	@scripts/test-units.sh $(CRATE) $(ARGS)
+	@scripts/test-units.sh "$(CRATE)" $(ARGS)
 
 ## simulations: run clusters with faults in virtual time, under 60 fixed seeds
 simulations:
@@ -150,9 +150,9 @@ cost-update:
 conformance:
 	@tests/conformance/run.sh
 
-## conformance-all: like conformance, with more generated calls
+## conformance-all: like conformance, with more generated calls and the slow cases
 conformance-all:
-	@METASTORE_DIFFERENTIAL_SECONDS=300 tests/conformance/run.sh
+	@METASTORE_DIFFERENTIAL_SECONDS=300 tests/conformance/run.sh --include-ignored
 
 ## cluster: run the cluster tests of both other tiers
 cluster:

@@ -21,6 +21,8 @@ fi
 
 CARGO_FUZZ_VERSION=0.13.2
 scripts/install-build-tools.sh
+# Afterwards the times of the sources no longer move backwards.
+scripts/select-checkout.sh >/dev/null
 if [ "$(cargo fuzz --version 2>/dev/null)" != "cargo-fuzz $CARGO_FUZZ_VERSION" ]; then
   say "installing cargo-fuzz"
   cargo install --quiet --locked --version "$CARGO_FUZZ_VERSION" cargo-fuzz >&2

@@ -5,6 +5,14 @@ set -euo pipefail
 . "$root/scripts/packages.sh"
 cd "$root"
 
+# What needs root comes before the long compilation.
+scripts/install-build-tools.sh
+scripts/install-protoc.sh
+command -v strace >/dev/null || install_packages "the cluster tests" strace
+PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || install_packages "a network namespace" iproute2
+unshare --user --map-root-user --mount true ||
+  die "the tests of full disks and of DNS need user namespaces; on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
+
 tests/reference/build.sh >/dev/null
 scripts/cargo.sh test "${server_packages[@]}" --no-run
 # One command compiles both suites side by side.

@@ -3,7 +3,8 @@
 #
 # All checkouts share the target directory, and a new clone compiles only what differs. For this cargo must see the same path, so
 # it reads the checkout through a link. It compares modification times instead of contents, so after a change of checkouts a file
-# gets the time that it had in the previous one if its content is the same, and the current time if not.
+# gets the time that it had in the previous one if its content is the same, and the current time if not. A time moves backwards only
+# in a new clone, because another target directory would take the file for unchanged.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 
@@ -32,9 +33,15 @@ if [ "$recorded" != "$(identify "$root")" ]; then
   # A file may have been edited during the last build.
   if [ "$recorded" = "$(identify "$previous")" ]; then list_sources "$previous" >"$link.sources"; fi
   rm -f "$link.identity"
-  touch "$link.sources"
-  awk -F '\t' 'FILENAME == ARGV[1] { time[$2, $3] = "@" $1; next } { print (($2, $3) in time ? time[$2, $3] : "now"), $3 }' \
-    "$link.sources" <(list_sources "$root") |
+  touch "$link.sources" "$link.known"
+  is_new=1
+  if grep -qxF "$(identify "$root")" "$link.known" || [ -e "$root/target" ] || [ -e "$root/operator/target" ]; then is_new=0; fi
+  [ "$is_new" -eq 0 ] || identify "$root" >>"$link.known"
+  awk -F '\t' -v is_new="$is_new" '
+    FILENAME == ARGV[1] { time[$2, $3] = $1; next }
+    !(($2, $3) in time) { print "now", $3; next }
+    is_new || time[$2, $3] > $1 { print "@" time[$2, $3], $3 }
+  ' "$link.sources" <(list_sources "$root") |
     while read -r time path; do touch --no-create --date="$time" "$root/$path"; done
   ln -sfn "$root" "$link"
   identify "$root" >"$link.identity"

@@ -137,7 +137,7 @@ case="no cargo-deny, and it cannot be installed"; machine no-deny; stub cargo 'e
 run $licenses
 expect code "$code" 1; expect said "$said" "*cargo could not install cargo-deny"
 
-# clone NAME FILE=CONTENT...: creates a checkout whose files have an old time, and selects it for the target directory.
+# clone NAME FILE=CONTENT...: creates a checkout, and selects it for the target directory.
 clone() {
   local file
   rm -rf "${scratch:?}/$1"
@@ -145,13 +145,13 @@ clone() {
   cp "$root"/scripts/{environment,select-checkout}.sh "$scratch/$1/scripts/"
   for file in "${@:2}"; do
     echo "${file#*=}" >"$scratch/$1/${file%=*}"
-    touch --date=@1000 "$scratch/$1/${file%=*}"
   done
-  link="$(CARGO_TARGET_DIR="$scratch/target" "$scratch/$1/scripts/select-checkout.sh")"
+  select_checkout "$1"
 }
+select_checkout() { link="$(CARGO_TARGET_DIR="$scratch/target" "$scratch/$1/scripts/select-checkout.sh")"; }
 # modified: prints the sources that cargo would compile again.
 modified() { find "$link/" -maxdepth 1 -name '*.rs' -newer "$scratch/built" -printf '%f\n' | sort | paste -sd ' '; }
-# The times of files are coarser than the duration of a case.
+# build: pretends that cargo has compiled the selected checkout long ago.
 build() { find "$link/" -name '*.rs' -exec touch --date=@2000 {} +; touch --date=@3000 "$scratch/built"; }
 
 case="another clone"; clone first a.rs=1 "b c.rs=1" d.rs=1; build
@@ -162,9 +162,13 @@ case="a clone after an edit during the last build"; build; echo 2 >"$link/a.rs"
 clone third a.rs=1 d.rs=1
 expect modified "$(modified)" "a.rs"
 
-case="a clone in the place of the previous one"; build; CARGO_TARGET_DIR="$scratch/target" "$scratch/third/scripts/select-checkout.sh" >/dev/null
+case="a clone in the place of the previous one"; build; select_checkout third
 mv "$scratch/third" "$scratch/deleted"; clone third a.rs=1 d.rs=2
 expect modified "$(modified)" "d.rs"
+
+case="a known checkout that has received the content of the previous one"; build; echo 2 >"$scratch/first/d.rs"
+select_checkout first
+expect modified "$(modified)" "b c.rs d.rs"
 
 case="this machine"
 expect "its own id" "$(id -u)" "$(stat -c %u /proc/self)"

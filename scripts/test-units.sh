@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Runs the tests that `cargo test` finds:
-#   scripts/test-units.sh                          those of both workspaces
-#   scripts/test-units.sh CRATE [ARGUMENT...]      those of one crate, such as mvcc or plan; the arguments are for `cargo test`
-#   scripts/test-units.sh --operator               those of the operator's workspace
+#   scripts/test-units.sh ["" ARGUMENT...]      those of both workspaces; the arguments are for `cargo test`
+#   scripts/test-units.sh CRATE [ARGUMENT...]   those of one crate, such as mvcc or plan
+#   scripts/test-units.sh --operator            those of the operator's workspace
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/packages.sh"
@@ -12,9 +12,9 @@ main() {
   case "${1:-}" in
     "")
       tests/reference/build.sh >/dev/null
-      scripts/cargo.sh test "${server_packages[@]}"
-      scripts/cargo.sh test "${simulation_packages[@]}"
-      test_operator
+      scripts/cargo.sh test "${server_packages[@]}" "${@:2}"
+      scripts/cargo.sh test "${simulation_packages[@]}" "${@:2}"
+      test_operator "${@:2}"
       ;;
     --operator) test_operator ;;
     *) test_crate "$@" ;;
@@ -23,7 +23,7 @@ main() {
 
 test_operator() {
   diff --recursive --no-dereference crds charts/metastore-operator/files || die "the chart has other CRDs: run \`make crds\`"
-  scripts/cargo.sh test "${operator_packages[@]}"
+  scripts/cargo.sh test "${operator_packages[@]}" "$@"
 }
 
 test_crate() {

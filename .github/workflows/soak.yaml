@@ -14,7 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         # Each selects lines of tests/soak/list.txt. scripts/check-workflows.sh checks that they exist.
-        soak: [line coverage, instructions per operation, both engines, previous release, new seeds]
+        soak: [line coverage, instructions per operation, both engines, previous release, new seeds, limits of real time]
     uses: ./.github/workflows/run.yaml
     with:
       command: SOAK='${{ matrix.soak }}' make soak

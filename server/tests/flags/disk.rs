@@ -117,7 +117,8 @@ fn memory_is_locked_with_the_flag() -> Result<()> {
             member.launch()?;
             if member.ready().await.is_err() {
                 // Without permission to lock so much memory, the member reports an error and does not start.
-                ensure!(is_locked, "{}", member.process()?.tail(10));
+                let must_start = !is_locked || rustix::process::geteuid().is_root();
+                ensure!(!must_start, "{}", member.process()?.tail(10));
                 ensure!(member.process()?.tail(20).contains("failed to mlock"));
                 continue;
             }

@@ -93,7 +93,7 @@ impl Lock {
     }
 }
 
-/// Lets the leader hang in each round. Returns the number of locks that were held until the end of their round.
+/// Lets the leader hang in each round. Returns the number of rounds in which all locks were held until the end.
 async fn hold_locks() -> Result<usize> {
     let spec = Spec::new(Target::MetaStore(Engine::Memory), 3);
     let mut cluster = Cluster::start(&spec).await?;
@@ -120,24 +120,21 @@ async fn hold_locks() -> Result<usize> {
             anyhow::Ok(())
         };
         let (results, ()) = tokio::try_join!(try_join_all(holders), fault)?;
-        held += results.into_iter().filter(|is_held| *is_held).count();
+        held += usize::from(results.into_iter().all(|is_held| is_held));
     }
     Ok(held)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewed_locks_survive_a_leader_that_hangs_and_resumes() -> Result<()> {
-    ensure!(
-        hold_locks().await? > 0,
-        "all locks of all rounds have expired"
-    );
+    ensure!(hold_locks().await? > 0, "locks have expired in all rounds");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "limits real time: make soak"]
 async fn soak_timing_all_locks_are_renewed_in_time_while_the_leader_hangs() -> Result<()> {
-    let (held, all) = (hold_locks().await?, ROUNDS * LOCKS);
-    ensure!(held == all, "{held} of {all} locks are held");
+    let held = hold_locks().await?;
+    ensure!(held == ROUNDS, "only {held} rounds kept all locks");
     Ok(())
 }
