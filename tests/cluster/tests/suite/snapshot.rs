@@ -21,6 +21,8 @@ pub(crate) const INSTALLED: &str = "installing a received snapshot";
 pub(crate) const SENT: &str = "\"msg\":\"sending a snapshot\"";
 /// The time for 64 KiB, so slow that the test can interrupt a transfer.
 const PACE: Duration = Duration::from_millis(2);
+/// Longer than the leader offers the same state to a member that it cannot reach.
+const MAX_STATE_REUSE_AGE: Duration = Duration::from_secs(11);
 /// The pause of writers that have filled the log, and only continue during a transfer.
 pub(crate) const SLOW_WRITES: Duration = Duration::from_millis(50);
 
@@ -150,10 +152,16 @@ async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration
     let load = Load::start("cut", &urls(&proxied.cluster)[..2], &heavy_writes())?;
     let load_started = Instant::now();
     proxied.leave_behind(&load, 5_000).await?;
-    load.set_pause(pause);
+    let loaded = Instant::now();
+    // Until a transfer has begun, a purge can pass its state, and the leader then sends another one. So the writers add
+    // less than the retained log for as long as the leader reuses a state.
+    load.set_pause(Duration::from_secs(2));
+    tokio::time::sleep(MAX_STATE_REUSE_AGE).await;
     let before = proxied.proxy.forwarded();
     let restarted = Instant::now();
     proxied.cluster.member(THIRD).launch()?;
+    proxied.wait_for_transfer(before, MIB).await?;
+    load.set_pause(pause);
     proxied.wait_for_transfer(before, 20 * MIB).await?;
     proxied.proxy.cut();
     proxied.cluster.member(THIRD).ready().await?;
@@ -167,7 +175,7 @@ async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration
     load.progress(100, WAIT).await?;
     let writes = finish_and_verify(proxied, load).await?;
     Ok((
-        writes.quantile(0.99, load_started, restarted),
+        writes.quantile(0.99, load_started, loaded),
         writes.quantile(0.99, restarted, ended),
     ))
 }
