@@ -147,9 +147,10 @@ async fn forward(
             // A new pace ends the pause.
             let _ = tokio::time::timeout(pause, pace.changed()).await;
         }
-        let written = match is_to_member {
-            true => server.write_all(&to_member[..bytes]).await,
-            false => client.write_all(&to_client[..bytes]).await,
+        let written = if is_to_member {
+            server.write_all(&to_member[..bytes]).await
+        } else {
+            client.write_all(&to_client[..bytes]).await
         };
         if written.is_err() {
             return;

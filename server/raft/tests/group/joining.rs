@@ -71,12 +71,12 @@ async fn both_vote(members: &[Member]) {
     .await;
 }
 
-/// If its vote counted as soon as the table contains it, no put would be acknowledged before it has caught up.
 #[tokio::test(flavor = "multi_thread")]
-async fn puts_do_not_wait_for_a_slow_new_member() {
+async fn no_put_is_lost_while_a_slow_member_joins() {
     write_while_a_slow_member_joins().await;
 }
 
+/// If its vote counted as soon as the table contains it, no put would be acknowledged before it has caught up.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "limits real time: make soak"]
 async fn soak_puts_are_fast_while_a_slow_new_member_joins() {

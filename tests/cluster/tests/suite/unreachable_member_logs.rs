@@ -95,9 +95,12 @@ async fn check_logs(flags: &[&str], allows_stalls: bool) -> Result<()> {
                 .await?
                 .split_off(line_counts);
             if allows_stalls {
-                lines.retain(|line| match is_status(line) {
-                    true => line.contains(id),
-                    false => !STALLS.iter().any(|stall| line.contains(stall)),
+                lines.retain(|line| {
+                    if is_status(line) {
+                        line.contains(id)
+                    } else {
+                        !STALLS.iter().any(|stall| line.contains(stall))
+                    }
                 });
                 // The follower can miss another probe after its return.
                 let active = lines.iter().position(|line| line.contains(ACTIVE));
