@@ -7,6 +7,8 @@ set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/packages.sh"
 cd "$root"
+# Many tests wait for members, so one thread for each core would leave a small machine idle.
+if [ "$(nproc)" -lt 4 ]; then export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"; fi
 
 main() {
   case "${1:-}" in
@@ -34,10 +36,19 @@ test_crate() {
     package="$(grep -m 1 -xF -e "$1" -e "metastore-${1//_/-}" <<<"$crates")" || continue
     # These tests start a real etcd.
     case "$package" in metastore | metastore-harness) tests/reference/build.sh >/dev/null ;; esac
-    exec scripts/cargo.sh test --locked --manifest-path "$workspace/Cargo.toml" --package "$package" \
+    require_tests scripts/cargo.sh test --locked --manifest-path "$workspace/Cargo.toml" --package "$package" \
       --package metastore-test-features "${@:2}"
+    return
   done
   die "there is no crate $1, but these: ${all[*]}"
+}
+
+# require_tests COMMAND...: runs tests, and fails if their filter matches none. cargo accepts such a filter.
+require_tests() {
+  output="$(mktemp)"
+  trap 'rm -f "$output"' EXIT
+  "$@" | tee "$output"
+  if grep -q '^test result' "$output" && ! grep -q '^test result: .* [1-9][0-9]* passed' "$output"; then die "no test has run"; fi
 }
 
 main "$@"
