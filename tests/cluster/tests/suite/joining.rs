@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{lazy_clients, put, retry};
-use metastore_cluster_tests::faults::leader;
+use metastore_cluster_tests::faults::{leader, transfer_leadership};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::proxy::Proxy;
 use metastore_cluster_tests::verify::verify_writes;
@@ -74,8 +74,8 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
         cluster.member(index).ready().await?;
     }
     let mut membership = ChangingCluster::new(cluster, NEW);
-    let leader_index = leader(&membership.cluster).await?;
-    let (dead, removed) = ((leader_index + 1) % 3, (leader_index + 2) % 3);
+    let dead = leader(&membership.cluster).await?;
+    let (leader_index, removed) = ((dead + 1) % 3, (dead + 2) % 3);
     let url = membership.url(leader_index);
     // The new member does not receive this value, and then lacks more entries than a member that gets a vote may
     // lack.
@@ -85,6 +85,9 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
     for _ in 0..200 {
         kv.put(put("small", "value")).await?;
     }
+    // A member also gets a vote if it has all entries that the leader's log had two election timeouts ago. A new leader
+    // remembers no log without the large value.
+    transfer_leadership(&membership.cluster, leader_index).await?;
     let options = LoadOptions {
         writers: 4,
         pause: Duration::from_millis(5),
