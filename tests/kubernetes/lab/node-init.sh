@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The first process in the namespaces of the lab's node. Creates the directories and settings that its daemons need, and then
 # becomes the init process. Its changes are not visible outside the node.
+#   node-init.sh LAB [DIRECTORY...]    the directories remain accessible in the node
 set -euo pipefail
 lab="$1"
 
@@ -22,8 +23,16 @@ setting kernel/panic_on_oops 1
 setting kernel/keys/root_maxkeys 1000000
 setting kernel/keys/root_maxbytes 25000000
 
-mount --bind "$lab/var" /var
+# The node has its own /var, which would hide a home directory such as /var/lib/jenkins.
+for directory in "$@"; do
+  directory="$(realpath --canonicalize-missing "$directory")"
+  if [[ -d "$directory" && "$directory" == /var/* ]]; then
+    mkdir -p "$lab$directory"
+    mount --bind "$directory" "$lab$directory"
+  fi
+done
 mount --bind "$lab/run" /run
+mount --rbind "$lab/var" /var
 # Mounts must propagate to containers. A shared tree cannot be moved, so this is the last step.
 mount --make-rshared /
 hostname lab

@@ -77,9 +77,12 @@ check_kernel() {
 make_node() {
   cp "$programs/init" "$LAB/run/init"
   setsid unshare --mount --pid --net --ipc --uts --fork --kill-child=KILL --mount-proc --propagation private \
-    bash "$here/node-init.sh" "$LAB" >"$LAB/log/init.log" 2>&1 </dev/null &
+    bash "$here/node-init.sh" "$LAB" "$METASTORE_CACHE" "$CARGO_TARGET_DIR" "$root" "${TMPDIR:-/tmp}" \
+    >"$LAB/log/init.log" 2>&1 </dev/null &
   local unshare=$!
-  wait_for "the node's namespaces" test -e "$LAB/run/ready"
+  is_ready_or_gone() { [ -e "$LAB/run/ready" ] || [ ! -d "/proc/$unshare" ]; }
+  wait_for "the node's namespaces" is_ready_or_gone
+  [ -e "$LAB/run/ready" ] || die "the node could not be created: $(cat "$LAB/log/init.log")"
   tr -d ' ' <"/proc/$unshare/task/$unshare/children" >"$LAB/init.pid"
   readlink "/proc/$(cat "$LAB/init.pid")/ns/pid" >"$LAB/init.namespace"
 
