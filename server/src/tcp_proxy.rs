@@ -163,6 +163,7 @@ pub async fn dial(address: &str) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
 
     use super::*;
 
@@ -209,14 +210,14 @@ mod tests {
                 let _ = tokio::io::copy(&mut reader, &mut writer).await;
             }
         };
-        let (unreachable, reachable) = (listen().await, listen().await);
-        let port = |listener: &TcpListener| listener.local_addr().expect("bound").port();
+        // The socket reserves its port, and refuses connections until it listens.
+        let unreachable = TcpSocket::new_v4().expect("a socket");
+        unreachable.bind(([127, 0, 0, 1], 0).into()).expect("bound");
+        let reachable = listen().await;
         let endpoints = vec![
-            endpoint(port(&unreachable), 0, 0),
-            endpoint(port(&reachable), 1, 0),
+            endpoint(unreachable.local_addr().expect("bound").port(), 0, 0),
+            endpoint(reachable.local_addr().expect("bound").port(), 1, 0),
         ];
-        let address = unreachable.local_addr().expect("bound");
-        drop(unreachable);
         tokio::spawn(echo(reachable));
         let proxy = TcpProxy::new(endpoints, Duration::from_millis(20));
         let proxy_listener = listen().await;
@@ -229,7 +230,7 @@ mod tests {
         client.read_exact(&mut response).await.expect("an answer");
         assert_eq!(&response, b"hello");
         assert!(!proxy.remotes[0].active.load(Ordering::Relaxed));
-        let _restored = TcpListener::bind(address).await.expect("bound again");
+        let _restored = unreachable.listen(1).expect("listening");
         while !proxy.remotes[0].active.load(Ordering::Relaxed) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

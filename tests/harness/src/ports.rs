@@ -4,11 +4,13 @@
 //! listens. A lock file reserves a port until the [`Port`] is dropped.
 
 use std::fs::{self, File, Permissions};
-use std::net::TcpListener;
+use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use anyhow::{Context, Result, bail};
+use tokio::net::TcpSocket;
 
 const FIRST: u16 = 12_000;
 const COUNT: u16 = 18_000;
@@ -38,7 +40,7 @@ impl Port {
             // The file of another user cannot be written, but it can be locked.
             let lock = File::create(&path).or_else(|_| File::open(&path));
             let lock = lock.context("a port's lock file")?;
-            if lock.try_lock().is_ok() && TcpListener::bind(("127.0.0.1", number)).is_ok() {
+            if lock.try_lock().is_ok() && probe(number).is_ok() {
                 return Ok(Self {
                     number,
                     _lock: lock,
@@ -51,5 +53,33 @@ impl Port {
     /// Returns the port number.
     pub fn number(&self) -> u16 {
         self.number
+    }
+}
+
+/// Binds a socket to the port, which fails if a process listens there.
+///
+/// A child process that another thread is starting holds a copy of the socket until it executes its program. The socket
+/// does not listen, so that this copy cannot keep a listener from the port.
+fn probe(number: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, number).into())?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_detects_a_listener_and_does_not_prevent_one() -> Result<()> {
+        let port = Port::reserve()?;
+        let _inherited = probe(port.number())?;
+        let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.number()))?;
+        let error = probe(port.number()).expect_err("a process listens");
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
+        Ok(())
     }
 }
