@@ -23,6 +23,7 @@ use metastore_raft::{StateDirectory, free_bytes, initial_log};
 use metastore_state_machine::exported_state::{AuthState, InitialCluster, put_initial_cluster};
 
 use crate::directory::{self, DataDirectory, Location};
+use crate::file_lock::FileLock;
 use crate::identity::Identity;
 
 /// The subdirectory in which a data directory is built.
@@ -273,7 +274,7 @@ struct DirectoryClaim {
     /// Whether the directory was created by this process.
     is_created: bool,
     /// Locked while the file is open.
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl DirectoryClaim {
@@ -283,10 +284,10 @@ impl DirectoryClaim {
         if is_created {
             directory::create_private_dir(directory)?;
         }
-        let lock =
+        let file =
             File::open(directory).with_context(|| format!("open {}", directory.display()))?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self {
+        match FileLock::exclusive(file) {
+            Ok(lock) => Ok(Self {
                 directory: directory.to_owned(),
                 is_created,
                 _lock: lock,

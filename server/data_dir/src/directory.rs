@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 use metastore_engine::{Kind, parent_directory};
 use metastore_transport::go_errors;
 
+use crate::file_lock::FileLock;
 use crate::{builder, etcd, identity};
 use marker::{FORMAT, MARKER, Marker, read_marker, read_matching};
 
@@ -51,7 +52,7 @@ pub struct DataDirectory {
     /// The marker file at the start.
     marker: Marker,
     /// Locked while the file is open.
-    _lock: File,
+    _lock: FileLock,
 }
 
 /// Why a data directory cannot be used.
@@ -368,7 +369,7 @@ pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
         .map_err(failure("open", &probe))
 }
 
-fn lock(member: &Path) -> Result<File, Error> {
+fn lock(member: &Path) -> Result<FileLock, Error> {
     let path = member.join(LOCK);
     let file = OpenOptions::new()
         .write(true)
@@ -377,8 +378,8 @@ fn lock(member: &Path) -> Result<File, Error> {
         .mode(0o600)
         .open(&path)
         .map_err(failure("open", &path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
+    match FileLock::exclusive(file) {
+        Ok(lock) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(Error::InUse(member.to_owned())),
         Err(TryLockError::Error(error)) => Err(failure("lock", &path)(error)),
     }

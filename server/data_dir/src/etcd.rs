@@ -26,6 +26,7 @@ use anyhow::{Context, bail, ensure};
 use metastore_engine::replace_file;
 
 use crate::directory::{DataDirectory, Location, names};
+use crate::file_lock::FileLock;
 use fingerprint::EtcdFingerprint;
 use import::EtcdState;
 pub use import::{ImportProgress, ImportedEtcd};
@@ -43,7 +44,7 @@ pub struct EtcdDirectory {
     location: Location,
     is_imported: bool,
     /// Locked while the file is open. None if etcd's files have been deleted after the import.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 /// Where etcd's files are.
@@ -151,14 +152,14 @@ impl EtcdFiles {
     }
 
     /// Locks the database as etcd does, but shared. Returns none if there is no database.
-    fn lock(&self) -> anyhow::Result<Option<File>> {
+    fn lock(&self) -> anyhow::Result<Option<FileLock>> {
         let path = self.database();
         let file = match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file.with_context(|| format!("open {}", path.display()))?,
         };
-        match file.try_lock_shared() {
-            Ok(()) => Ok(Some(file)),
+        match FileLock::shared(file) {
+            Ok(lock) => Ok(Some(lock)),
             Err(TryLockError::WouldBlock) => {
                 bail!("etcd is running on {}: stop it first", path.display())
             }

@@ -8,6 +8,7 @@ mod builder;
 pub mod change_archive;
 mod directory;
 pub mod etcd;
+mod file_lock;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod identity;
