@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use metastore_conformance::coverage::Coverage;
 use metastore_conformance::differential::{
     Bug, ERRORS, Outcome, REQUESTS, Tamper::Requests, Tamper::Responses, covered, require_equal,
@@ -22,6 +23,8 @@ const STEPS: usize = 1200;
 /// The number of seeds of a target, and the limit of further ones until all fields and errors have occurred.
 const MIN_RUNS: u64 = 2;
 const MAX_RUNS: u64 = 8;
+/// A run mostly waits for its members, and the runs of all bugs in sequence would outlast the other cases.
+const CONCURRENT_BUGS: usize = 3;
 
 /// Returns the time for which further seeds are tried; none by default.
 fn duration() -> Result<Duration> {
@@ -344,17 +347,21 @@ fn injected_bugs_are_detected() -> Result<()> {
         // Without a bug there must be no difference.
         let outcome_without_bug = run(Target::Etcd, 1, seed, 3 * STEPS, &coverage, None).await?;
         require_equal(outcome_without_bug, Target::Etcd, seed)?;
-        let mut undetected = Vec::new();
-        for bug in request_bugs_of_reads_and_writes()
+        let bugs = request_bugs_of_reads_and_writes()
             .into_iter()
             .chain(request_bugs_of_other_calls())
             .chain(response_bugs_of_reads_and_writes())
-            .chain(response_bugs_of_other_calls())
-        {
+            .chain(response_bugs_of_other_calls());
+        let inject = async |bug: Bug| {
             let outcome = run(Target::Etcd, 1, seed, 3 * STEPS, &coverage, Some(&bug)).await?;
+            anyhow::Ok((bug.name, outcome))
+        };
+        let mut outcomes = stream::iter(bugs).map(inject).buffered(CONCURRENT_BUGS);
+        let mut undetected = Vec::new();
+        while let Some((name, outcome)) = outcomes.try_next().await? {
             match outcome {
-                Outcome::Equal => undetected.push(bug.name),
-                Outcome::Different(_) => eprintln!("caught: {}", bug.name),
+                Outcome::Equal => undetected.push(name),
+                Outcome::Different(_) => eprintln!("caught: {name}"),
             }
         }
         ensure!(
