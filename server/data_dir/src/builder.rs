@@ -273,7 +273,6 @@ struct DirectoryClaim {
     directory: PathBuf,
     /// Whether the directory was created by this process.
     is_created: bool,
-    /// Locked while the file is open.
     _lock: FileLock,
 }
 

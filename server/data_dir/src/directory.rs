@@ -51,7 +51,6 @@ pub struct DataDirectory {
     member: PathBuf,
     /// The marker file at the start.
     marker: Marker,
-    /// Locked while the file is open.
     _lock: FileLock,
 }
 

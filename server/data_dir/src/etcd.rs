@@ -43,7 +43,7 @@ pub struct EtcdDirectory {
     files: EtcdFiles,
     location: Location,
     is_imported: bool,
-    /// Locked while the file is open. None if etcd's files have been deleted after the import.
+    /// None if etcd's files have been deleted after the import.
     _lock: Option<FileLock>,
 }
 
