@@ -1,4 +1,4 @@
-//! Output and exit codes of the program. Expected messages are those of etcd 3.7.4 for the same arguments.
+//! Output and exit codes of the program. Expected messages are those of etcd 3.7.5 for the same arguments.
 
 use std::fs;
 use std::net::TcpListener;
@@ -100,7 +100,7 @@ fn the_version_is_printed_with_that_of_etcd() {
             output
                 .stdout
                 .lines()
-                .any(|line| line == "etcd Version: 3.7.4"),
+                .any(|line| line == "etcd Version: 3.7.5"),
             "{}",
             output.stdout
         );

@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn the_cluster_version_has_no_patch() {
         let versions = Versions {
-            server: "3.7.4".into(),
+            server: "3.7.5".into(),
             metastore: "0.1.0".into(),
         };
         assert_eq!(versions.cluster_version(), "3.7.0");
@@ -72,7 +72,7 @@ mod tests {
             assert_eq!(read(text), None, "{text}");
         }
         let previous_minor = |text| Version::read(text).and_then(Version::previous_minor);
-        assert_eq!(previous_minor("3.7.4"), Version::read("3.6.0"));
+        assert_eq!(previous_minor("3.7.5"), Version::read("3.6.0"));
         assert_eq!(previous_minor("4.0.0"), None);
     }
 }

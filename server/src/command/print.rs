@@ -228,7 +228,7 @@ pub(super) fn size(bytes: u64) -> String {
 mod tests {
     use super::*;
 
-    /// The output of etcdutl 3.7.4 for a file with these numbers.
+    /// The output of etcdutl 3.7.5 for a file with these numbers.
     #[test]
     fn a_status_is_printed_as_in_etcdutl() {
         let status = Status {

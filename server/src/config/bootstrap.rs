@@ -311,7 +311,7 @@ mod tests {
         assert_eq!(compare("http://[::1]:1", "http://[0:0::1]:1"), Ok(()));
     }
 
-    /// Messages of etcd 3.7.4.
+    /// Messages of etcd 3.7.5.
     #[test]
     fn mismatched_urls_are_rejected_with_the_errors_of_etcd() {
         assert_eq!(

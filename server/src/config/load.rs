@@ -114,7 +114,7 @@ mod tests {
 
     const TOLD: &str = "--advertise-client-urls=http://127.0.0.1:2379";
 
-    /// Messages of etcd 3.7.4 for the same arguments. The last ones occur when it opens its listeners.
+    /// Messages of etcd 3.7.5 for the same arguments. The last ones occur when it opens its listeners.
     #[rustfmt::skip]
     const REFUSALS: &[(&[&str], &str)] = &[
         (&["--listen-client-urls=http://foo.bar:2379", TOLD], "expected IP in URL for binding (http://foo.bar:2379)"),
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(config.data.location.directory.to_str(), Some("a.etcd"));
     }
 
-    /// Messages of etcd 3.7.4.
+    /// Messages of etcd 3.7.5.
     #[test]
     fn an_invalid_initial_cluster_is_rejected_with_the_error_of_etcd() {
         let peer = "--initial-advertise-peer-urls=http://127.0.0.1:22380";

@@ -197,7 +197,7 @@ mod tests {
         );
     }
 
-    /// Messages of etcd 3.7.4.
+    /// Messages of etcd 3.7.5.
     #[test]
     fn a_member_with_tls_is_not_found_among_those_without() {
         let records = [record("a.example", Ok("10.0.0.1:2380"))];

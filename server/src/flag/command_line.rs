@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(parse(&[""]).expect("a command line").rest, [""]);
     }
 
-    /// Messages of etcd 3.7.4 for the same arguments.
+    /// Messages of etcd 3.7.5 for the same arguments.
     #[test]
     fn invalid_arguments_are_rejected_with_the_errors_of_go() {
         for (arguments, error) in [

@@ -411,7 +411,7 @@ mod tests {
         );
     }
 
-    /// The messages of Go's JSON decoder in etcd 3.7.4 for the same files.
+    /// The messages of Go's JSON decoder in etcd 3.7.5 for the same files.
     #[rustfmt::skip]
     const MISMATCHES: &[(&str, &str)] = &[
         ("name: [1,2]", "array into Go struct field configYAML.Config.name of type string"),

@@ -208,14 +208,14 @@ mod tests {
             ("", true),
         ] {
             assert_eq!(
-                is_compatible_with_cluster("3.7.4", cluster),
+                is_compatible_with_cluster("3.7.5", cluster),
                 expected,
                 "{cluster}"
             );
         }
     }
 
-    /// Messages of etcd 3.7.4.
+    /// Messages of etcd 3.7.5.
     #[test]
     fn a_member_that_was_not_added_is_rejected_with_the_error_of_etcd() {
         let configured =

@@ -238,7 +238,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a folder");
         let data = |name| directory.path().join(name);
         let short_interval = "--downgrade-check-time=20ms";
-        let newer = start("3.7.4", short_interval, &data("newer"), None).await;
+        let newer = start("3.7.5", short_interval, &data("newer"), None).await;
         wait_for(&newer, |members| members.cluster_version() == Some("3.7.0")).await;
         newer.enable_downgrade("3.6").await.expect("enabled");
         wait_for(&newer, |members| members.cluster_version() == Some("3.6.0")).await;

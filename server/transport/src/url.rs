@@ -250,7 +250,7 @@ fn split_host_port(authority: &str) -> Option<(&str, &str)> {
 mod tests {
     use super::*;
 
-    /// Messages of etcd 3.7.4 for each URL as `--listen-peer-urls`.
+    /// Messages of etcd 3.7.5 for each URL as `--listen-peer-urls`.
     #[test]
     fn rejects_invalid_urls_with_the_errors_of_etcd() {
         for (text, error) in [

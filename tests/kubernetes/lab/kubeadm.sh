@@ -12,7 +12,7 @@ directory=/var/lib/kubeadm
 outside="$LAB$directory"
 manifests="$LAB/configuration/manifests"
 # kubeadm selects the flags of etcd by this tag, so it has to begin with the version of etcd that the member is compatible with.
-repository=lab/metastore tag=3.7.4-metastore
+repository=lab/metastore tag=3.7.5-metastore
 
 main() {
   case "${1:-} $#" in

@@ -272,7 +272,7 @@ fn options(
         checks: ConsistencyChecks::default(),
         token_ttl: Duration::from_secs(300),
         versions: Versions {
-            server: "3.7.4".to_owned(),
+            server: "3.7.5".to_owned(),
             metastore: "0.1.0".to_owned(),
         },
         connect: Arc::new(move |url| Box::pin(connect(network.clone(), address, url))),

@@ -76,7 +76,7 @@ async fn serves_pages_and_methods_on_one_port() {
     );
     let version = get(&server, "/version").await;
     assert!(
-        version.contains(r#"{"etcdserver":"3.7.4","etcdcluster":""#),
+        version.contains(r#"{"etcdserver":"3.7.5","etcdcluster":""#),
         "{version}"
     );
     let ready = get(&server, "/readyz?verbose").await;

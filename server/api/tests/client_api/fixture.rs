@@ -149,7 +149,7 @@ fn node_options(directory: &std::path::Path) -> metastore_node::Options {
         checks: ConsistencyChecks::default(),
         token_ttl: Duration::from_secs(300),
         versions: Versions {
-            server: "3.7.4".to_owned(),
+            server: "3.7.5".to_owned(),
             metastore: "0.1.0".to_owned(),
         },
         connect: plain_tcp(),

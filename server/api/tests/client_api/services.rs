@@ -278,7 +278,7 @@ async fn the_status_contains_the_leader() {
         .into_inner();
     assert_eq!(
         (status.version.as_str(), status.leader, status.is_learner),
-        ("3.7.4", MEMBER, false)
+        ("3.7.5", MEMBER, false)
     );
     assert!(status.errors.is_empty());
     assert!(status.raft_index >= status.raft_applied_index && status.raft_applied_index > 0);

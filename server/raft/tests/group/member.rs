@@ -200,7 +200,7 @@ impl LocalMemberInfo for EmptyMember {
     }
 
     fn version(&self) -> &str {
-        "3.7.4"
+        "3.7.5"
     }
 
     fn has_published(&self, _: u64) -> bool {

@@ -389,7 +389,7 @@ fn maintenance_calls_have_responses() -> Result<()> {
         let client = &mut connect(t).await?;
         client.put("a", "1", None).await?;
         let status = client.status().await?;
-        expect("version", status.version(), "3.7.4")?;
+        expect("version", status.version(), "3.7.5")?;
         ensure!(status.leader() != 0 && status.db_size() > 0, "{status:?}");
         let hash = client.hash_kv(0).await?;
         t.record(

@@ -298,7 +298,7 @@ fn locks_and_elections_succeed() -> Result<()> {
 fn etcdctl_reports_the_server_version() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let text = etcdctl_unrecorded(t, &["endpoint", "status"]).await?;
-        ensure!(text.contains(", 3.7.4, "), "{text}");
+        ensure!(text.contains(", 3.7.5, "), "{text}");
         Ok(())
     })
 }

@@ -85,7 +85,7 @@ fn the_version_page_reports_the_version() -> Result<()> {
         expect(
             "versions",
             response.body.as_str(),
-            r#"{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}"#,
+            r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#,
         )
     })
 }

@@ -32,7 +32,7 @@ fn status_returns_version_leader_and_sizes() -> Result<()> {
     check(async |t| {
         t.put(put("a", "1")).await?;
         let status = t.status().await?;
-        expect("version", status.version.as_str(), "3.7.4")?;
+        expect("version", status.version.as_str(), "3.7.5")?;
         expect("quota", status.db_size_quota, 2 << 30)?;
         expect("learner", status.is_learner, false)?;
         expect("errors", status.errors.len(), 0)?;

@@ -73,7 +73,7 @@ fn parse_families<'a>(
     lines.into_iter().map(split).collect()
 }
 
-/// Returns the metrics of a single member of etcd 3.7.4.
+/// Returns the metrics of a single member of etcd 3.7.5.
 fn single_member_families() -> Result<BTreeMap<&'static str, &'static str>> {
     parse_families(include_str!("metrics.txt").lines())
 }

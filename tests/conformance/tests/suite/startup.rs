@@ -121,7 +121,7 @@ fn the_version_output_contains_the_line_of_etcd() -> Result<()> {
         let run = run(target, &["--version"], &[])?;
         expect("ending", run.exit, Exit::Code(0))?;
         ensure!(
-            run.lines.iter().any(|line| line == "etcd Version: 3.7.4"),
+            run.lines.iter().any(|line| line == "etcd Version: 3.7.5"),
             "{:?}",
             run.lines
         );
