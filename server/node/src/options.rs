@@ -54,6 +54,8 @@ pub struct Options {
     pub name: String,
     /// The URLs for clients.
     pub client_urls: Vec<String>,
+    /// The URLs for other members.
+    pub peer_urls: Vec<String>,
     /// The initial members for a member without data, including this one.
     pub initial_members: Vec<InitialMember>,
     /// Whether this member joins an existing cluster.

@@ -253,12 +253,14 @@ fn spawn_consistency_checks(node: &Node, checks: ConsistencyChecks) {
 }
 
 fn peer_query(options: &Options) -> PeerQuery {
+    let request_timeout = Duration::from_secs(5) + 2 * options.election;
     PeerQuery {
         connect: options.connect.clone(),
         cluster_id: options.cluster_id,
         member_id: options.member_id,
         idle_timeout: options.peer_idle_timeout,
-        hash_timeout: Duration::from_secs(5) + 2 * options.election,
+        hello_timeout: request_timeout,
+        hash_timeout: request_timeout,
     }
 }
 
@@ -277,7 +279,12 @@ async fn initial_consistency_check(
     {
         return Err(StartError::DataNewerThanServer { server, cluster });
     }
-    if options.checks.on_start && !background::initial_check(store, &members, peer_query).await? {
+    // Members that start at the same time wait for each other until this timeout.
+    let peer_query = PeerQuery {
+        hello_timeout: options.election.max(Duration::from_secs(1)),
+        ..peer_query.clone()
+    };
+    if options.checks.on_start && !background::initial_check(store, &members, &peer_query).await? {
         return Err(StartError::Inconsistent(options.member_id));
     }
     Ok(())
@@ -325,6 +332,7 @@ fn raft_options(
         initial_members: members,
         joins: options.joins,
         force_new: options.force_new,
+        peer_urls: options.peer_urls.clone(),
         heartbeat: options.heartbeat,
         election: options.election,
         log_directory: options.log_directory.clone(),

@@ -20,7 +20,8 @@ pub use metered_transport::MeteredService;
 pub use peer_metrics::{PeerCounters, PeerMetrics, SnapshotTransferMetrics, TransferCounters};
 pub use peers::{
     CHECK_INTERVAL, Client, Connect, PeerHeaderCheck, PeerHeaders, PeerLinks, PeerStream,
-    PeerStreamFuture, Peers, SENDER_KEY, channel, client_without_identity, plain_tcp,
+    PeerStreamFuture, Peers, SENDER_KEY, channel, client_without_identity, hello_request,
+    plain_tcp,
 };
 
 /// Maximum size of one message between members: one command (in an entry, or as a row of a snapshot), up to a MiB of

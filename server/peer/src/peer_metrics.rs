@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use metastore_histogram::{Histogram, HistogramSnapshot};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The metrics of one other member, shared by all links to it.
@@ -21,6 +22,8 @@ pub struct PeerMetrics {
     /// Notified when the member stops responding.
     on_lost: Arc<Notify>,
     round_trip: Histogram,
+    /// The last round-trip time, and the moving average.
+    round_trips: Mutex<Option<(Duration, Duration)>>,
     /// Snapshots sent to it.
     pub states_sent: SnapshotTransferMetrics,
     /// Snapshots received from it.
@@ -53,7 +56,7 @@ pub struct PeerCounters {
     pub active: bool,
     /// How often it stopped responding.
     pub disconnections: u64,
-    /// Round-trip time in seconds.
+    /// The moving average of the round-trip time in seconds.
     pub round_trip: HistogramSnapshot,
     /// Snapshots sent to it.
     pub states_sent: TransferCounters,
@@ -87,6 +90,7 @@ impl PeerMetrics {
             disconnections: AtomicU64::new(0),
             on_lost,
             round_trip: Histogram::exponential(0.0001, 2.0, 16),
+            round_trips: Mutex::default(),
             states_sent: SnapshotTransferMetrics::default(),
             states_received: SnapshotTransferMetrics::default(),
         }
@@ -143,8 +147,18 @@ impl PeerMetrics {
 
     /// Records a response and its round-trip time.
     pub fn record_round_trip(&self, duration: Duration) {
-        self.round_trip.observe_duration(duration);
+        let mut round_trips = self.round_trips.lock();
+        // The thresholds of alerts are made for etcd's average, in which one lost packet does not show.
+        let average = round_trips.map_or(duration, |(_, average)| (average * 7 + duration) / 8);
+        *round_trips = Some((duration, average));
+        self.round_trip.observe_duration(average);
         self.mark_active();
+    }
+
+    /// Returns the last round-trip time; zero before the first.
+    pub(crate) fn last_round_trip(&self) -> Duration {
+        let round_trips = *self.round_trips.lock();
+        round_trips.map_or(Duration::ZERO, |(last, _)| last)
     }
 
     /// Returns how long the member has been responding without interruption; none if it does not respond.

@@ -41,6 +41,9 @@ pub const SENDER_KEY: &str = "x-metastore-from";
 /// Metadata key: the member that the request is for.
 pub(crate) const RECEIVER_KEY: &str = "x-metastore-to";
 
+/// The idle timeout for snapshots is so many times as long, because a ping waits behind the chunks that are on their way.
+const BULK_IDLE_FACTOR: u32 = 6;
+
 /// A byte stream to another member.
 pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
@@ -48,7 +51,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
 /// The future of a connection attempt.
 pub type PeerStreamFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn PeerStream>>> + Send>>;
 
-/// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`).
+/// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`), with a timeout of its own.
 pub type Connect = Arc<dyn Fn(String) -> PeerStreamFuture + Send + Sync>;
 
 /// Connects without TLS.
@@ -154,8 +157,8 @@ impl Peers {
         let links = PeerLinks {
             control: self.frame_client(id, Purpose::Control, &urls, &metrics),
             log: self.frame_client(id, Purpose::Log, &urls, &metrics),
-            calls: self.client(id, &urls, &metrics),
-            bulk: self.client(id, &urls, &metrics),
+            calls: self.client(id, &urls, &metrics, self.idle_timeout),
+            bulk: self.client(id, &urls, &metrics, self.idle_timeout * BULK_IDLE_FACTOR),
         };
         peers.insert(
             id,
@@ -188,6 +191,20 @@ impl Peers {
         self.metrics(id)?.active_for()
     }
 
+    /// Returns the id of the cluster.
+    pub fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    /// Returns the longest of the last round trips to the members that respond.
+    pub fn longest_round_trip(&self) -> Duration {
+        let peers = self.peers.lock();
+        let metrics = peers.values().map(|peer| &peer.metrics);
+        let active = metrics.filter(|metrics| metrics.active_for().is_some());
+        let round_trips = active.map(|metrics| metrics.last_round_trip());
+        round_trips.max().unwrap_or_default()
+    }
+
     /// Returns the counters of each member, by ascending id.
     pub fn counters(&self) -> Vec<PeerCounters> {
         let peers = self.peers.lock();
@@ -204,10 +221,7 @@ impl Peers {
         &self,
         urls: &[String],
     ) -> Result<HelloResponse, Status> {
-        let request = HelloRequest {
-            cluster_id: self.cluster_id,
-            member_id: self.member_id,
-        };
+        let request = hello_request(self.cluster_id, self.member_id);
         let mut last = Status::unavailable("the member has no peer URL");
         for url in urls {
             let mut client =
@@ -246,15 +260,25 @@ impl Peers {
         id: u64,
         urls: &Arc<ArcSwap<Vec<String>>>,
         metrics: &Arc<PeerMetrics>,
+        idle_timeout: Duration,
     ) -> Client {
         let identity = PeerHeaders::new(self.cluster_id, self.member_id, id);
         let channel = MeteredClient {
-            inner: channel(self.connect.clone(), urls.clone(), self.idle_timeout),
+            inner: channel(self.connect.clone(), urls.clone(), idle_timeout),
             metrics: metrics.clone(),
         };
         PeerClient::with_interceptor(channel, identity)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
+    }
+}
+
+/// Creates the request with which a member introduces itself.
+pub fn hello_request(cluster_id: u64, member_id: u64) -> HelloRequest {
+    HelloRequest {
+        cluster_id,
+        member_id,
+        can_count_revisions: true,
     }
 }
 
@@ -277,7 +301,7 @@ pub fn channel(
     // The connector chooses the address; the endpoint only needs a valid authority.
     Endpoint::from_static("http://peer.metastore")
         .tcp_nodelay(true)
-        .connect_timeout(Duration::from_secs(1))
+        .connect_timeout(idle_timeout)
         // The ping is sent after a fifth of the time, and its response may take the rest.
         .http2_keep_alive_interval(idle_timeout / 5)
         .keep_alive_timeout(idle_timeout / 5 * 4)

@@ -4,33 +4,42 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metastore_peer::client_without_identity;
-use metastore_proto::peerpb::{HelloRequest, HelloResponse};
+use futures::future::join_all;
+use metastore_peer::{client_without_identity, hello_request};
+use metastore_proto::peerpb::HelloResponse;
 use tokio::runtime::Handle;
 
+use crate::election::Elections;
 use crate::error::StartError;
-use crate::first_election;
 use crate::group::Group;
 use crate::raft::Options;
 
-/// Timeout for one Hello request.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+/// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same time wait for it.
+const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bootstraps the cluster on an empty member, unless it already runs. A member with a log only starts the first
-/// election.
-///
-/// The members take turns by rank, so that they do not all campaign at the same time after a simultaneous start.
+/// Bootstraps the cluster if necessary, and starts the task for elections.
 pub(crate) async fn bootstrap(
     group: &Arc<Group>,
     runtime: &Handle,
     options: &Options,
 ) -> Result<(), StartError> {
+    initialize_empty_member(group, runtime, options).await?;
+    let elections = Elections::new(group.clone(), options.pre_vote, options.early_election);
+    runtime.spawn(elections.run());
+    Ok(())
+}
+
+/// Bootstraps the cluster on an empty member, unless it already runs.
+///
+/// The members take turns by rank, so that they do not all campaign at the same time after a simultaneous start.
+async fn initialize_empty_member(
+    group: &Arc<Group>,
+    runtime: &Handle,
+    options: &Options,
+) -> Result<(), StartError> {
     let initialized = group.raft.is_initialized().await;
-    if initialized.map_err(|error| StartError::Other(error.to_string()))? {
-        start_first_election(group, runtime, options);
-        return Ok(());
-    }
-    if options.initial_members.is_empty() {
+    let initialized = initialized.map_err(|error| StartError::Other(error.to_string()))?;
+    if initialized || options.initial_members.is_empty() {
         return Ok(());
     }
     if is_cluster_running(options).await? || options.joins {
@@ -52,58 +61,36 @@ pub(crate) async fn bootstrap(
     };
     if rank == 0 {
         initialize.await;
-        // The other members may not have been listening when this one first requested their votes.
-        start_first_election(group, runtime, options);
     } else {
         drop(runtime.spawn(initialize))
     }
     Ok(())
 }
 
-fn start_first_election(group: &Arc<Group>, runtime: &Handle, options: &Options) {
-    let (group, timeout, heartbeat) = (group.clone(), options.election, options.heartbeat);
-    if options.early_election {
-        runtime.spawn(first_election::campaign_after_restart(
-            group,
-            options.cluster_id,
-            timeout,
-            heartbeat,
-        ));
-    } else {
-        runtime.spawn(first_election::delay_elections(group, timeout, heartbeat));
-    }
-}
-
 /// Returns whether one of the other members reports that the cluster already runs.
 async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
+    let members = options.initial_members.iter();
+    let others = members.filter(|(id, _)| **id != options.member_id);
+    let urls = others.flat_map(|(id, node)| node.peer_urls.iter().map(|url| (*id, url.clone())));
+    let calls: Vec<_> = urls.map(|(id, url)| call_hello(id, url, options)).collect();
     let mut is_running = false;
-    for (id, node) in options
-        .initial_members
-        .iter()
-        .filter(|(id, _)| **id != options.member_id)
-    {
-        for url in node.peer_urls.iter() {
-            let mut client = client_without_identity(
-                options.connect.clone(),
-                url.clone(),
-                options.peer_idle_timeout,
-            );
-            let request = HelloRequest {
-                cluster_id: options.cluster_id,
-                member_id: options.member_id,
-            };
-            let result = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
-            let Ok(Ok(response)) = result else { continue };
-            let response = response.into_inner();
-            check_peer(*id, &response, options)?;
-            // A member that is initialized but finds no leader may never get one. Then this member bootstraps in its
-            // turn, with the same entry.
-            is_running |= response.cluster_id == options.cluster_id
-                && response.initialized
-                && response.knows_leader;
-        }
+    for (id, response) in join_all(calls).await.into_iter().flatten() {
+        check_peer(id, &response, options)?;
+        // A member that is initialized but finds no leader may never get one. Then this member bootstraps in its turn, with
+        // the same entry.
+        is_running |= response.cluster_id == options.cluster_id
+            && response.initialized
+            && response.knows_leader;
     }
     Ok(is_running)
+}
+
+async fn call_hello(id: u64, url: String, options: &Options) -> Option<(u64, HelloResponse)> {
+    let connect = options.connect.clone();
+    let mut client = client_without_identity(connect, url, options.peer_idle_timeout);
+    let call = client.hello(hello_request(options.cluster_id, options.member_id));
+    let response = tokio::time::timeout(options.election.max(MIN_HELLO_TIMEOUT), call).await;
+    Some((id, response.ok()?.ok()?.into_inner()))
 }
 
 /// Checks whether this member can form a cluster with the one that has responded. A member of another cluster will be

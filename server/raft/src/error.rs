@@ -60,6 +60,12 @@ pub enum StartError {
          lost for good, let the member join its cluster anew with another data directory"
     )]
     LogMissing(PathBuf),
+    /// The log has purged entries that the state does not include.
+    #[error(
+        "the state of this member is missing or older than its log: let the member join its cluster anew with an empty data \
+         directory, or restore a backup if it was alone"
+    )]
+    StateMissing,
     /// This member has been removed from the cluster.
     #[error("member {0:x} has been permanently removed from the cluster")]
     Removed(u64),
@@ -100,6 +106,7 @@ impl StartError {
         match self {
             Self::Log(error) => error.is_corruption(),
             Self::Storage(failure) => failure.is_corruption,
+            Self::StateMissing => true,
             _ => false,
         }
     }
@@ -108,7 +115,11 @@ impl StartError {
     pub fn is_rejected_by_cluster(&self) -> bool {
         match self {
             Self::AlreadyBootstrapped(_) | Self::Removed(_) | Self::EngineMismatch { .. } => true,
-            Self::Log(_) | Self::LogMissing(_) | Self::Storage(_) | Self::Other(_) => false,
+            Self::Log(_)
+            | Self::LogMissing(_)
+            | Self::StateMissing
+            | Self::Storage(_)
+            | Self::Other(_) => false,
         }
     }
 }

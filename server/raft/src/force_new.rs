@@ -13,14 +13,16 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::error::StartError;
 use crate::log_store::LogStore;
+use crate::raft::Options;
 use crate::types::{Entry, Membership, PeerNode, Proposal, Vote, log_id};
 
-/// Makes `member` the only member. Does nothing if there is no log.
+/// Makes this member the only one. Does nothing if there is no log.
 pub(crate) async fn force_new_cluster(
     log: &mut LogStore,
-    member: u64,
+    options: &Options,
     members: &Members,
 ) -> Result<(), StartError> {
+    let member = options.member_id;
     let failed = |error: std::io::Error| StartError::Other(format!("force a new cluster: {error}"));
     let Some(last) = log.get_log_state().await.map_err(failed)?.last_log_id else {
         return Ok(());
@@ -29,13 +31,14 @@ pub(crate) async fn force_new_cluster(
     let voted = vote.map_err(failed)?.map_or(0, |vote| vote.leader_id.term);
     let term = voted.max(last.committed_leader_id().term) + 1;
     let current = members.get(member);
+    // A removed member is no longer in the table, and without a URL no other member could join it.
+    let peer_urls = current.map(|member| &member.peer_urls);
+    let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
     let node = PeerNode {
         name: current
             .map(|member| member.name.as_str().into())
             .unwrap_or_default(),
-        peer_urls: current
-            .map(|member| member.peer_urls.as_slice().into())
-            .unwrap_or_default(),
+        peer_urls: peer_urls.unwrap_or(&options.peer_urls).as_slice().into(),
     };
     let only_member = OnlyMember {
         member_id: member,

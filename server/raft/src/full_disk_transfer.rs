@@ -15,13 +15,11 @@ use crate::group::Group;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the disk must be full. A purge of the log may free disk space.
 const FULL_GRACE_PERIOD: Duration = Duration::from_secs(2);
-/// Timeout for one Hello request. A member that exceeds it counts as unreachable.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time until the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the group is stopped.
-pub(crate) async fn transfer_leadership_when_full(group: Arc<Group>, cluster_id: u64) {
+pub(crate) async fn transfer_leadership_when_full(group: Arc<Group>) {
     let mut full_since = None;
     while !group.shared.is_stopped() {
         if !group.disk_space.is_full() {
@@ -40,23 +38,23 @@ pub(crate) async fn transfer_leadership_when_full(group: Arc<Group>, cluster_id:
         if since.elapsed() < FULL_GRACE_PERIOD {
             continue;
         }
-        if let Some(target) = voter_with_disk_space(&group, cluster_id).await {
+        if let Some(target) = voter_with_disk_space(&group).await {
             let member = format!("{target:x}");
             tracing::warn!(
                 member,
                 "disk is full; transferring leadership to a member with free disk space"
             );
             // The next check shows whether the transfer succeeded.
-            let _ = group.raft.trigger().transfer_leader(target).await;
+            group.begin_transfer(target);
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// Returns the voter with the longest log, of those with free disk space.
-async fn voter_with_disk_space(group: &Group, cluster_id: u64) -> Option<u64> {
+async fn voter_with_disk_space(group: &Group) -> Option<u64> {
     let calls = group.other_voters().into_iter().map(async |id| {
-        let response = group.call_hello(cluster_id, id, HELLO_TIMEOUT).await?;
+        let response = group.call_hello(id).await?;
         response.has_room.then_some(id)
     });
     let candidates: BTreeSet<u64> = join_all(calls).await.into_iter().flatten().collect();

@@ -146,13 +146,15 @@ fn requests() -> Vec<u8> {
         prev: None,
         entries: entries.into(),
         leader_commit: Some(peerpb::LogId { term: 1, index: 2 }),
+        origin: Some(7),
+        is_question: false,
     };
     let propose = ProposeRequest {
         entry: proposal.encoded(),
         term: 1,
     };
     let vote = VoteRequest::<TypeConfig>::new(Vote::new(1, 7), Some(types::log_id(1, 2)));
-    let vote = wire::vote_request(&vote, true);
+    let vote = wire::vote_request(&vote, 7);
     join_parts(&[
         append.encode_to_vec(),
         propose.encode_to_vec(),

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use metastore_peer::{Kind, PeerLinks, Peers};
+use metastore_peer::{Kind, PeerLinks, Peers, hello_request};
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ReadPolicy;
 use parking_lot::Mutex;
 
-use metastore_proto::peerpb::{HelloRequest, HelloResponse, ReadIndexRequest, ReadIndexResponse};
+use metastore_proto::peerpb::{HelloResponse, ReadIndexRequest, ReadIndexResponse};
 
 use crate::disk_space::DiskSpace;
 use crate::error::ReadError;
 use crate::group_state::GroupState;
+use crate::log_store::LogStore;
+use crate::origin::OriginCheck;
 use crate::state_machine_adapter::StateMachineAdapter;
 use crate::types::{LogId, TypeConfig, Vote};
 use crate::visible_state::VisibleState;
@@ -22,22 +24,42 @@ use crate::visible_state::VisibleState;
 /// openraft's handle with the types of this crate.
 pub(crate) type OpenRaft = openraft::Raft<TypeConfig, StateMachineAdapter>;
 
-/// Time after which an unanswered read index request is retried (etcd: readIndexRetryTime).
-const READ_INDEX_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// A read index request that takes longer is logged (etcd: readIndexRetryTime).
+const SLOW_READ_INDEX_TIME: Duration = Duration::from_millis(500);
+/// Pause after a read index request has failed.
+const READ_INDEX_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Timeouts of the group.
+/// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GroupOptions {
+    /// Interval between heartbeats.
+    pub(crate) heartbeat: Duration,
     /// How long a request may wait for the log (etcd: 5 s plus two election timeouts).
     pub(crate) request_timeout: Duration,
     /// Time without contact after which a follower considers its leader lost.
     pub(crate) election_timeout: Duration,
-    /// Maximum duration of an election or a leadership transfer.
+    /// Usual maximum duration of an election or a leadership transfer.
     pub(crate) max_election_time: Duration,
+    /// Timeout for a request that another member answers without its disk.
+    pub(crate) call_timeout: Duration,
+}
+
+impl GroupOptions {
+    pub(crate) fn new(heartbeat: Duration, election_timeout: Duration) -> Self {
+        Self {
+            heartbeat,
+            request_timeout: Duration::from_secs(5) + election_timeout * 2,
+            election_timeout,
+            max_election_time: election_timeout * 2,
+            call_timeout: (election_timeout * 2).max(Duration::from_secs(1)),
+        }
+    }
 }
 
 pub(crate) struct Group {
     pub(crate) raft: OpenRaft,
+    pub(crate) log: LogStore,
+    pub(crate) origin_check: OriginCheck,
     pub(crate) peers: Arc<Peers>,
     pub(crate) shared: Arc<GroupState>,
     pub(crate) visible: Arc<VisibleState>,
@@ -51,7 +73,8 @@ pub(crate) struct Group {
 
 impl Group {
     pub(crate) fn new(
-        raft: OpenRaft,
+        (raft, log): (OpenRaft, LogStore),
+        origin_check: OriginCheck,
         peers: Arc<Peers>,
         (shared, visible): (Arc<GroupState>, Arc<VisibleState>),
         disk_space: Arc<DiskSpace>,
@@ -59,6 +82,8 @@ impl Group {
     ) -> Self {
         Self {
             raft,
+            log,
+            origin_check,
             peers,
             shared,
             visible,
@@ -113,12 +138,15 @@ impl Group {
         let voters = metrics.membership_config.membership().voter_ids().count();
         self.shared.set_voters(voters);
         let limit = self.options.election_timeout;
+        let term = metrics.current_term;
+        let acked = metrics.last_quorum_acked.as_ref();
+        let is_acked = acked.is_some_and(|acked| acked.elapsed() <= limit);
+        drop(metrics);
         if leader == self.shared.member_id {
-            let is_lost = metrics
-                .last_quorum_acked
-                .as_ref()
-                .is_none_or(|acked| acked.elapsed() > limit);
-            if voters > 1 && is_lost {
+            // openraft counts from the time of sending, which includes the round trip.
+            let contacts = &self.shared.follower_contacts;
+            let responds = |id| id == leader || contacts.is_recent(term, id, limit);
+            if voters > 1 && !is_acked && !self.is_quorum(responds) {
                 leader = 0;
             }
         } else if !self.shared.has_recent_leader_contact(limit) {
@@ -127,10 +155,13 @@ impl Group {
             // The leader sends heartbeats, but requests do not reach it.
             leader = 0;
         }
-        let term = metrics.current_term;
-        drop(metrics);
-        if leader == self.shared.member_id && !self.is_leader() {
+        let id = self.shared.member_id;
+        let previous = self.shared.leadership();
+        if leader == id && previous.leader != id {
             *self.elected.lock() = Some(Instant::now());
+            tracing::info!("{id:x} became leader at term {term}");
+        } else if (previous.leader, previous.term, leader) == (id, term, 0) {
+            tracing::warn!("{id:x} stepped down to follower since quorum is not active");
         }
         self.shared.set_leadership(leader, term);
     }
@@ -154,20 +185,6 @@ impl Group {
         let mut nodes = membership.membership().nodes();
         let is_sole = nodes.all(|(id, _)| *id == self.shared.member_id);
         is_sole.then(|| membership.log_id().map_or(0, |changed| changed.index + 1))
-    }
-
-    /// Returns whether openraft's timer can have an effect. It triggers the heartbeats of a leader, and the elections of
-    /// a follower that has had no contact to its leader for more than an election timeout.
-    pub(crate) fn needs_timer(&self) -> bool {
-        let leader = self.shared.leadership().leader;
-        let is_follower = leader != 0 && leader != self.shared.member_id;
-        // A sole voter may campaign while another member leads.
-        let has_other_voters = self.shared.voters() > 1;
-        let has_contact = self
-            .shared
-            .has_recent_leader_contact(self.options.election_timeout / 2);
-        let has_leader = is_follower && has_other_voters && has_contact;
-        !(self.is_sole_leader() || has_leader)
     }
 
     /// Checks the connections to the other members; to be called every
@@ -197,15 +214,6 @@ impl Group {
         let now = self.membership();
         let changed_at = now.log_id().map(|changed| changed.index);
         changed_at > self.committed() || now.membership().voter_ids().any(|voter| voter == id)
-    }
-
-    /// Returns whether this member's vote counts.
-    pub(crate) fn is_voter(&self) -> bool {
-        let local_id = self.shared.member_id;
-        self.membership()
-            .membership()
-            .voter_ids()
-            .any(|id| id == local_id)
     }
 
     /// Returns whether no other member has a vote, so that none can be elected. Unlike [`GroupState::voters`], this does not
@@ -250,20 +258,37 @@ impl Group {
             .max_by_key(|id| replication.get(id).and_then(|matched| *matched))
     }
 
-    /// Sends a Hello request to another member. Returns none if it does not respond within `timeout`.
-    pub(crate) async fn call_hello(
-        &self,
-        cluster_id: u64,
-        id: u64,
-        timeout: Duration,
-    ) -> Option<HelloResponse> {
+    /// Sends a Hello request to another member. Returns none if it does not respond in time.
+    pub(crate) async fn call_hello(&self, id: u64) -> Option<HelloResponse> {
         let mut links = self.links(id)?;
-        let request = HelloRequest {
-            cluster_id,
-            member_id: self.shared.member_id,
+        let request = hello_request(self.peers.cluster_id(), self.shared.member_id);
+        let call = tokio::time::timeout(self.options.call_timeout, links.calls.hello(request));
+        let response = call.await.ok()?.ok()?.into_inner();
+        self.check_restore(id, &response).then_some(response)
+    }
+
+    /// Waits for the result of a request to `leader` until `deadline`, or until this member no longer takes it for the
+    /// leader. The request gets no shorter timeout, because a repeated one would be just as slow.
+    pub(crate) async fn ask_leader<T>(
+        &self,
+        leader: u64,
+        deadline: Instant,
+        request: impl Future<Output = Option<T>>,
+    ) -> Option<T> {
+        let replaced = async {
+            let mut leadership = self.shared.watch_leadership();
+            // A member that was just elected is asked before it counts itself as the leader.
+            let mut leads = leader == self.shared.member_id || leadership.borrow().leader == leader;
+            while leads {
+                leads = leadership.changed().await.is_ok() && leadership.borrow().leader == leader;
+            }
         };
-        let result = tokio::time::timeout(timeout, links.calls.hello(request)).await;
-        Some(result.ok()?.ok()?.into_inner())
+        tokio::select! {
+            biased;
+            result = request => result,
+            () = replaced => None,
+            () = tokio::time::sleep(deadline.saturating_duration_since(Instant::now())) => None,
+        }
     }
 
     /// Runs one ReadIndex round: resolves when the state of this member includes everything that a client of any member
@@ -287,57 +312,61 @@ impl Group {
 
     /// Returns the index of the last entry that was committed before the call. A quorum has confirmed the leader since.
     async fn find_read_index(&self, deadline: Instant) -> Result<u64, ReadError> {
+        let group_metrics = &self.shared.group_metrics;
+        let mut has_failed = false;
         loop {
-            let leader = self.shared.leadership().leader;
+            let (leader, since) = (self.shared.leadership().leader, Instant::now());
             let index = match leader {
                 0 => None,
-                id if id == self.shared.member_id => self.read_index().await,
-                id => self.read_index_from_leader(id).await,
+                id if id == self.shared.member_id => self.read_index_until(deadline).await,
+                id => {
+                    let request = self.read_index_from_leader(id);
+                    self.ask_leader(id, deadline, request).await
+                }
             };
+            if since.elapsed() > SLOW_READ_INDEX_TIME {
+                group_metrics.report_slow_read_index(since.elapsed(), SLOW_READ_INDEX_TIME);
+            }
             if let Some(index) = index {
                 return Ok(index);
             }
             if self.shared.is_stopped() {
                 return Err(ReadError::Stopped);
             }
-            let group_metrics = &self.shared.group_metrics;
-            if leader != 0 {
-                group_metrics
-                    .failed_read_indexes
-                    .fetch_add(1, Ordering::Relaxed);
-            }
             if Instant::now() >= deadline {
-                group_metrics
-                    .slow_read_indexes
-                    .fetch_add(1, Ordering::Relaxed);
-                return Err(if leader == 0 {
-                    ReadError::NoLeader
-                } else {
-                    ReadError::Timeout
+                group_metrics.report_read_index_timeout(self.options.request_timeout);
+                return Err(match self.shared.leadership().leader {
+                    0 => ReadError::NoLeader,
+                    _ => ReadError::Timeout,
                 });
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            // As in etcd, a round counts as failed only once.
+            if leader != 0 && !std::mem::replace(&mut has_failed, true) {
+                let failed = &group_metrics.failed_read_indexes;
+                failed.fetch_add(1, Ordering::Relaxed);
+            }
+            tokio::time::sleep(READ_INDEX_RETRY_INTERVAL).await;
         }
     }
 
     /// Returns the log index that a read must wait for; none if this member does not lead.
     pub(crate) async fn read_index(&self) -> Option<u64> {
+        let deadline = Instant::now() + self.options.request_timeout;
+        self.read_index_until(deadline).await
+    }
+
+    async fn read_index_until(&self, deadline: Instant) -> Option<u64> {
+        let _pending = self.shared.pending_reads.clone();
         let request = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
-        let (read, _) = tokio::time::timeout(READ_INDEX_RETRY_INTERVAL, request)
+        let request = async { Some(request.await.ok()?.0.log_id().index) };
+        self.ask_leader(self.shared.member_id, deadline, request)
             .await
-            .ok()?
-            .ok()?;
-        Some(read.log_id().index)
     }
 
     async fn read_index_from_leader(&self, leader: u64) -> Option<u64> {
         let control = self.links(leader)?.control;
         let request = ReadIndexRequest::default();
-        let call = control.call(Kind::ReadIndex, &request);
-        let response = tokio::time::timeout(READ_INDEX_RETRY_INTERVAL, call)
-            .await
-            .ok()?;
-        let response: ReadIndexResponse = response.ok()?;
+        let response: ReadIndexResponse = control.call(Kind::ReadIndex, &request).await.ok()?;
         response.leader.then_some(response.id?.index)
     }
 }

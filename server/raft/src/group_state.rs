@@ -8,6 +8,7 @@ use metastore_state_machine::Members;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use crate::heartbeat::FollowerContacts;
 use crate::metrics::GroupMetrics;
 use crate::sole_member::SoleMember;
 use crate::waiters::ProposalWaiters;
@@ -28,6 +29,9 @@ pub(crate) struct GroupState {
     pub(crate) waiters: ProposalWaiters,
     pub(crate) group_metrics: GroupMetrics,
     pub(crate) sole_member: SoleMember,
+    pub(crate) follower_contacts: FollowerContacts,
+    /// Each read that waits for a quorum to confirm this leader has a clone.
+    pub(crate) pending_reads: Arc<()>,
     leadership: watch::Sender<Leadership>,
     /// When the last leader was lost.
     leader_lost: Mutex<Option<Instant>>,
@@ -35,6 +39,8 @@ pub(crate) struct GroupState {
     /// The term of the last entry that was applied, and whose clients have their responses.
     settled: watch::Sender<u64>,
     members: watch::Sender<Arc<Members>>,
+    /// The origin of `members`, which each append needs.
+    origin: AtomicU64,
     removed: watch::Sender<bool>,
     leader_contact: LeaderContact,
     /// Notifies the task that replaces a lost leader.
@@ -57,10 +63,13 @@ impl GroupState {
             waiters: ProposalWaiters::default(),
             group_metrics: GroupMetrics::default(),
             sole_member: SoleMember::default(),
+            follower_contacts: FollowerContacts::default(),
+            pending_reads: Arc::default(),
             leadership: watch::Sender::default(),
             leader_lost: Mutex::default(),
             applied: watch::Sender::new(applied),
             settled: watch::Sender::default(),
+            origin: AtomicU64::new(members.origin()),
             members: watch::Sender::new(members),
             removed: watch::Sender::new(removed),
             leader_contact: LeaderContact::default(),
@@ -113,6 +122,16 @@ impl GroupState {
         self.members.borrow().clone()
     }
 
+    /// See [`Members::origin`].
+    pub(crate) fn origin(&self) -> u64 {
+        self.origin.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a read waits for a quorum to confirm this leader.
+    pub(crate) fn has_pending_reads(&self) -> bool {
+        Arc::strong_count(&self.pending_reads) > 1
+    }
+
     pub(crate) fn watch_members(&self) -> watch::Receiver<Arc<Members>> {
         self.members.subscribe()
     }
@@ -127,6 +146,7 @@ impl GroupState {
         if now.is_removed(self.member_id) {
             self.set_removed();
         }
+        self.origin.store(now.origin(), Ordering::Relaxed);
         self.members.send_replace(now);
         self.leadership.send_if_modified(|leadership| {
             let changed = leadership.is_learner != is_learner;

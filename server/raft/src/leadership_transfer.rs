@@ -1,12 +1,13 @@
 //! Transfers leadership: before a stop, when the leader is removed, or on request.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::VoteRequest;
 
 use crate::group::Group;
 use crate::membership_sync::PeerView;
-use crate::types::LogId;
+use crate::types::{LogId, Vote};
 
 /// Interval between two checks of whether a member has become a voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -29,7 +30,8 @@ impl Group {
     pub(crate) async fn transfer_leadership_to(&self, target: u64) {
         while self.shared.leadership().leader != target {
             let votes = self.other_voters().contains(&target);
-            if votes && self.is_leader() {
+            // The leader accepts no writes during a transfer, so none begins that would fail.
+            if votes && self.has_caught_up(target) {
                 let limit = self.options.max_election_time;
                 let _ = tokio::time::timeout(limit, self.wait_for_transfer(target)).await;
             }
@@ -37,15 +39,52 @@ impl Group {
         }
     }
 
-    /// Resolves when another member leads.
+    /// Resolves when a later term has a leader. That is this member again if the transfer has failed.
     async fn wait_for_transfer(&self, target: u64) {
-        if self.raft.trigger().transfer_leader(target).await.is_err() {
+        let (local_id, since) = (self.shared.member_id, Instant::now());
+        let local_member_id = format!("{local_id:x}");
+        tracing::info!(
+            local_member_id,
+            current_leader_member_id = local_member_id,
+            transferee_member_id = format_args!("{target:x}"),
+            "leadership transfer starting"
+        );
+        let mut leadership = self.shared.watch_leadership();
+        let term = leadership.borrow().term;
+        self.begin_transfer(target);
+        let elected = leadership.wait_for(|now| now.leader != 0 && now.term > term);
+        let leader = elected.await.map_or(local_id, |now| now.leader);
+        if leader != local_id {
+            tracing::info!(
+                local_member_id,
+                old_leader_member_id = local_member_id,
+                new_leader_member_id = format_args!("{leader:x}"),
+                took = ?since.elapsed(),
+                "leadership transfer finished"
+            );
+        }
+    }
+
+    /// Starts a transfer, which ends even if the caller is cancelled and the target never campaigns.
+    ///
+    /// In openraft a transfer never expires: the leader accepts no writes, and cannot campaign, until it sees a later term.
+    /// So after an election timeout it grants the vote that the target would have requested, and becomes a follower.
+    pub(crate) fn begin_transfer(&self, target: u64) {
+        let (raft, log, vote) = (self.raft.clone(), self.log.clone(), self.vote());
+        if !vote.committed || vote.leader_id.voted_for != self.shared.member_id {
             return;
         }
-        let local_id = self.shared.member_id;
-        let mut leadership = self.shared.watch_leadership();
-        let transferred = leadership.wait_for(|now| now.leader != 0 && now.leader != local_id);
-        let _ = transferred.await;
+        let timeout = self.options.election_timeout;
+        tokio::spawn(async move {
+            let _ = raft.trigger().transfer_leader(target).await;
+            tokio::time::sleep(timeout).await;
+            if log.vote() == Some(vote) {
+                let next = Vote::new(vote.leader_id.term + 1, target);
+                let mut request = VoteRequest::new(next, log.last());
+                request.leadership_transfer = true;
+                let _ = raft.vote(request).await;
+            }
+        });
     }
 
     /// Returns whether a reachable member is about to become a voter.

@@ -23,8 +23,6 @@ use crate::read_index::ReadIndexBatcher;
 
 /// Time after which a request to the leader is retried (etcd: LeaseRenew of server/etcdserver/v3_server.go).
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Timeout for one request to the leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A renewed lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,7 +156,8 @@ async fn confirm_leadership(group: &Group) -> Option<()> {
 
 async fn readable(group: &Group, index: u64) -> Option<()> {
     let readable = group.wait_readable(index);
-    tokio::time::timeout(LEADER_TIMEOUT, readable).await.ok()
+    let limit = group.options.request_timeout;
+    tokio::time::timeout(limit, readable).await.ok()
 }
 
 /// Renews a lease on the leader; returns none if it does not exist.
@@ -171,22 +170,7 @@ pub(crate) async fn renew(
         return Ok(Some(renewal));
     }
     // Each stream of renewals has memory for this future, and moves it.
-    Box::pin(renew_with_retries(group, leases, id)).await
-}
-
-async fn renew_with_retries(
-    group: &Arc<Group>,
-    leases: &Leases,
-    id: i64,
-) -> Result<Option<Renewal>, ReadError> {
-    let retries = RetryLoop::new(group);
-    loop {
-        let response = tokio::time::timeout(LEADER_TIMEOUT, renew_once(group, leases, id));
-        match response.await {
-            Ok(Some(renewal)) => return Ok(renewal),
-            Ok(None) | Err(_) => retries.pause().await?,
-        }
-    }
+    Box::pin(with_retries(group, || renew_once(group, leases, id))).await
 }
 
 async fn renew_once(group: &Arc<Group>, leases: &Leases, id: i64) -> Option<Option<Renewal>> {
@@ -209,14 +193,7 @@ pub(crate) async fn remaining(
     leases: &Leases,
     id: i64,
 ) -> Result<Option<i64>, ReadError> {
-    let retries = RetryLoop::new(group);
-    loop {
-        let response = tokio::time::timeout(LEADER_TIMEOUT, remaining_once(group, leases, id));
-        match response.await {
-            Ok(Some(seconds)) => return Ok(seconds),
-            Ok(None) | Err(_) => retries.pause().await?,
-        }
-    }
+    with_retries(group, || remaining_once(group, leases, id)).await
 }
 
 async fn remaining_once(group: &Arc<Group>, leases: &Leases, id: i64) -> Option<Option<i64>> {
@@ -239,32 +216,27 @@ fn leader(group: &Group) -> Option<Option<FrameClient>> {
     Some(Some(group.links(leader)?.control))
 }
 
-/// Retries until the request timeout has passed.
-struct RetryLoop<'g> {
-    group: &'g Group,
-    deadline: Instant,
-}
-
-impl<'g> RetryLoop<'g> {
-    fn new(group: &'g Group) -> Self {
-        Self {
-            group,
-            deadline: Instant::now() + group.options.request_timeout,
+/// Repeats a request to the leader until it has a result, or the request timeout has passed.
+async fn with_retries<T, F>(group: &Group, request: impl Fn() -> F) -> Result<T, ReadError>
+where
+    F: Future<Output = Option<T>>,
+{
+    let deadline = Instant::now() + group.options.request_timeout;
+    loop {
+        let leader = group.shared.leadership().leader;
+        if let Some(result) = group.ask_leader(leader, deadline, request()).await {
+            return Ok(result);
         }
-    }
-
-    async fn pause(&self) -> Result<(), ReadError> {
-        if self.group.shared.is_stopped() {
+        if group.shared.is_stopped() {
             return Err(ReadError::Stopped);
         }
-        if Instant::now() >= self.deadline {
-            return Err(match self.group.shared.leadership().leader {
+        if Instant::now() >= deadline {
+            return Err(match group.shared.leadership().leader {
                 0 => ReadError::NoLeader,
                 _ => ReadError::Timeout,
             });
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
-        Ok(())
     }
 }
 

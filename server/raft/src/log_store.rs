@@ -46,6 +46,12 @@ impl From<Entry> for LogEntry {
     }
 }
 
+impl From<LogEntry> for Entry {
+    fn from(entry: LogEntry) -> Self {
+        entry.0
+    }
+}
+
 /// The raft log of a member. Clones refer to the same log.
 #[derive(Debug, Clone)]
 pub struct LogStore {
@@ -93,8 +99,7 @@ impl LogStore {
 
     /// Returns the index after the last entry.
     pub(crate) fn length(&self) -> u64 {
-        let last = self.wal.log_summary().last;
-        last.map_or(0, |last| last.index + 1)
+        self.last().map_or(0, |last| last.index + 1)
     }
 
     /// Returns the index after the last entry with a membership that raft has appended since the start; 0 if there is none.
@@ -103,9 +108,36 @@ impl LogStore {
         self.membership_end.load(Ordering::Acquire)
     }
 
+    /// Returns the last vote, which may not be durable yet.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.wal.vote().map(raft_vote)
+    }
+
+    /// Returns the last entry, which may not be durable yet.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.wal.with_summary(|log| log.last).map(log_id)
+    }
+
+    /// Returns the last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        let committed = self.wal.with_summary(|log| log.committed.max(log.purged));
+        committed.map(log_id)
+    }
+
+    /// Returns whether the log has this entry.
+    pub(crate) fn contains(&self, id: LogId) -> bool {
+        self.wal.term_at(id.index) == Some(position(id).term)
+    }
+
+    /// Returns whether the log has this entry of its leader, or has purged it.
+    pub(crate) fn covers(&self, id: LogId) -> bool {
+        self.contains(id) || self.purged() >= Some(id.index)
+    }
+
     /// Returns the index of the last purged entry, if there is one.
     pub(crate) fn purged(&self) -> Option<u64> {
-        self.wal.log_summary().purged.map(|position| position.index)
+        let purged = self.wal.with_summary(|log| log.purged);
+        purged.map(|position| position.index)
     }
 
     /// Returns the counters since the log was opened.
@@ -130,7 +162,7 @@ impl LogStore {
     }
 
     /// Waits until everything queued before is durable.
-    async fn wait_until_durable(&self) -> io::Result<()> {
+    pub(crate) async fn wait_until_durable(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.wal
             .on_all_durable(Box::new(|result| drop(sender.send(result))))?;
@@ -161,6 +193,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             member: vote.leader_id.voted_for,
             granted: vote.committed,
         };
+        // After a crash it does not matter whether a vote was granted, and the next entry is written after it anyway.
+        let is_same = |saved: wal::Vote| (saved.term, saved.member) == (vote.term, vote.member);
+        if vote.granted && self.wal.vote().is_some_and(is_same) {
+            return Ok(self.wal.save_granted_vote(vote)?);
+        }
         let (sender, receiver) = oneshot::channel();
         self.wal
             .save_vote(vote, Box::new(|result| drop(sender.send(result))))?;

@@ -17,8 +17,6 @@ use crate::group::Group;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which raft's membership on this member is checked.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout for one Hello request. A member that exceeds it counts as unreachable.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// The others count as permanently unreachable when none has responded for this time. (etcd exits one second after its
 /// removal in any case.)
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +25,7 @@ const UNREACHABLE_TIMEOUT_TWO_VOTERS: Duration = Duration::from_secs(300);
 
 /// Waits until raft no longer counts the vote of the removed member `id`. Returns false if that is this member, and all
 /// others are unreachable.
-pub(crate) async fn wait_vote_removed(group: &Group, cluster_id: u64, id: u64) -> bool {
+pub(crate) async fn wait_vote_removed(group: &Group, id: u64) -> bool {
     if id != group.shared.member_id {
         while group.may_vote(id) {
             tokio::time::sleep(MEMBERSHIP_POLL_INTERVAL).await;
@@ -36,9 +34,7 @@ pub(crate) async fn wait_vote_removed(group: &Group, cluster_id: u64, id: u64) -
     }
     let query_members = move || async move {
         let peers = other_members(group);
-        let calls = peers
-            .iter()
-            .map(|id| group.call_hello(cluster_id, *id, HELLO_TIMEOUT));
+        let calls = peers.iter().map(|id| group.call_hello(*id));
         join_all(calls).await
     };
     // Another voter can be removed meanwhile.

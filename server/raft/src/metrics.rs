@@ -22,9 +22,9 @@ pub struct Counters {
     pub leader_changes: u64,
     /// Commands that failed.
     pub failed_proposals: u64,
-    /// ReadIndex rounds that timed out.
+    /// ReadIndex requests that took long, and rounds that timed out.
     pub slow_read_indexes: u64,
-    /// ReadIndex requests that the leader did not answer.
+    /// ReadIndex rounds in which a request to the leader failed.
     pub failed_read_indexes: u64,
     /// Heartbeats that this member sent too late as the leader.
     pub late_heartbeats: u64,
@@ -80,6 +80,23 @@ impl GroupMetrics {
     pub(crate) fn start_install(&self) -> InstallGuard<'_> {
         self.installing.store(true, Relaxed);
         InstallGuard(self)
+    }
+
+    /// Counts and logs a slow ReadIndex request. Alert rules look for etcd's text, although nothing is retried here.
+    #[cold]
+    pub(crate) fn report_slow_read_index(&self, took: Duration, limit: Duration) {
+        self.slow_read_indexes.fetch_add(1, Relaxed);
+        tracing::warn!(?took, retry_timeout = ?limit, "waiting for ReadIndex response took too long, retrying");
+    }
+
+    /// Counts and logs a ReadIndex round that has timed out.
+    #[cold]
+    pub(crate) fn report_read_index_timeout(&self, timeout: Duration) {
+        self.slow_read_indexes.fetch_add(1, Relaxed);
+        tracing::warn!(
+            ?timeout,
+            "timed out waiting for read index response (local node might have slow network)"
+        );
     }
 
     /// Starts a proposal, which counts as failed if the guard is dropped before [`ProposalGuard::finish`].
@@ -141,10 +158,10 @@ impl HeartbeatTimeoutDetector {
         }
     }
 
-    /// Records a heartbeat and returns whether it is late.
-    pub(crate) fn observe_heartbeat(&mut self, now: Instant) -> bool {
-        let last = self.last.replace(now);
-        last.is_some_and(|last| now.saturating_duration_since(last) > self.limit)
+    /// Records a heartbeat. If it is late, returns by how much.
+    pub(crate) fn observe_heartbeat(&mut self, now: Instant) -> Option<Duration> {
+        let gap = now.saturating_duration_since(self.last.replace(now)?);
+        (gap > self.limit).then(|| gap - self.limit)
     }
 }
 
@@ -173,6 +190,6 @@ mod tests {
         let start = Instant::now();
         let results = [0, 150, 350, 551]
             .map(|millis| detector.observe_heartbeat(start + Duration::from_millis(millis)));
-        assert_eq!(results, [false, false, false, true]);
+        assert_eq!(results, [None, None, None, Some(Duration::from_millis(1))]);
     }
 }

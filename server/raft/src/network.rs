@@ -5,13 +5,12 @@
 
 use std::future::{Future, ready};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use metastore_peer::{CallError, Kind, Malformed, PeerLinks, Peers};
+use metastore_peer::{CallError, Malformed, PeerLinks, Peers};
 use metastore_proto::peerpb::{self, refusal::Reason};
 use openraft::anyerror::AnyError;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -26,8 +25,10 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{OptionalSend, RaftNetworkFactory};
 use parking_lot::Mutex;
 
+use crate::group::GroupOptions;
 use crate::group_state::GroupState;
-use crate::metrics::HeartbeatTimeoutDetector;
+use crate::heartbeat::HeartbeatSender;
+use crate::known_entries::omit_known;
 use crate::sent_appends::SentAppends;
 use crate::snapshot::{self, SnapshotData};
 use crate::types::{PeerNode, TypeConfig};
@@ -44,16 +45,15 @@ const BACKOFF: Duration = Duration::from_millis(100);
 pub(crate) struct NetworkFactory {
     peers: Arc<Peers>,
     shared: Arc<GroupState>,
-    heartbeat: Duration,
+    options: GroupOptions,
 }
 
 impl NetworkFactory {
-    /// `heartbeat` is the interval between heartbeats.
-    pub(crate) fn new(peers: Arc<Peers>, shared: Arc<GroupState>, heartbeat: Duration) -> Self {
+    pub(crate) fn new(peers: Arc<Peers>, shared: Arc<GroupState>, options: GroupOptions) -> Self {
         Self {
             peers,
             shared,
-            heartbeat,
+            options,
         }
     }
 
@@ -64,7 +64,7 @@ impl NetworkFactory {
             links,
             peers: self.peers.clone(),
             shared: self.shared.clone(),
-            heartbeat_interval: self.heartbeat,
+            heartbeat_interval: self.options.heartbeat,
             heartbeats: None,
         }
     }
@@ -79,8 +79,9 @@ impl RaftNetworkFactory<C> for NetworkFactory {
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> PeerNetwork {
         let network = self.network(target, node);
+        let (control, shared) = (network.links.control.clone(), self.shared.clone());
         PeerNetwork {
-            heartbeats: Some(HeartbeatTimeoutDetector::new(self.heartbeat)),
+            heartbeats: Some(HeartbeatSender::new(target, control, shared, self.options)),
             ..network
         }
     }
@@ -91,7 +92,7 @@ pub(crate) struct PeerNetwork {
     target: u64,
     heartbeat_interval: Duration,
     /// Set only on the network that sends heartbeats.
-    heartbeats: Option<HeartbeatTimeoutDetector>,
+    heartbeats: Option<HeartbeatSender>,
     links: PeerLinks,
     peers: Arc<Peers>,
     shared: Arc<GroupState>,
@@ -131,15 +132,11 @@ impl PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<C>> + Unpin,
     {
-        let (Some(detector), Some(request)) = (&mut self.heartbeats, input.next().await) else {
+        let (Some(heartbeats), Some(request)) = (&mut self.heartbeats, input.next().await) else {
             return Ok(futures::stream::empty().boxed());
         };
-        if detector.observe_heartbeat(Instant::now()) {
-            let late = &self.shared.group_metrics.late_heartbeats;
-            late.fetch_add(1, Ordering::Relaxed);
-        }
-        let request = wire::append_request(&request);
-        let response = self.links.control.call(Kind::Heartbeat, &request).await;
+        let request = wire::append_request(&request, self.shared.origin());
+        let response = heartbeats.send(request).await;
         let response = self.append_result(response);
         Ok(futures::stream::iter([response]).boxed())
     }
@@ -177,13 +174,14 @@ impl NetStreamAppend<C> for PeerNetwork {
         }
         Box::pin(async move {
             let sent = Arc::new(Mutex::new(SentAppends::default()));
-            let sending = sent.clone();
+            let (sending, origin) = (sent.clone(), self.shared.origin());
             let requests = input.map(move |request| {
                 let last = request.entries.last().map(|entry| entry.log_id);
                 let last = last.or(request.prev_log_id);
                 sending.lock().add(last, Instant::now());
-                wire::append_request(&request)
+                wire::append_request(&request, origin)
             });
+            let requests = omit_known(requests, self.links.control.clone());
             let session = match self.links.log.session(requests).await {
                 Ok(session) => session,
                 Err(error) => {
@@ -193,9 +191,11 @@ impl NetStreamAppend<C> for PeerNetwork {
             };
             let this = &*self;
             let results = session.filter_map(move |response| {
+                let has_reads = this.shared.has_pending_reads();
+                let max_duration = (!has_reads).then_some(this.heartbeat_interval);
                 let is_ambiguous = sent
                     .lock()
-                    .is_response_ambiguous(Instant::now(), this.heartbeat_interval);
+                    .is_response_ambiguous(Instant::now(), max_duration);
                 let result = this.append_result(response);
                 // The next response replaces an ambiguous one.
                 ready((!is_ambiguous || !matches!(result, Ok(Ok(_)))).then_some(result))
@@ -211,26 +211,7 @@ impl NetVote<C> for PeerNetwork {
         rpc: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.ask_vote(&rpc, false, option).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<C>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<C>, RPCError<C>> {
-        self.ask_vote(&rpc, true, option).await
-    }
-}
-
-impl PeerNetwork {
-    async fn ask_vote(
-        &mut self,
-        rpc: &VoteRequest<C>,
-        pre_vote: bool,
-        option: RPCOption,
-    ) -> Result<VoteResponse<C>, RPCError<C>> {
-        let request = wire::vote_request(rpc, pre_vote);
+        let request = wire::vote_request(&rpc, self.shared.origin());
         match tokio::time::timeout(option.hard_ttl(), self.links.calls.vote(request)).await {
             Ok(Ok(response)) => {
                 wire::from_vote_response(response.into_inner()).map_err(|error| malformed(&error))
@@ -256,7 +237,9 @@ impl NetSnapshot<C> for PeerNetwork {
             .as_ref()
             .map(|peer_metrics| peer_metrics.states_sent.begin());
         let since = Instant::now();
-        let sending = snapshot::send(self.links.bulk.clone(), vote, snapshot);
+        let remote_peer_id = format!("{:x}", self.target);
+        let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index + 1);
+        let sending = snapshot::send(self.links.bulk.clone(), self.target, vote, snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => match sent {
@@ -265,10 +248,11 @@ impl NetSnapshot<C> for PeerNetwork {
                     if let Some(transfer) = transfer {
                         transfer.succeed();
                     }
+                    tracing::info!(snapshot_index, remote_peer_id, "sent database snapshot");
                     Ok(SnapshotResponse::new(vote))
                 }
                 Err(error) => {
-                    tracing::warn!(to = format!("{:x}", self.target), error = %error, "failed to send a snapshot");
+                    tracing::warn!(snapshot_index, remote_peer_id, error = %error, "failed to send database snapshot");
                     Err(StreamingError::Unreachable(Unreachable::new(&AnyError::error(error))))
                 }
             },

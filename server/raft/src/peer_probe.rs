@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use metastore_proto::peerpb::HelloRequest;
+use metastore_peer::hello_request;
+use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::group::Group;
+use crate::index_agreement::IndexAgreement;
 use crate::peer_service::LocalMemberInfo;
 
 /// Interval between two calls of a member.
@@ -22,14 +24,12 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The first calls are more frequent, because the members start one after another.
 const INITIAL_INTERVAL: Duration = Duration::from_millis(500);
 const INITIAL_CALLS: u32 = 10;
-/// Timeout for one call. A member that exceeds it counts as unreachable.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Calls the other members.
 pub(crate) struct PeerProber {
     group: Arc<Group>,
-    cluster_id: u64,
     identity: Arc<dyn LocalMemberInfo>,
+    pub(crate) index_agreement: IndexAgreement,
     /// The last error that was logged for each member that does not belong to this cluster, so that each is logged
     /// once.
     logged_errors: Mutex<HashMap<u64, String>>,
@@ -43,13 +43,13 @@ pub(crate) struct PeerProber {
 impl PeerProber {
     pub(crate) fn new(
         group: Arc<Group>,
-        cluster_id: u64,
         identity: Arc<dyn LocalMemberInfo>,
+        index_agreement: IndexAgreement,
     ) -> Self {
         Self {
             group,
-            cluster_id,
             identity,
+            index_agreement,
             logged_errors: Mutex::default(),
             appeared: Notify::new(),
             active: Mutex::default(),
@@ -59,17 +59,33 @@ impl PeerProber {
 
     /// Records a call from another member. If that one did not respond before, it is called back immediately, so that
     /// both members become active at the same time.
-    pub(crate) fn peer_contacted(&self, id: u64) {
+    pub(crate) fn peer_contacted(&self, request: &HelloRequest) {
+        let id = request.member_id;
+        let is_member = self.other_members().any(|other| other == id);
         // A removed member continues to call for a while.
-        let mut other_members = self.other_members();
-        if self.group.peers.active_for(id).is_none() && other_members.any(|other| other == id) {
+        if !is_member || request.cluster_id != self.group.peers.cluster_id() {
+            return;
+        }
+        self.index_agreement.record(id, request.can_count_revisions);
+        self.update_index_agreement(false);
+        if self.group.peers.active_for(id).is_none() {
             self.appeared.notify_one();
+        }
+    }
+
+    /// Decides again whether all members can count revisions; see [`IndexAgreement::update`].
+    pub(crate) fn update_index_agreement(&self, is_agreed_elsewhere: bool) {
+        // An empty member does not know the others yet.
+        if self.group.membership().log_id().is_some() {
+            let others: Vec<u64> = self.other_members().collect();
+            self.index_agreement.update(&others, is_agreed_elsewhere);
         }
     }
 
     /// Calls every other member once.
     pub(crate) async fn call_all(&self) {
         join_all(self.other_members().map(|id| self.call(id))).await;
+        self.update_index_agreement(false);
     }
 
     /// Runs until the group is stopped.
@@ -107,12 +123,9 @@ impl PeerProber {
         let Some(peer_metrics) = self.group.peers.metrics(id) else {
             return;
         };
-        let request = HelloRequest {
-            cluster_id: self.cluster_id,
-            member_id: self.group.shared.member_id,
-        };
-        let since = Instant::now();
-        match tokio::time::timeout(PROBE_TIMEOUT, links.calls.hello(request)).await {
+        let request = hello_request(self.group.peers.cluster_id(), self.group.shared.member_id);
+        let (since, limit) = (Instant::now(), self.group.options.call_timeout);
+        match tokio::time::timeout(limit, links.calls.hello(request)).await {
             Ok(Ok(response)) => {
                 peer_metrics.record_round_trip(since.elapsed());
                 self.log_active(id);
@@ -120,7 +133,11 @@ impl PeerProber {
                 if response.asker_removed {
                     self.group.shared.set_removed();
                 }
-                self.check_engine(id, &response.engine);
+                self.group.check_restore(id, &response);
+                self.check_fit(id, &response);
+                self.index_agreement
+                    .record(id, response.can_count_revisions);
+                self.update_index_agreement(response.counts_revisions);
             }
             // The failure has already been counted by the client.
             Ok(Err(status)) => match links.control.rejection_reason().await {
@@ -152,23 +169,29 @@ impl PeerProber {
             return;
         }
         if active.insert(id, false) != Some(false) {
-            tracing::warn!(peer_id = format!("{id:x}"), error, "peer became inactive");
+            tracing::warn!(
+                peer_id = format!("{id:x}"),
+                error,
+                "peer became inactive (message send to peer failed)"
+            );
         }
     }
 
-    fn check_engine(&self, id: u64, peer_engine: &str) {
-        let local_engine = self.identity.engine();
-        if peer_engine == local_engine {
-            self.logged_errors.lock().remove(&id);
-            return;
-        }
-        self.log_once(
-            id,
-            format!(
+    /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
+    fn check_fit(&self, id: u64, response: &HelloResponse) {
+        let (local_engine, peer_engine) = (self.identity.engine(), &response.engine);
+        if peer_engine != local_engine {
+            let reason = format!(
                 "it has --storage-engine={peer_engine} and this member --storage-engine={local_engine}: neither can bring the other \
                  up to date with a snapshot"
-            ),
-        );
+            );
+            self.log_once(id, reason);
+        } else if !self.group.has_same_origin(response.origin) {
+            let reason = "it has other data than this member: restore all members from the same snapshot with the same program";
+            self.log_once(id, reason.to_owned());
+        } else {
+            self.logged_errors.lock().remove(&id);
+        }
     }
 
     fn log_once(&self, id: u64, reason: String) {

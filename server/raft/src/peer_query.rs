@@ -9,16 +9,13 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::future::join_all;
 use metastore_mvcc::{Error, HashKv, Store};
-use metastore_peer::{Connect, PeerHeaders, channel};
+use metastore_peer::{Connect, PeerHeaders, channel, hello_request};
 use metastore_proto::etcdserverpb::Member;
 use metastore_proto::peerpb::peer_client::PeerClient;
-use metastore_proto::peerpb::{HashKvRequest, HashKvResponse, HelloRequest};
+use metastore_proto::peerpb::{HashKvRequest, HashKvResponse};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-
-/// Timeout for one Hello request.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Client = PeerClient<InterceptedService<Channel, PeerHeaders>>;
 
@@ -33,6 +30,8 @@ pub struct PeerQuery {
     pub member_id: u64,
     /// How long a connection may receive nothing before it is closed.
     pub idle_timeout: Duration,
+    /// Timeout for a new connection and a Hello request.
+    pub hello_timeout: Duration,
     /// Timeout for one hash.
     pub hash_timeout: Duration,
 }
@@ -88,11 +87,8 @@ impl PeerQuery {
 
     /// Returns the version of a member; none if it does not respond.
     async fn hello(&self, client: &mut Client) -> Option<String> {
-        let request = HelloRequest {
-            cluster_id: self.cluster_id,
-            member_id: self.member_id,
-        };
-        let response = tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await;
+        let request = hello_request(self.cluster_id, self.member_id);
+        let response = tokio::time::timeout(self.hello_timeout, client.hello(request)).await;
         Some(response.ok()?.ok()?.into_inner().version)
     }
 

@@ -7,12 +7,13 @@ use futures::future::BoxFuture;
 use metastore_peer::{AppendFuture, AppendReply, Kind, RequestHandler, ResponseFuture};
 use metastore_proto::peerpb::{self, Refusal, propose_response, refusal::Reason};
 use openraft::EntryPayload;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use prost::Message;
 
 use crate::append::{AppendOutcome, append};
 use crate::group::Group;
 use crate::lease_requests::{Leases, PrimaryLessor};
+use crate::origin::OTHER_HISTORY_MESSAGE;
 use crate::types::{Entry, Proposal, TypeConfig};
 use crate::wire;
 
@@ -32,7 +33,10 @@ impl PeerRequestHandler {
 
     async fn dispatch(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, Refusal> {
         Ok(match kind {
-            Kind::Heartbeat => self.append_entries(body).await?.response.encode_to_vec(),
+            Kind::Heartbeat => {
+                let reply = self.append_entries(body, true).await?;
+                reply.response.encode_to_vec()
+            }
             Kind::Propose => self.propose(decode_request(body)?).await?.encode_to_vec(),
             Kind::ReadIndex => self.read_index(decode_request(body)?).await.encode_to_vec(),
             Kind::LeaseRenew => self
@@ -56,17 +60,39 @@ impl PeerRequestHandler {
     fn append_entries(
         &self,
         body: Bytes,
+        is_heartbeat: bool,
     ) -> impl Future<Output = Result<AppendReply, Refusal>> + Send + use<> {
         let group = self.group.clone();
         async move {
-            let request = wire::from_append_request(decode_request(body)?).map_err(|error| {
+            let request: peerpb::AppendRequest = decode_request(body)?;
+            let (origin, is_question) = (request.origin, request.is_question);
+            let request = wire::from_append_request(request).map_err(|error| {
                 tracing::warn!(error = %error, "rejected a malformed append request");
                 rejection(Reason::Malformed, error)
             })?;
             // A removed member may have a higher term, and its log would replace entries that were committed without
             // it.
-            if group.is_removed(request.vote.leader_id.voted_for) {
+            let leader = request.vote.leader_id.voted_for;
+            if group.is_removed(leader) {
                 return Err(rejection(Reason::Unavailable, MEMBER_REMOVED_MESSAGE));
+            }
+            if group.needs_hello(leader) {
+                // The request has lost its place in the order meanwhile, so the leader must send it again.
+                Box::pin(group.call_hello(leader)).await;
+                return Err(rejection(
+                    Reason::Unavailable,
+                    "the member was just restored",
+                ));
+            }
+            if !group.has_same_origin(origin) {
+                Box::pin(group.reject_leader(leader)).await;
+                return Err(rejection(Reason::Unavailable, OTHER_HISTORY_MESSAGE));
+            }
+            if is_heartbeat && !is_question && !group.check_acknowledged(&request) {
+                return Err(rejection(
+                    Reason::Unavailable,
+                    "the member has lost entries",
+                ));
             }
             // A leader that was replaced may not know it yet.
             if request.vote >= group.vote() {
@@ -77,7 +103,11 @@ impl PeerRequestHandler {
             }
             let prev = request.prev_log_id;
             let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-            let response = group.raft.append_entries(request).await;
+            let response = if is_heartbeat && group.accept_heartbeat(&request) {
+                Ok(AppendEntriesResponse::Success)
+            } else {
+                group.raft.append_entries(request).await
+            };
             let response = response.map_err(|fatal| rejection(Reason::Unavailable, fatal))?;
             let result = response.into_stream_result(prev, last);
             Ok(AppendReply {
@@ -97,6 +127,9 @@ impl PeerRequestHandler {
         let proposal = proposal.map_err(|error| rejection(Reason::Malformed, error))?;
         let (result, id) = if self.group.disk_space.rejects_proposal(&proposal) {
             (Answer::Full, None)
+        } else if !self.group.is_leader() {
+            // openraft would append entries long after it has lost its quorum.
+            (Answer::NotLeader, None)
         } else {
             // Members of earlier versions send no term.
             let term = match request.term {
@@ -165,7 +198,7 @@ impl RequestHandler for PeerRequestHandler {
     }
 
     fn handle_append(&self, request: Bytes) -> AppendFuture {
-        Box::pin(self.append_entries(request))
+        Box::pin(self.append_entries(request, false))
     }
 
     fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()> {

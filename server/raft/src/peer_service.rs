@@ -7,18 +7,19 @@ use metastore_mvcc::Store;
 use metastore_peer::SENDER_KEY;
 use metastore_proto::peerpb;
 use metastore_proto::peerpb::peer_server::Peer;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::group::Group;
+use crate::origin::OTHER_HISTORY_MESSAGE;
 use crate::peer_probe::PeerProber;
 use crate::peer_query;
 use crate::peer_requests::{MEMBER_REMOVED_MESSAGE, NO_SPACE_MESSAGE};
 use crate::snapshot::SnapshotReceiver;
 use crate::wire;
 
-/// How long a joining member waits until this one has the latest list of members.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time for which a joining member waits until this one has the latest list of members; half of its timeout.
+const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// Information about this member for its peers.
 pub trait LocalMemberInfo: Send + Sync + 'static {
@@ -34,7 +35,6 @@ pub trait LocalMemberInfo: Send + Sync + 'static {
 /// The service on the peer port.
 pub(crate) struct PeerService {
     pub(crate) group: Arc<Group>,
-    pub(crate) cluster_id: u64,
     pub(crate) identity: Arc<dyn LocalMemberInfo>,
     pub(crate) receiver: Arc<SnapshotReceiver>,
     pub(crate) store: Store,
@@ -53,11 +53,14 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::HelloRequest>,
     ) -> Result<Response<peerpb::HelloResponse>, Status> {
-        let peer_id = request.into_inner().member_id;
-        self.prober.peer_contacted(peer_id);
-        let initialized = self.group.raft.is_initialized().await.unwrap_or(false);
+        let request = request.into_inner();
+        let peer_id = request.member_id;
+        self.prober.peer_contacted(&request);
+        // openraft is not asked, because it waits while a vote is synced.
+        let last = self.group.log.last();
+        let initialized = last.is_some() || self.group.log.vote().is_some();
         Ok(Response::new(peerpb::HelloResponse {
-            cluster_id: self.cluster_id,
+            cluster_id: self.group.peers.cluster_id(),
             member_id: self.group.shared.member_id,
             initialized,
             engine: self.identity.engine().to_owned(),
@@ -67,7 +70,10 @@ impl Peer for PeerService {
             has_room: !self.group.disk_space.is_full(),
             asker_removed: self.is_removed(peer_id),
             asker_votes: self.group.may_vote(peer_id),
-            last: self.group.last_log_id().map(wire::log_id),
+            last: last.map(wire::log_id),
+            origin: self.group.origin(),
+            can_count_revisions: true,
+            counts_revisions: self.prober.index_agreement.is_agreed(),
         }))
     }
 
@@ -76,22 +82,28 @@ impl Peer for PeerService {
         request: Request<peerpb::VoteRequest>,
     ) -> Result<Response<peerpb::VoteResponse>, Status> {
         let request = request.into_inner();
-        let pre_vote = request.pre_vote;
+        let (group, pre_vote, origin) = (&self.group, request.pre_vote, request.origin);
         let mut request = wire::from_vote_request(request)?;
+        let candidate = request.vote.leader_id.voted_for;
         // A removed member whose vote still counts may be the only one that can lead.
-        if self.group.is_removed(request.vote.leader_id.voted_for) {
+        if group.is_removed(candidate) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
-        // openraft grants no vote during the leader's lease, unless the leader transfers its leadership. A lost leader
-        // cannot.
-        request.leadership_transfer |= self.group.is_without_leader();
-        let raft = &self.group.raft;
-        let response = if pre_vote {
-            raft.pre_vote(request).await
+        if !group.clear(candidate).await || !group.has_same_origin(origin) {
+            return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
+        }
+        let is_free = request.leadership_transfer || group.is_without_leader();
+        // Only earlier versions send a pre-vote.
+        let response = if pre_vote || !is_free {
+            let (vote, last) = (group.vote(), group.log.last());
+            let is_granted = is_free && request.last_log_id >= last && request.vote >= vote;
+            VoteResponse::new(vote, last, is_granted)
         } else {
-            raft.vote(request).await
+            // This makes openraft ignore its own lease for the leader, which is far longer than an election timeout.
+            request.leadership_transfer = true;
+            let response = group.raft.vote(request).await;
+            response.map_err(|error| Status::unavailable(error.to_string()))?
         };
-        let response = response.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(wire::vote_response(&response)))
     }
 
@@ -141,6 +153,11 @@ impl Peer for PeerService {
             .get(SENDER_KEY)
             .and_then(|id| id.to_str().ok());
         let sender = sender.and_then(|id| id.parse().ok());
+        if let Some(sender) = sender
+            && !self.group.clear(sender).await
+        {
+            return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
+        }
         let peer_metrics = sender.and_then(|id| self.group.peers.metrics(id));
         let transfer = peer_metrics
             .as_ref()
@@ -170,10 +187,13 @@ impl Peer for PeerService {
         _request: Request<peerpb::MembersRequest>,
     ) -> Result<Response<peerpb::MembersResponse>, Status> {
         // The leader knows a newly added member first.
-        let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, self.group.run_read_index()).await;
+        let group = &self.group;
+        let limit = group.options.call_timeout / 2 + group.peers.longest_round_trip() * 4;
+        let caught_up =
+            tokio::time::timeout(limit.min(MAX_CATCH_UP_TIME), group.run_read_index()).await;
         let members = self.group.shared.members();
         Ok(Response::new(peerpb::MembersResponse {
-            cluster_id: self.cluster_id,
+            cluster_id: group.peers.cluster_id(),
             members: members.iter().cloned().collect(),
             cluster_version: members.cluster_version().unwrap_or_default().to_owned(),
             newest: matches!(caught_up, Ok(Ok(_))),

@@ -76,7 +76,7 @@ impl Group {
     async fn request_progress(&self, member_id: u64) -> Option<LogProgress> {
         let mut links = self.links(self.shared.leadership().leader)?;
         let request = links.calls.log_progress(LogProgressRequest { member_id });
-        let limit = self.options.max_election_time;
+        let limit = self.options.request_timeout;
         let response = tokio::time::timeout(limit, request).await.ok()?.ok()?;
         let response = response.into_inner();
         response.leader.then_some(LogProgress {

@@ -18,7 +18,6 @@ use crate::error::{Failure, ProposeError, ReadError};
 use crate::group::Group;
 use crate::group_state::Leadership;
 use crate::lease_requests::{self, Renewal};
-use crate::log_store::LogStore;
 use crate::member_removal;
 use crate::metrics::Counters;
 use crate::peer_probe::PeerProber;
@@ -50,7 +49,6 @@ pub struct RaftNode {
     service: Arc<PeerService>,
     request_handler: Arc<PeerRequestHandler>,
     peer_idle_timeout: Duration,
-    log: LogStore,
     prober: Arc<PeerProber>,
 }
 
@@ -114,7 +112,7 @@ impl RaftNode {
     /// a linearizable read does not need [`Self::read_barrier`]. This is true only without other members.
     pub fn has_newest_state(&self) -> bool {
         let shared = &self.group.shared;
-        let last_membership = self.log.membership_end();
+        let last_membership = self.group.log.membership_end();
         shared
             .sole_member
             .has_newest_state(shared.applied(), last_membership)
@@ -155,6 +153,13 @@ impl RaftNode {
         }
     }
 
+    /// Returns whether all members can report indexes that count revisions.
+    pub fn counts_revisions(&self) -> bool {
+        // A member may have been removed since the last call of the others.
+        self.prober.update_index_agreement(false);
+        self.prober.index_agreement.is_agreed()
+    }
+
     /// Returns the number of commands that have not been applied yet.
     pub fn pending_commands(&self) -> usize {
         self.queue.len() + self.group.shared.waiters.len()
@@ -178,9 +183,9 @@ impl RaftNode {
             state_sending: group_metrics.state_sending.snapshot(),
             state_sync: group_metrics.state_sync.snapshot(),
             state_saving: group_metrics.state_saving.snapshot(),
-            log: self.log.metrics(),
-            log_times: self.log.times(),
-            retained_log_bytes: self.log.retained_bytes(),
+            log: self.group.log.metrics(),
+            log_times: self.group.log.times(),
+            retained_log_bytes: self.group.log.retained_bytes(),
             peers: self.group.peers.counters(),
         }
     }
@@ -201,9 +206,15 @@ impl RaftNode {
     }
 
     /// Transfers leadership to another voter, if this member leads and there is one. Resolves when another member leads
-    /// or `limit` has passed.
+    /// or `limit` has passed, in addition to the time for the messages and syncs of an election.
     pub async fn transfer_leadership(&self, limit: Duration) {
-        let _ = tokio::time::timeout(limit, self.group.transfer_leadership(|_| true)).await;
+        let group = &self.group;
+        let delays = group.peers.longest_round_trip() + group.log.metrics().last_sync_time;
+        let limit = limit + (delays * 2).min(group.options.request_timeout);
+        if let Err(error) = tokio::time::timeout(limit, group.transfer_leadership(|_| true)).await {
+            let local_member_id = format!("{:x}", group.shared.member_id);
+            tracing::warn!(local_member_id, %error, "leadership transfer failed");
+        }
     }
 
     /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the caller limits the time.
@@ -260,7 +271,7 @@ impl RaftNode {
     /// Waits until the vote of a removed member no longer counts; the caller limits the time. Returns false if that is
     /// this member, and no other one is reachable.
     pub async fn wait_vote_removed(&self, member: u64) -> bool {
-        member_removal::wait_vote_removed(&self.group, self.service.cluster_id, member).await
+        member_removal::wait_vote_removed(&self.group, member).await
     }
 
     /// Stops raft. Everything that was acknowledged is already on disk.
@@ -277,6 +288,7 @@ impl RaftNode {
         tokio::select! {
             failure = self.core_failed() => failure,
             failure = self.group.disk_space.wait_failed() => failure,
+            failure = self.group.origin_check.wait_failed() => failure,
         }
     }
 

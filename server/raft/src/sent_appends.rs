@@ -28,13 +28,17 @@ impl SentAppends {
     }
 
     /// Removes the oldest request, whose response has arrived. Returns whether openraft would count this response for the
-    /// next request, too, although it took longer than `max_duration`. No other leader is elected in less time.
-    pub(crate) fn is_response_ambiguous(&mut self, now: Instant, max_duration: Duration) -> bool {
+    /// next request, too, and that matters: it took longer than `max_duration`, which is none while a read waits for proof.
+    pub(crate) fn is_response_ambiguous(
+        &mut self,
+        now: Instant,
+        max_duration: Option<Duration>,
+    ) -> bool {
         let Some(request) = self.0.pop_front() else {
             return false;
         };
         let has_successor = self.0.front().is_some_and(|next| next.last == request.last);
-        has_successor && now.duration_since(request.sent) > max_duration
+        has_successor && max_duration.is_none_or(|max| now.duration_since(request.sent) > max)
     }
 }
 
@@ -45,20 +49,26 @@ mod tests {
 
     const MAX_DURATION: Duration = Duration::from_millis(100);
 
-    fn is_ambiguous(indexes: [u64; 2], duration: Duration) -> bool {
+    fn is_ambiguous(indexes: [u64; 2], duration: Duration, max: Option<Duration>) -> bool {
         let (mut requests, started) = (SentAppends::default(), Instant::now());
         for index in indexes {
             requests.add(Some(log_id(1, index)), started);
         }
-        let is_ambiguous = requests.is_response_ambiguous(started + duration, MAX_DURATION);
-        assert!(!requests.is_response_ambiguous(started + duration, MAX_DURATION));
+        let is_ambiguous = requests.is_response_ambiguous(started + duration, max);
+        assert!(!requests.is_response_ambiguous(started + duration, max));
         is_ambiguous
     }
 
     #[test]
     fn only_late_responses_are_ambiguous_before_a_request_without_entries() {
-        assert!(is_ambiguous([7, 7], 2 * MAX_DURATION));
-        assert!(!is_ambiguous([7, 7], MAX_DURATION));
-        assert!(!is_ambiguous([7, 8], 2 * MAX_DURATION));
+        assert!(is_ambiguous([7, 7], 2 * MAX_DURATION, Some(MAX_DURATION)));
+        assert!(!is_ambiguous([7, 7], MAX_DURATION, Some(MAX_DURATION)));
+        assert!(!is_ambiguous([7, 8], 2 * MAX_DURATION, Some(MAX_DURATION)));
+    }
+
+    #[test]
+    fn even_a_quick_response_is_ambiguous_while_a_read_waits() {
+        assert!(is_ambiguous([7, 7], Duration::ZERO, None));
+        assert!(!is_ambiguous([7, 8], Duration::ZERO, None));
     }
 }

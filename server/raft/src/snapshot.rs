@@ -51,6 +51,7 @@ pub(crate) type SnapshotOf = openraft::type_config::alias::SnapshotOf<C, Snapsho
 /// Sends a pinned state. Resolves with the receiver's vote after it has installed the state.
 pub(crate) async fn send(
     mut client: Client,
+    target: u64,
     vote: Vote,
     snapshot: Snapshot<types::CommittedLeaderId, u64, types::PeerNode, SnapshotData>,
 ) -> Result<Vote, Status> {
@@ -75,10 +76,11 @@ pub(crate) async fn send(
         engine: pinned.engine.to_owned(),
     };
     tracing::info!(
-        snapshot = format!("{:x}", pinned.id),
-        last = ?pinned.meta.last_log_id,
+        snapshot_index = pinned.meta.last_log_id.map_or(0, |id| id.index + 1),
+        remote_peer_id = format_args!("{target:x}"),
+        snapshot = format_args!("{:x}", pinned.id),
         skip,
-        "sending a snapshot"
+        "sending database snapshot"
     );
     metastore_blocking::spawn_blocking(move || read_chunks(&pinned, header, skip, &sender));
     let response = client

@@ -75,13 +75,7 @@ impl StateMachineAdapter {
         let position = log_position(entry.log_id);
         match (&entry.payload, batch) {
             (EntryPayload::Membership(membership), _) => {
-                let stored = StoredMembership::new(Some(entry.log_id), membership.clone());
-                let members = members_of(membership);
-                self.machine.apply_membership(
-                    position,
-                    &types::encode_stored_membership(&stored),
-                    &members,
-                );
+                apply_membership(&mut self.machine, entry.log_id, membership);
             }
             (_, Some(batch)) => {
                 let has_waiter = batch.origin == self.shared.member_id
@@ -161,6 +155,17 @@ fn warn_slow_apply(took: Duration, expected: Duration, position: LogPosition, en
     );
 }
 
+/// Applies the entry `id`, which changes raft's membership.
+pub(crate) fn apply_membership(
+    machine: &mut StateMachine,
+    id: LogId,
+    membership: &types::Membership,
+) {
+    let stored = StoredMembership::new(Some(id), membership.clone());
+    let stored = types::encode_stored_membership(&stored);
+    machine.apply_membership(log_position(id), &stored, &members_of(membership));
+}
+
 /// Converts a membership to the members of the state machine.
 fn members_of(membership: &types::Membership) -> Vec<Member> {
     let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
@@ -176,7 +181,7 @@ fn members_of(membership: &types::Membership) -> Vec<Member> {
         .collect()
 }
 
-fn log_position(id: LogId) -> LogPosition {
+pub(crate) fn log_position(id: LogId) -> LogPosition {
     LogPosition {
         term: id.committed_leader_id().term,
         index: id.index,
@@ -263,7 +268,13 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 "a snapshot without a state cannot be installed",
             ));
         };
-        tracing::info!(last = ?meta.last_log_id, "installing a received snapshot");
+        let incoming_leader_snapshot_index = meta.last_log_id.map_or(0, |id| id.index + 1);
+        let current_applied_index = self.shared.applied();
+        tracing::info!(
+            current_applied_index,
+            incoming_leader_snapshot_index,
+            "applying snapshot"
+        );
         self.snapshot_cache.clear();
         self.visible
             .replacing_state(meta.last_log_id.map_or(0, |id| id.index + 1));
@@ -288,6 +299,11 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             self.shared
                 .set_settled_term(last.committed_leader_id().term);
         }
+        tracing::info!(
+            current_applied_index,
+            incoming_leader_snapshot_index,
+            "applied snapshot"
+        );
         Ok(())
     }
 

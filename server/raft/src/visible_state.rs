@@ -25,7 +25,7 @@ use crate::types::StoredMembership;
 
 /// Time after which a read asks the other members. Most entries are applied earlier.
 const ASK_DELAY: Duration = Duration::from_millis(10);
-/// Time after which it asks again, and timeout for an answer.
+/// Time after which it asks again, and timeout for an answer in addition to two round trips.
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How much of the log the clients of this member can see.
@@ -202,7 +202,8 @@ impl Group {
         let control = self.links(id)?.control;
         let request = ReadIndexRequest { visible: true };
         let response = control.call(Kind::ReadIndex, &request);
-        let response = tokio::time::timeout(ASK_INTERVAL, response).await.ok()?;
+        let limit = ASK_INTERVAL + self.peers.longest_round_trip() * 2;
+        let response = tokio::time::timeout(limit, response).await.ok()?;
         let response: ReadIndexResponse = response.ok()?;
         response.visible
     }

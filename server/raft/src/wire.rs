@@ -39,7 +39,10 @@ pub(crate) fn from_vote(vote: Option<peerpb::Vote>) -> Result<Vote, Malformed> {
     })
 }
 
-pub(crate) fn append_request(request: &AppendEntriesRequest<TypeConfig>) -> peerpb::AppendRequest {
+pub(crate) fn append_request(
+    request: &AppendEntriesRequest<TypeConfig>,
+    origin: u64,
+) -> peerpb::AppendRequest {
     peerpb::AppendRequest {
         vote: Some(vote(&request.vote)),
         prev: request.prev_log_id.map(log_id),
@@ -52,6 +55,8 @@ pub(crate) fn append_request(request: &AppendEntriesRequest<TypeConfig>) -> peer
             })
             .collect(),
         leader_commit: request.leader_commit.map(log_id),
+        origin: Some(origin),
+        is_question: false,
     }
 }
 
@@ -128,15 +133,13 @@ pub(crate) fn from_append_response(
     )
 }
 
-pub(crate) fn vote_request(
-    request: &VoteRequest<TypeConfig>,
-    pre_vote: bool,
-) -> peerpb::VoteRequest {
+pub(crate) fn vote_request(request: &VoteRequest<TypeConfig>, origin: u64) -> peerpb::VoteRequest {
     peerpb::VoteRequest {
         vote: Some(vote(&request.vote)),
         last: request.last_log_id.map(log_id),
         leadership_transfer: request.leadership_transfer,
-        pre_vote,
+        pre_vote: false,
+        origin: Some(origin),
     }
 }
 
@@ -191,7 +194,7 @@ mod tests {
                 vote: Some(peerpb::Vote::default()),
                 prev: previous.map(id),
                 entries: indexes.iter().map(entry).collect(),
-                leader_commit: None,
+                ..Default::default()
             };
             let converted = from_append_request(request);
             assert_eq!(

@@ -96,9 +96,12 @@ impl AuthState {
             options: Some(UserAddOptions { no_password: true }),
             ..User::default()
         };
+        let row = (name.as_bytes().to_vec(), user.encode_to_vec());
+        if self.users.contains(&row) {
+            return;
+        }
         self.users
             .retain(|(user_name, _)| user_name != name.as_bytes());
-        let row = (name.as_bytes().to_vec(), user.encode_to_vec());
         self.users.push(row);
         // A revision that is too great is rejected when the state is loaded.
         self.revision = self.revision.saturating_add(1);
@@ -166,6 +169,11 @@ pub fn clear_leases(batch: &mut Batch) {
 pub fn put_alarm(batch: &mut Batch, alarm: &AlarmMember) {
     let name = system_rows::alarm_name(alarm.alarm, alarm.member_id);
     batch.put(Keyspace::System, &name, &[]);
+}
+
+/// Adds the [origin](crate::Members::origin) of a restored state to a batch.
+pub fn put_origin(batch: &mut Batch, origin: u64) {
+    batch.put(Keyspace::System, system_rows::ORIGIN, &origin.to_be_bytes());
 }
 
 /// The properties of a cluster that starts with an existing state.

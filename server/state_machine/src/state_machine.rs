@@ -93,7 +93,7 @@ impl StateMachine {
     /// Fails if the store cannot be read or belongs to another cluster. The member must stop then.
     pub fn replace_store(&mut self, store: Store, writer: Writer) -> Result<(), FatalError> {
         let expected = self.tables.members.read().cluster_id;
-        let found = system_rows::read_cluster_id(&store)?.unwrap_or(expected);
+        let found = system_rows::read_number(&store, system_rows::CLUSTER_ID)?.unwrap_or(expected);
         if found != expected {
             return Err(FatalError::ClusterIdMismatch { found, expected });
         }
@@ -191,6 +191,7 @@ impl StateMachine {
         }
         txn.commit();
         if next != *previous {
+            crate::apply::log_member_changes(self.member_id, &previous, &next);
             *self.tables.members.write() = Arc::new(next);
             self.unpublished.push(ApplyEvent::MembersChanged);
         }
@@ -249,7 +250,8 @@ impl StateMachine {
             removed: system_rows::read_removed(&self.store)?
                 .into_iter()
                 .collect(),
-            cluster_id: system_rows::read_cluster_id(&self.store)?.unwrap_or(0),
+            cluster_id: system_rows::read_number(&self.store, system_rows::CLUSTER_ID)?.unwrap_or(0),
+            origin: system_rows::read_number(&self.store, system_rows::ORIGIN)?.unwrap_or(0),
             cluster_version: system_rows::read_version(&self.store, system_rows::CLUSTER_VERSION)?,
             downgrade_target: system_rows::read_version(&self.store, system_rows::DOWNGRADE)?,
         });

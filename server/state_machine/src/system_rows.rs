@@ -7,6 +7,7 @@
 //! | `member/` id | encoded `etcdserverpb.Member` | while it is a member |
 //! | `removed/` id | empty | permanent, because ids are never reused |
 //! | `cluster_id` | u64 BE | permanent |
+//! | `origin` | u64 BE, the checksum of restored data | permanent, from a restore on |
 //! | `cluster_version` | string, `major.minor.patch` | overwritten |
 //! | `downgrade` | string, the target version in the same format | while a downgrade is enabled |
 //! | `raft_membership` | defined by the `raft` crate | overwritten |
@@ -33,6 +34,7 @@ pub(crate) const ALARM: &[u8] = b"alarm/";
 pub(crate) const MEMBER: &[u8] = b"member/";
 pub(crate) const REMOVED: &[u8] = b"removed/";
 pub(crate) const CLUSTER_ID: &[u8] = b"cluster_id";
+pub(crate) const ORIGIN: &[u8] = b"origin";
 pub(crate) const CLUSTER_VERSION: &[u8] = b"cluster_version";
 pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
 pub(crate) const RAFT_MEMBERSHIP: &[u8] = b"raft_membership";
@@ -132,13 +134,13 @@ pub(crate) fn read_removed(store: &dyn ReadSystemRows) -> Result<Vec<u64>, Fatal
     })
 }
 
-/// Reads the id of the cluster.
-pub(crate) fn read_cluster_id(store: &dyn ReadSystemRows) -> Result<Option<u64>, FatalError> {
-    let Some(row) = store.read_system(CLUSTER_ID)? else {
+/// Reads a number: [`CLUSTER_ID`] or [`ORIGIN`].
+pub(crate) fn read_number(store: &dyn ReadSystemRows, name: &[u8]) -> Result<Option<u64>, FatalError> {
+    let Some(row) = store.read_system(name)? else {
         return Ok(None);
     };
-    let id = row.try_into().map_err(|_| corrupt_row(CLUSTER_ID))?;
-    Ok(Some(u64::from_be_bytes(id)))
+    let number = row.try_into().map_err(|_| corrupt_row(name))?;
+    Ok(Some(u64::from_be_bytes(number)))
 }
 
 /// Reads a version: [`CLUSTER_VERSION`] or [`DOWNGRADE`].

@@ -43,7 +43,7 @@ use parking_lot::{Mutex, RwLock};
 pub use error::Error;
 pub use log_summary::{LogSummary, Position, Vote};
 pub use metrics::{DurationHistograms, Metrics};
-pub use recovery::is_blank;
+pub use recovery::{is_blank, log_id};
 pub use segment_manager::LogSpace;
 
 use disk::{Directory, FillStep, SegmentFile};
@@ -273,6 +273,18 @@ impl<E: Entry> Wal<E> {
         self.shared.queue_urgent(Op::Vote(vote), 0, on_durable)
     }
 
+    /// Records that a quorum has granted the vote that is already durable. This is written with the next record, or alone
+    /// after [`Options::lazy_delay`].
+    ///
+    /// # Errors
+    /// The log has stopped.
+    pub fn save_granted_vote(&self, vote: Vote) -> Result<(), Error> {
+        let mut view = self.shared.view.write();
+        self.shared.check_not_failed()?;
+        view.log_summary.vote = Some(vote);
+        self.shared.queue_lazy(Op::Vote(vote))
+    }
+
     /// Records how far the log is committed. This is written with the next record, or alone after
     /// [`Options::lazy_delay`].
     ///
@@ -411,6 +423,11 @@ impl<E: Entry> Wal<E> {
     #[must_use]
     pub fn log_summary(&self) -> LogSummary {
         self.shared.view.read().log_summary.clone()
+    }
+
+    /// Returns a part of [`Self::log_summary`] without copying the rest.
+    pub fn with_summary<T>(&self, read: impl FnOnce(&LogSummary) -> T) -> T {
+        read(&self.shared.view.read().log_summary)
     }
 
     /// Returns the last vote.

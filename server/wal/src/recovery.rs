@@ -4,6 +4,8 @@
 //! follows. A power failure can leave such a record if its write was not synced. The write was never acknowledged then.
 //! Any other corruption is an error, and nothing is changed.
 
+use std::fs::{self, File};
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -63,6 +65,20 @@ pub fn is_blank(path: &Path) -> Result<bool, Error> {
         DirectoryState::Nothing => true,
         DirectoryState::Log(log) => {
             log.log_summary.vote.is_none() && log.log_summary.last.is_none()
+        }
+    })
+}
+
+/// Returns the random number that a log has had since its creation; none if no log can be read there. The log may be open.
+pub fn log_id(path: &Path) -> Option<u64> {
+    let files = fs::read_dir(path).ok()?.flatten().map(|entry| entry.path());
+    let mut segments = files.filter(|file| file.extension().is_some_and(|suffix| suffix == "wal"));
+    segments.find_map(|segment| {
+        let mut sector = [0; SECTOR];
+        File::open(segment).ok()?.read_exact(&mut sector).ok()?;
+        match RecordHeader::classify_sector(&sector) {
+            SectorKind::Record(header) => Some(header.log),
+            _ => None,
         }
     })
 }

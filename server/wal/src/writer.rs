@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::disk::SegmentFile;
 use super::format::{HEADER_BYTES, MAX_BODY_BYTES, RecordPlace, finish_record, record_bytes};
@@ -18,6 +18,9 @@ use super::{DurableCallback, Entry, Error};
 
 /// A buffer that is larger than this is released.
 const MAX_IDLE_BUFFER_BYTES: usize = 16 << 20;
+
+/// A sync that takes longer is logged (etcd: warnSyncDuration).
+const SLOW_SYNC_TIME: Duration = Duration::from_secs(1);
 
 /// The position of the writer: everything before it has been written and synced.
 pub(super) struct Cursor {
@@ -62,6 +65,7 @@ impl<E: Entry> Writer<E> {
         let mut batch = Vec::new();
         while self.next_batch(&mut batch).is_continue() {
             let result = self.write(&batch);
+            self.shared.counters.set_writing_since(None);
             let bytes = batch.iter().map(|queued| queued.bytes).sum();
             self.shared.pending.fetch_sub(bytes, Relaxed);
             if let Err(error) = result {
@@ -156,6 +160,7 @@ impl<E: Entry> Writer<E> {
             return Err(Error::TooLarge(self.buffer.len()));
         }
         let before = Instant::now();
+        self.shared.counters.set_writing_since(Some(before));
         self.cursor
             .segment
             .write_at(self.cursor.offset, &self.buffer)?;
@@ -176,8 +181,12 @@ impl<E: Entry> Writer<E> {
             return Ok(());
         }
         let started = Instant::now();
-        self.cursor.segment.sync()?;
+        let synced = self.cursor.segment.sync();
         let elapsed = started.elapsed();
+        if elapsed > SLOW_SYNC_TIME {
+            tracing::warn!(took = ?elapsed, expected_duration = ?SLOW_SYNC_TIME, "slow fdatasync");
+        }
+        synced?;
         self.shared.counters.synced(elapsed);
         if let Some(on_sync) = &self.shared.options.on_sync {
             on_sync(elapsed);

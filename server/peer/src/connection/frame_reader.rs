@@ -22,6 +22,8 @@ pub(crate) struct FrameReader {
     half: ReadHalf<Box<dyn PeerStream>>,
     buffer: BytesMut,
     last_received: Instant,
+    /// Whether bytes have arrived since [`Self::take_progress`] was called.
+    has_read: bool,
 }
 
 impl FrameReader {
@@ -33,12 +35,18 @@ impl FrameReader {
             half,
             buffer,
             last_received,
+            has_read: false,
         }
     }
 
     /// Returns when the last bytes arrived.
     pub(crate) fn last_received(&self) -> Instant {
         self.last_received
+    }
+
+    /// Returns whether a part of a frame has arrived since the previous call, and the rest is still missing.
+    pub(crate) fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.has_read) && !self.buffer.is_empty()
     }
 
     /// Returns the next frame; none if the other side has closed the connection.
@@ -54,6 +62,7 @@ impl FrameReader {
             self.reserve();
             let read = ready!(pin!(self.half.read_buf(&mut self.buffer)).poll(context))?;
             self.last_received = Instant::now();
+            self.has_read = true;
             if read == 0 {
                 return Poll::Ready(match self.buffer.is_empty() {
                     true => Ok(None),

@@ -24,6 +24,8 @@ pub(crate) struct OpenConnection {
     closed: AtomicBool,
     /// Whether a frame has arrived since the last check.
     has_received: AtomicBool,
+    /// Whether a part of a frame has arrived since the last check.
+    is_receiving: AtomicBool,
     /// Whether a request has been written since a frame last arrived.
     has_sent: AtomicBool,
 }
@@ -62,6 +64,7 @@ impl OpenConnection {
             metrics: OnceLock::new(),
             closed: AtomicBool::new(false),
             has_received: AtomicBool::new(true),
+            is_receiving: AtomicBool::new(false),
             has_sent: AtomicBool::new(false),
         }
     }
@@ -89,7 +92,13 @@ impl OpenConnection {
 
     /// Returns what has happened since the previous call.
     pub(super) fn check(&self) -> Activity {
+        let is_receiving = self.is_receiving.swap(false, Relaxed);
         if self.has_received.swap(false, Relaxed) {
+            return Activity::Received;
+        }
+        if is_receiving {
+            // The other member's pings wait behind its long frame, so it gets their response now.
+            let _ = self.frame_writer.put(Kind::Response, 0, &());
             return Activity::Received;
         }
         let is_unanswered = self.has_sent.load(Relaxed) || {
@@ -178,6 +187,11 @@ impl OpenConnection {
     pub(super) fn end_session(&self, session: u64) {
         let mut pending = self.pending.lock();
         pending.session.take_if(|current| current.number == session);
+    }
+
+    /// Records that a part of a frame has arrived.
+    pub(super) fn set_receiving(&self) {
+        self.is_receiving.store(true, Relaxed);
     }
 
     /// Records that a frame has arrived.

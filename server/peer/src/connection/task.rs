@@ -145,6 +145,9 @@ impl ConnectionTask {
                         return Poll::Ready(io::ErrorKind::ConnectionAborted.into());
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(error),
+                    Poll::Pending if self.frame_reader.take_progress() => {
+                        self.connection.set_receiving();
+                    }
                     Poll::Pending => {}
                 }
             }

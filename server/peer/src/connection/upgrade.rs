@@ -21,8 +21,6 @@ use crate::peers::{
 pub const PATH: &str = "/raft/connection";
 /// The protocol of the upgrade. A change that earlier versions do not understand gets another number.
 pub(crate) const PROTOCOL: &str = "metastore-peer/1";
-/// A member that does not respond within this time is unreachable.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The member responds, but rejects the connection.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +73,7 @@ impl PeerDialer {
     /// The member is unreachable, or another one responds ([`UpgradeRejected`]).
     pub(super) async fn connect(&self, responds: bool) -> io::Result<(Box<dyn PeerStream>, Bytes)> {
         let stream = first_reachable(&self.connect, &self.urls.load_full()).await?;
-        tokio::time::timeout(CONNECT_TIMEOUT, self.upgrade(stream, responds))
+        tokio::time::timeout(self.idle_timeout, self.upgrade(stream, responds))
             .await
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }

@@ -54,7 +54,6 @@ impl Peers {
     /// Checks the connections to all members; to be called every [`CHECK_INTERVAL`]. `leader`: another member that
     /// leads, and whether it has been in contact within [`Peers::failover_timeout`].
     pub fn check(&self, leader: Option<(u64, bool)>) {
-        let limit = checks(self.failover_timeout);
         let mut contact_state = self.leader.lock();
         let id = leader.map(|(id, _)| id);
         if contact_state.id != id {
@@ -64,6 +63,7 @@ impl Peers {
             };
         }
         for (id, peer) in &*self.peers.lock() {
+            let limit = checks(self.failover_timeout + peer.metrics.last_round_trip() * 2);
             let contact = peer.links.control.check(limit);
             peer.links.log.check(limit);
             if let Some((_, has_contact)) = leader.filter(|(leader, _)| leader == id) {

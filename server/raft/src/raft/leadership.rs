@@ -7,7 +7,6 @@ use metastore_peer::CHECK_INTERVAL;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::group::Group;
-use crate::log_store::LogStore;
 use crate::sole_member;
 
 /// Interval between two checks of the leadership of a member without other members. Only changes of openraft's metrics
@@ -15,9 +14,8 @@ use crate::sole_member;
 /// voters.
 const SOLE_LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Publishes changes of leadership, including its loss, which openraft does not report. Stops openraft's timer while it
-/// has no effect.
-pub(super) async fn follow_leadership(group: Arc<Group>, log: LogStore) {
+/// Publishes changes of leadership, including its loss, which openraft does not report.
+pub(super) async fn follow_leadership(group: Arc<Group>) {
     let mut metrics = group.raft.server_metrics();
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -25,10 +23,10 @@ pub(super) async fn follow_leadership(group: Arc<Group>, log: LogStore) {
         // This is read first, so that the refreshed leadership is that of the sole leader, too.
         let is_sole_leader = group.is_sole_leader();
         group.refresh_leadership();
-        sole_member::refresh(&group, &log, is_sole_leader);
-        group.raft.runtime_config().tick(group.needs_timer());
+        sole_member::refresh(&group, &group.log, is_sole_leader);
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { break },
+            () = group.shared.follower_contacts.first_response.notified() => {}
             _ = tick.tick(), if !is_sole_leader => group.check_connections(),
             () = tokio::time::sleep(SOLE_LEADER_CHECK_INTERVAL), if is_sole_leader => {}
         }

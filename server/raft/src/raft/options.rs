@@ -25,6 +25,8 @@ pub struct Options {
     pub joins: bool,
     /// Whether all other members are permanently lost (etcd: --force-new-cluster).
     pub force_new: bool,
+    /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this member.
+    pub peer_urls: Vec<String>,
     /// Interval between heartbeats.
     pub heartbeat: Duration,
     /// Time without contact to the leader after which a follower campaigns.

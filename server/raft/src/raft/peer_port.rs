@@ -14,7 +14,7 @@ use super::RaftNode;
 impl RaftNode {
     fn peer_header_check(&self) -> PeerHeaderCheck {
         PeerHeaderCheck {
-            cluster_id: self.service.cluster_id,
+            cluster_id: self.group.peers.cluster_id(),
             member_id: self.group.shared.member_id,
         }
     }

@@ -20,17 +20,20 @@ use crate::force_new;
 use crate::full_disk_transfer;
 use crate::group::{Group, GroupOptions, OpenRaft};
 use crate::group_state::GroupState;
+use crate::heartbeat;
+use crate::index_agreement::IndexAgreement;
 use crate::log_retention::LogRetention;
 use crate::log_store::LogStore;
-use crate::lost_leader;
 use crate::membership_sync;
 use crate::network::NetworkFactory;
+use crate::origin::OriginCheck;
 use crate::peer_probe::PeerProber;
 use crate::peer_requests::PeerRequestHandler;
 use crate::peer_service::PeerService;
 use crate::propose::Proposer;
 use crate::queue::Queue;
 use crate::read_index::ReadIndexBatcher;
+use crate::slow_sync;
 use crate::snapshot::{SnapshotCache, SnapshotReceiver};
 use crate::state_directory::StateDirectory;
 use crate::state_machine_adapter::StateMachineAdapter;
@@ -85,20 +88,24 @@ impl RaftNode {
             flusher: flusher.clone(),
             snapshot_cache: snapshot_cache.clone(),
         };
-        let network = NetworkFactory::new(peers.clone(), shared.clone(), options.heartbeat);
-        let raft = start_raft(&options, network, &log, adapter).await?;
-        let times = group_options(&options);
+        let times = GroupOptions::new(options.heartbeat, options.election);
+        let network = NetworkFactory::new(peers.clone(), shared.clone(), times);
+        let origin_check = OriginCheck::new(&log, options.identity.has_published(id));
+        let raft = (
+            start_raft(&options, times, network, &log, adapter).await?,
+            log.clone(),
+        );
         let states = (shared.clone(), visible);
-        let group = Group::new(raft, peers, states, disk_space.clone(), times);
+        let group = Group::new(raft, origin_check, peers, states, disk_space.clone(), times);
         let group = Arc::new(group);
         runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
         let queue = spawn_proposer(&runtime, &group);
-        let prober = start_prober(&runtime, &group, &options);
-        spawn_background_tasks(&runtime, &group, &log, &options);
+        let prober = start_prober(&runtime, &group, &options, &directory);
+        spawn_background_tasks(&runtime, &group);
         let receiver = Arc::new(SnapshotReceiver::new(directory));
         let retention = LogRetention {
             group: group.clone(),
-            log: log.clone(),
+            log,
             store: store.clone(),
             flusher,
             receiver: receiver.clone(),
@@ -108,7 +115,6 @@ impl RaftNode {
         runtime.spawn(retention.run());
         let service = Arc::new(PeerService {
             group: group.clone(),
-            cluster_id: options.cluster_id,
             identity: options.identity.clone(),
             receiver,
             store,
@@ -123,8 +129,7 @@ impl RaftNode {
             runtime,
             service,
             request_handler,
-            peer_idle_timeout: options.peer_idle_timeout,
-            log,
+            peer_idle_timeout: idle_timeout(&options),
             prober,
         };
         bootstrap::bootstrap(&this.group, &this.runtime, &options).await?;
@@ -136,11 +141,16 @@ fn other(error: impl std::fmt::Display) -> StartError {
     StartError::Other(error.to_string())
 }
 
+/// Returns how long a connection may receive nothing. The response to a ping must fit in, at any usable distance.
+fn idle_timeout(options: &Options) -> Duration {
+    options.peer_idle_timeout.max(options.election * 2)
+}
+
 fn peers(options: &Options, runtime: &Handle) -> Peers {
     let (cluster, member) = (options.cluster_id, options.member_id);
     // A late heartbeat must not cause a failover, but another connection should be used before an election starts.
     let failover_timeout = (options.election / 4).max(options.heartbeat * 2);
-    let times = (options.peer_idle_timeout, failover_timeout);
+    let times = (idle_timeout(options), failover_timeout);
     Peers::new(
         cluster,
         member,
@@ -163,20 +173,25 @@ async fn open_log(
         return Err(StartError::LogMissing(directory.clone()));
     }
     let mut log = LogStore::open(log_options(options, disk_space))?;
+    // openraft notices this only if the log knows of later committed entries, and otherwise panics at the next one.
+    if log.purged() > machine.applied().map(|position| position.index) {
+        return Err(StartError::StateMissing);
+    }
     if options.force_new {
         let members = machine.view().members();
-        force_new::force_new_cluster(&mut log, options.member_id, &members).await?;
+        force_new::force_new_cluster(&mut log, options, &members).await?;
     }
     Ok(log)
 }
 
 async fn start_raft(
     options: &Options,
+    times: GroupOptions,
     network: NetworkFactory,
     log: &LogStore,
     adapter: StateMachineAdapter,
 ) -> Result<OpenRaft, StartError> {
-    let config = Arc::new(config(options).map_err(other)?);
+    let config = Arc::new(config(options.cluster_id, times).map_err(other)?);
     OpenRaft::new(options.member_id, config, network, log.clone(), adapter)
         .await
         .map_err(|fatal| StartError::Storage(Failure::from(&fatal)))
@@ -192,27 +207,28 @@ fn spawn_proposer(runtime: &Handle, group: &Arc<Group>) -> Arc<Queue> {
 }
 
 /// Starts to check whether the other members can be reached.
-fn start_prober(runtime: &Handle, group: &Arc<Group>, options: &Options) -> Arc<PeerProber> {
-    let prober = PeerProber::new(group.clone(), options.cluster_id, options.identity.clone());
+fn start_prober(
+    runtime: &Handle,
+    group: &Arc<Group>,
+    options: &Options,
+    directory: &StateDirectory,
+) -> Arc<PeerProber> {
+    let agreement = IndexAgreement::load(directory.path());
+    let prober = PeerProber::new(group.clone(), options.identity.clone(), agreement);
     let prober = Arc::new(prober);
     runtime.spawn(prober.clone().run());
     prober
 }
 
 /// Starts the tasks that react to changes of leadership, disk space and members.
-fn spawn_background_tasks(runtime: &Handle, group: &Arc<Group>, log: &LogStore, options: &Options) {
-    let (cluster_id, heartbeat) = (options.cluster_id, options.heartbeat);
-    runtime.spawn(follow_leadership(group.clone(), log.clone()));
-    runtime.spawn(lost_leader::monitor_leader(
-        group.clone(),
-        cluster_id,
-        heartbeat,
-    ));
+fn spawn_background_tasks(runtime: &Handle, group: &Arc<Group>) {
+    runtime.spawn(follow_leadership(group.clone()));
+    runtime.spawn(heartbeat::trigger_heartbeats(group.clone()));
     runtime.spawn(full_disk_transfer::transfer_leadership_when_full(
         group.clone(),
-        cluster_id,
     ));
     runtime.spawn(membership_sync::sync_membership(group.clone()));
+    runtime.spawn(slow_sync::log_hanging_syncs(group.clone()));
 }
 
 fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {
@@ -223,29 +239,25 @@ fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {
     }
 }
 
-fn group_options(options: &Options) -> GroupOptions {
-    GroupOptions {
-        request_timeout: Duration::from_secs(5) + options.election * 2,
-        election_timeout: options.election,
-        max_election_time: options.election * 2,
-    }
-}
-
-fn config(options: &Options) -> Result<Config, openraft::ConfigError> {
+/// openraft's timer is off: `heartbeat` and `election` replace it. So its intervals are only timeouts.
+fn config(cluster_id: u64, times: GroupOptions) -> Result<Config, openraft::ConfigError> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
-        cluster_name: format!("{:x}", options.cluster_id),
-        heartbeat_interval: millis(options.heartbeat),
-        // A leader's lease lasts for the larger timeout, and the wait after it is between the two. So a follower
-        // campaigns after 1.5 to 2 election timeouts without contact.
-        election_timeout_min: millis(options.election / 2),
-        election_timeout_max: millis(options.election),
+        cluster_name: format!("{cluster_id:x}"),
+        enable_tick: false,
+        // The timeout of a heartbeat.
+        heartbeat_interval: millis(times.call_timeout),
+        // The timeout of a vote and of a leadership transfer, which include a sync.
+        election_timeout_min: millis(times.request_timeout),
+        // How long a leader accepts writes after it has sent the last heartbeat that a quorum acknowledged.
+        election_timeout_max: millis(times.request_timeout + times.heartbeat),
+        // With a full channel the core would neither vote nor append while a slow entry is applied.
+        state_machine_channel_size: Some(1 << 20),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 4096,
         replication_lag_threshold: u64::MAX,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        enable_pre_vote: Some(options.pre_vote),
         enable_leader_restore: Some(false),
         ..Config::default()
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use futures::{Stream, StreamExt};
 use metastore_engine::Batch;
 use metastore_proto::peerpb::{SnapshotChunk, SnapshotHeader};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -18,7 +19,7 @@ use super::{FORMAT, SnapshotData};
 use crate::group::Group;
 use crate::peer_requests::MEMBER_REMOVED_MESSAGE;
 use crate::state_directory::{StagedEngine, StateDirectory};
-use crate::types::{self, SnapshotMeta, Vote};
+use crate::types::{self, LogId, SnapshotMeta, Vote};
 use crate::wire;
 
 /// Timeout for the next chunk.
@@ -123,6 +124,13 @@ impl SnapshotReceiver {
         if group.is_removed(vote.leader_id.voted_for) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
+        let remote_snapshot_sender_id = format!("{:x}", vote.leader_id.voted_for);
+        let incoming_snapshot_index = header.last.map_or(0, |id| id.index.saturating_add(1));
+        tracing::info!(
+            remote_snapshot_sender_id,
+            incoming_snapshot_index,
+            "receiving database snapshot"
+        );
         let (this, header_copy) = (self.clone(), header.clone());
         blocking(move || this.begin(&header_copy)).await?;
         let mut next = Some(first);
@@ -131,6 +139,12 @@ impl SnapshotReceiver {
             let this = self.clone();
             blocking(move || this.store(&chunk)).await?;
             if last {
+                tracing::info!(
+                    remote_snapshot_sender_id,
+                    incoming_snapshot_index,
+                    download_took = ?since.elapsed(),
+                    "received and saved database snapshot"
+                );
                 return self.install(group, header, since).await;
             }
             // A leader that was replaced may not know it yet.
@@ -239,11 +253,39 @@ impl SnapshotReceiver {
             snapshot: SnapshotData::Received(staged),
         };
         let vote = wire::from_vote(header.vote)?;
+        let last = snapshot.meta.last_log_id;
+        if let Some(last) = last.filter(|id| group.log.contains(*id))
+            && let Some(vote) = commit_through(group, vote, last).await?
+        {
+            return Ok(vote);
+        }
         let response = group.raft.install_full_snapshot(vote, snapshot).await;
-        Ok(response
-            .map_err(|error| Status::unavailable(error.to_string()))?
-            .vote)
+        let vote = response.map_err(unavailable)?.vote;
+        // If the entries have arrived meanwhile, openraft discards the snapshot and responds before they are durable.
+        group.log.wait_until_durable().await.map_err(unavailable)?;
+        Ok(vote)
     }
+}
+
+/// Commits the log up to `last` instead of installing a snapshot that ends there. openraft would forget how much of the log
+/// it has after the snapshot. Returns this member's vote; none if the log no longer has the entry.
+async fn commit_through(group: &Group, vote: Vote, last: LogId) -> Result<Option<Vote>, Status> {
+    let request = AppendEntriesRequest {
+        vote,
+        prev_log_id: Some(last),
+        entries: Vec::new(),
+        leader_commit: Some(last),
+    };
+    let response = group.raft.append_entries(request).await;
+    Ok(match response.map_err(unavailable)? {
+        AppendEntriesResponse::Success => Some(vote),
+        AppendEntriesResponse::HigherVote(higher) => Some(higher),
+        _ => None,
+    })
+}
+
+fn unavailable(error: impl ToString) -> Status {
+    Status::unavailable(error.to_string())
 }
 
 /// Returns the next chunk. Fails if it takes too long, or if another transfer has started.

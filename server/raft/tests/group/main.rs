@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod joining;
+mod leadership_transfer;
 mod load;
 mod lost_leader;
 mod member;

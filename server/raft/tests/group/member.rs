@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 
 use crate::network::{Network, NetworkLink};
 
-const CLUSTER: u64 = 7;
+pub(crate) const CLUSTER: u64 = 7;
 /// The only lease that every member can renew.
 pub(crate) const LEASE: i64 = 3;
 /// Timeout for any condition.
@@ -174,6 +174,7 @@ fn options((id, ids): (u64, &[u64]), directory: &Path, connect: Connect) -> Opti
         initial_members: ids.iter().map(node).collect::<BTreeMap<_, _>>(),
         joins: false,
         force_new: false,
+        peer_urls: vec![url(id)],
         heartbeat: Duration::from_millis(50),
         election: Duration::from_millis(500),
         log_directory: directory.join("log"),

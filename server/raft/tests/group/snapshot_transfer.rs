@@ -1,39 +1,45 @@
-//! A transfer of a snapshot waits until the previous snapshot is installed, because both use the same directory.
+//! Snapshots that arrive at a bad moment.
 
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
 use metastore_engine::Kind;
-use metastore_peer::client_without_identity;
+use metastore_peer::{Peers, client_without_identity};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{
-    LogId, SnapshotChunk, SnapshotHeader, SnapshotProgressRequest, Vote,
+    AppendRequest, AppendResponse, LogEntry, LogId, SnapshotChunk, SnapshotHeader,
+    SnapshotProgressRequest, Vote,
 };
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::member::{until, url, within};
-use crate::network::NetworkLink;
+use crate::member::{CLUSTER, Member, until, url, within};
+use crate::network::{Network, NetworkLink};
 use crate::slow_entry::{WAIT, start_deletion};
 
 /// The member that sends the snapshots, and its term.
 const SENDER: u64 = 2;
 const TERM: u64 = 9;
+const VOTE: Vote = Vote {
+    term: TERM,
+    node_id: SENDER,
+    committed: true,
+};
+const SNAPSHOT_INDEX: u64 = 1_000;
+/// The encoding of an entry without commands.
+const BLANK: u8 = 1;
+
+fn log_id(index: u64) -> LogId {
+    LogId { term: TERM, index }
+}
 
 /// Returns a transfer with one chunk without rows. Unless that is the last chunk, the transfer does not end.
 fn chunks(snapshot_id: u64, last: bool) -> impl Stream<Item = SnapshotChunk> {
     let header = SnapshotHeader {
         format: 1,
-        vote: Some(Vote {
-            term: TERM,
-            node_id: SENDER,
-            committed: true,
-        }),
+        vote: Some(VOTE),
         snapshot_id,
-        last: Some(LogId {
-            term: TERM,
-            index: 1_000,
-        }),
+        last: Some(log_id(SNAPSHOT_INDEX)),
         engine: Kind::Memory.name().to_owned(),
         ..SnapshotHeader::default()
     };
@@ -56,6 +62,7 @@ async fn wait_stored(mut client: PeerClient<Channel>, snapshot_id: u64) {
     }
 }
 
+/// Both use the same directory, and openraft would apply entries before the second one is installed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     // The member cannot install a snapshot while it applies the deletion.
@@ -80,4 +87,60 @@ async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     gate.open();
     assert!(stored.is_err(), "the first snapshot is not installed yet");
     within("the second transfer", wait_stored(client, 2)).await;
+}
+
+/// If it installed the snapshot, openraft would forget the later entries and never apply them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_within_the_log_commits_the_log() {
+    let (directory, network) = (tempfile::tempdir().expect("a directory"), Network::new());
+    let member = Member::join(&network, (1, &[1, SENDER]), directory.path()).await;
+    let connect = network.connect(NetworkLink::new(SENDER));
+    let times = (Duration::from_secs(60), Duration::from_secs(60));
+    let peers = Peers::new(
+        CLUSTER,
+        SENDER,
+        connect,
+        times,
+        tokio::runtime::Handle::current(),
+    );
+    let mut links = peers.links(1, &[url(1)]);
+    let append = async |request: AppendRequest| {
+        let request = AppendRequest {
+            vote: Some(VOTE),
+            ..request
+        };
+        let response = links
+            .control
+            .call(metastore_peer::Kind::Heartbeat, &request)
+            .await;
+        let _: AppendResponse = response.expect("a response");
+    };
+    let last = SNAPSHOT_INDEX + 10;
+    let blank = |index| LogEntry {
+        id: Some(log_id(index)),
+        data: vec![BLANK].into(),
+    };
+    append(AppendRequest {
+        entries: (0..=last).map(blank).collect(),
+        ..AppendRequest::default()
+    })
+    .await;
+    within("the transfer", links.bulk.snapshot(chunks(1, true)))
+        .await
+        .expect("accepted");
+    until("the log is applied up to the snapshot", || {
+        member.raft.log_indexes().applied == SNAPSHOT_INDEX + 1
+    })
+    .await;
+    let end = Some(log_id(last));
+    append(AppendRequest {
+        prev: end,
+        leader_commit: end,
+        ..AppendRequest::default()
+    })
+    .await;
+    until("the whole log is applied", || {
+        member.raft.log_indexes().applied == last + 1
+    })
+    .await;
 }

@@ -16,9 +16,9 @@ use metastore_harness::{Cluster, Engine, Member, Spec, Target};
 const WAIT: Duration = Duration::from_secs(120);
 const MIB: u64 = 1 << 20;
 /// Log message of a member that has received a snapshot from another one.
-pub(crate) const INSTALLED: &str = "installing a received snapshot";
+pub(crate) const INSTALLED: &str = "applying snapshot";
 /// Log message of a member that starts to send a snapshot.
-pub(crate) const SENT: &str = "\"msg\":\"sending a snapshot\"";
+pub(crate) const SENT: &str = "\"msg\":\"sending database snapshot\"";
 /// The time for 64 KiB, so slow that the test can interrupt a transfer.
 const PACE: Duration = Duration::from_millis(2);
 /// Longer than the leader offers the same state to a member that it cannot reach.

@@ -10,12 +10,15 @@ use metastore_harness::{Cluster, Engine, Process, Spec, Target};
 
 /// Longer than the members keep a silent connection, so that some are opened and fail.
 const AWAY: Duration = Duration::from_secs(8);
-const INACTIVE: &str = "\"msg\":\"peer became inactive\"";
+const INACTIVE: &str = "\"msg\":\"peer became inactive (message send to peer failed)\"";
 const ACTIVE: &str = "\"msg\":\"peer became active\"";
 /// The last line of a start, apart from those of peers.
 const STARTED: &str = "successfully notified init daemon";
 /// Messages that a stalled process causes.
-const STALLS: [&str; 3] = [
+const STALLS: [&str; 6] = [
+    "slow fdatasync",
+    "leader failed to send out heartbeat on time",
+    "waiting for ReadIndex response took too long",
     "apply request took too long",
     "request stats",
     "this process was suspended",
