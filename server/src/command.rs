@@ -14,6 +14,7 @@ mod etcdutl;
 mod gateway;
 mod grpc_proxy;
 mod hash_kv;
+mod import;
 mod membership;
 mod migrate;
 mod print;
@@ -45,7 +46,7 @@ pub struct Command {
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "snapshot",
-        about: "Print information about a snapshot file, or create a data directory from it.",
+        about: "Print information about a snapshot file, restore it, or save a stopped member as one.",
         run: snapshot::run,
         definition: snapshot::Arguments::command,
     },
@@ -66,6 +67,12 @@ pub const COMMANDS: &[Command] = &[
         about: "Copy a running etcd, and replicate its changes until its clients are stopped.",
         run: migrate::run,
         definition: migrate::Arguments::command,
+    },
+    Command {
+        name: "import",
+        about: "Delete the files of etcd after a member has imported them, or return to them.",
+        run: import::run,
+        definition: import::Arguments::command,
     },
     Command {
         name: "archive-changes",

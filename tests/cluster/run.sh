@@ -69,7 +69,7 @@ if is_selected privileged::; then
 fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
 "$root/tests/reference/build.sh" >&2
-if is_selected upgrade::; then "$root/tests/released/build.sh" >&2; fi
+if is_selected upgrade:: || is_selected runbooks::upgrade::; then "$root/tests/released/build.sh" >&2; fi
 [ -z "$only_builds" ] || exit 0
 
 # The regular cases wait most of the time; those of `make soak` measure it, or keep the processors busy.

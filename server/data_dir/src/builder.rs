@@ -20,11 +20,16 @@ use metastore_mvcc::Snapshot;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::types::PeerNode;
 use metastore_raft::{StateDirectory, free_bytes, initial_log};
-use metastore_state_machine::exported_state::{AuthState, InitialCluster, put_initial_cluster};
+use metastore_state_machine::LogPosition;
+use metastore_state_machine::exported_state::{
+    AuthState, InitialCluster, put_initial_cluster, put_origin,
+};
 
 use crate::directory::{self, DataDirectory, Location};
+use crate::etcd::Layout;
 use crate::file_lock::FileLock;
 use crate::identity::Identity;
+use crate::origin::origin_of;
 
 /// The subdirectory in which a data directory is built.
 pub(crate) const STAGING_DIR: &str = "restoring";
@@ -47,6 +52,7 @@ pub fn build_data_dir<T>(
     let fill = |engine: &Arc<dyn Engine>, scratch: &Path| -> anyhow::Result<T> {
         let result = fill(engine, scratch)?;
         engine.write(&initial_cluster_rows(identity)?)?;
+        write_origin(engine, initial_log::INITIAL_LOG_POSITION)?;
         Ok(result)
     };
     let first = identity.members.iter().map(|member| member.id).min();
@@ -82,6 +88,7 @@ pub(crate) fn build_with_log<T>(
         result
     };
     create_log(&data_directory)?;
+    data_directory.record_log_id()?;
     drop(data_directory);
     staged.finish()?;
     Ok(result)
@@ -89,12 +96,22 @@ pub(crate) fn build_with_log<T>(
 
 /// Returns an error if the member could not load its users and roles, which can come from a file.
 fn check_users(engine: &Arc<dyn Engine>) -> anyhow::Result<()> {
-    let state = Snapshot {
+    AuthState::of(&state_of(engine)?)?;
+    Ok(())
+}
+
+/// Adds its origin to a restored state, whose log begins after `position`.
+pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> anyhow::Result<()> {
+    let mut batch = Batch::new();
+    put_origin(&mut batch, origin_of(&state_of(engine)?, position)?);
+    Ok(engine.write(&batch)?)
+}
+
+fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
+    Ok(Snapshot {
         view: engine.snapshot()?,
         applied: None,
-    };
-    AuthState::of(&state)?;
-    Ok(())
+    })
 }
 
 /// Returns the rows that describe the initial members.
@@ -245,7 +262,8 @@ pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
     File::open(&location.directory)?.sync_all()
 }
 
-/// Rejects a non-empty directory. Remains of a killed process are ignored, even if the log's directory is inside.
+/// Rejects a non-empty directory. Remains of a killed process are ignored, even if the log's directory is inside, and so
+/// are those of an imported member that was deleted.
 fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     let directory = &location.directory;
     let log = location.log_directory.as_deref().map(staged_log_path);
@@ -257,6 +275,7 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
         let ignored = [STAGING_DIR, directory::WRITE_TEST_FILE, "lost+found"];
         names.iter().all(|name| {
             ignored.iter().any(|ignored_name| name == *ignored_name)
+                || Layout::of(directory).is_leftover(name.as_ref())
                 || log.as_ref().is_some_and(|log| *log == directory.join(name))
         })
     });

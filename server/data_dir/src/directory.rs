@@ -113,6 +113,18 @@ pub enum Error {
         .log.display()
     )]
     LogMoved { log: PathBuf, former: PathBuf },
+    #[error(
+        "{} holds the log of another member, or that from before a restore: the directory member and the --wal-dir belong \
+         together, so delete, copy or restore both",
+        .0.display()
+    )]
+    OtherLog(PathBuf),
+    #[error(
+        "{} and {} both hold data that were imported from etcd: move away the one that the member has not used last",
+        .0.display(),
+        .1.display()
+    )]
+    TwoImports(PathBuf, PathBuf),
     #[error("{} holds no data of MetaStore", .0.display())]
     Missing(PathBuf),
     #[error("{} is in use by another process", .0.display())]
@@ -205,9 +217,13 @@ impl DataDirectory {
     /// # Errors
     /// The directory does not exist or is in use.
     pub fn open_existing(directory: &Path) -> Result<(Self, Kind), Error> {
-        let imported = directory.join(etcd::SUBDIRECTORY);
-        let is_imported = !Self::exists(directory) && Self::exists(&imported);
-        let directory: &Path = if is_imported { &imported } else { directory };
+        let layout = etcd::Layout::of(directory);
+        let imported = if Self::exists(directory) {
+            None
+        } else {
+            layout.find()?
+        };
+        let directory = imported.unwrap_or(directory);
         let member = directory.join("member");
         let marker = read_marker(&member)?.ok_or_else(|| Error::Missing(directory.to_owned()))?;
         let kind = marker
@@ -219,7 +235,7 @@ impl DataDirectory {
             })?;
         let data_directory = Self {
             _lock: lock(&member)?,
-            log: member.join("log"),
+            log: marker.log(&member).unwrap_or_else(|| member.join("log")),
             state: member.join("state"),
             fixtures: directory.join("fixtures"),
             member,
@@ -243,6 +259,30 @@ impl DataDirectory {
         &self.log
     }
 
+    /// Uses another directory for the log than the one that the member has last used.
+    pub fn set_log(&mut self, directory: &Path) -> Result<(), Error> {
+        let is_imported = self.member.join(etcd::FINGERPRINT_FILE).exists();
+        self.log = if is_imported {
+            etcd::log_directory(directory)?
+        } else {
+            directory.to_owned()
+        };
+        Ok(())
+    }
+
+    /// Returns an error unless the member's log is in its directory.
+    pub(crate) fn check_log(&self) -> Result<(), Error> {
+        if metastore_wal::log_id(&self.log).is_none() {
+            return Err(Error::LogMissing(self.log.clone()));
+        }
+        log_path::check_log_path(&self.log, true, &self.member, &self.marker)
+    }
+
+    /// Records which log belongs to a member that has not run yet, and whose log may still be moved.
+    pub(crate) fn record_log_id(&self) -> Result<(), Error> {
+        self.marker.update_log_id(&self.member, &self.log)
+    }
+
     /// Records the path of the log in the marker file. To be called after the log has been opened.
     ///
     /// # Errors
@@ -260,6 +300,12 @@ impl DataDirectory {
     pub fn fixtures(&self, port: &str) -> PathBuf {
         self.fixtures.join(port)
     }
+}
+
+/// Returns the directory in which the member of a data directory has last had its log. The member may be running.
+pub(crate) fn recorded_log(directory: &Path) -> Result<Option<PathBuf>, Error> {
+    let member = directory.join("member");
+    Ok(read_marker(&member)?.and_then(|marker| marker.log(&member)))
 }
 
 fn failure(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
@@ -376,6 +422,8 @@ fn lock(member: &Path) -> Result<FileLock, Error> {
         .truncate(false)
         .mode(0o600)
         .open(&path)
+        // A command that only reads can use a read-only volume.
+        .or_else(|error| File::open(&path).map_err(|_| error))
         .map_err(failure("open", &path))?;
     match FileLock::exclusive(file) {
         Ok(lock) => Ok(lock),

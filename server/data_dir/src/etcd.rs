@@ -1,21 +1,22 @@
 //! Imports the data directory of a stopped etcd, so that the same member continues with MetaStore.
 //!
 //! ```text
-//! <data-dir>/member/snap/db         etcd's database
-//! <data-dir>/member/wal             etcd's log, unless --wal-dir puts it elsewhere
-//! <data-dir>/metastore              the data directory of MetaStore, complete
-//! <data-dir>/metastore/member/ETCD  the state of etcd's files when they were imported
-//! <data-dir>/metastore.imported     empty; prevents a second import if the directory above is deleted
-//! <wal-dir>/metastore               the log of MetaStore, with --wal-dir
+//! <data-dir>/member/snap/db                etcd's database
+//! <data-dir>/member/wal                    etcd's log, unless --wal-dir puts it elsewhere
+//! <data-dir>/member/metastore              the data directory of MetaStore; see `layout`
+//! <data-dir>/member/metastore/member/ETCD  the state of etcd's files when they were imported
+//! <wal-dir>/metastore                      the log of MetaStore, with --wal-dir
 //! ```
 //!
 //! Guarantees: etcd's files are not changed, and can be used by etcd again. MetaStore's data directory is created
 //! completely or not at all. It is not used if etcd has run since the import, and etcd cannot start while it is used.
 
+mod cleanup;
 mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod import;
+mod layout;
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -23,28 +24,26 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use metastore_engine::replace_file;
 
-use crate::directory::{DataDirectory, Location, names};
+use crate::directory::{DataDirectory, Error, Location, names};
 use crate::file_lock::FileLock;
+pub use cleanup::{finish_import, revert_import};
 use fingerprint::EtcdFingerprint;
+pub(crate) use fingerprint::FILE as FINGERPRINT_FILE;
 use import::EtcdState;
 pub use import::{ImportProgress, ImportedEtcd};
-
-/// The name of MetaStore's subdirectory in the directories of etcd. etcd ignores it.
-pub(crate) const SUBDIRECTORY: &str = "metastore";
-
-/// The file next to it that remains if the subdirectory is deleted.
-const IMPORTED: &str = "metastore.imported";
+pub(crate) use layout::Layout;
+use layout::SUBDIRECTORY;
 
 /// The data directory of an etcd. etcd cannot start while this exists.
 #[derive(Debug)]
 pub struct EtcdDirectory {
     files: EtcdFiles,
+    layout: Layout,
     location: Location,
     is_imported: bool,
     /// None if etcd's files have been deleted after the import.
-    _lock: Option<FileLock>,
+    lock: Option<FileLock>,
 }
 
 /// Where etcd's files are.
@@ -54,6 +53,14 @@ struct EtcdFiles {
     wal: PathBuf,
 }
 
+/// Returns the data directory of a file that is a database of etcd whose data were imported.
+pub fn data_dir_of_outdated(database: &Path) -> Option<PathBuf> {
+    let database = database.canonicalize().ok()?;
+    let data_dir = database.ancestors().nth(3)?;
+    let is_imported = !matches!(Layout::of(data_dir).find(), Ok(None));
+    (database.ends_with("member/snap/db") && is_imported).then(|| data_dir.to_owned())
+}
+
 impl EtcdDirectory {
     /// Opens a data directory that contains, or contained, data of etcd; returns none for any other one. `location` is
     /// what the flags name.
@@ -61,38 +68,32 @@ impl EtcdDirectory {
     /// # Errors
     /// etcd is running, or has run since the import.
     pub fn open(location: &Location) -> anyhow::Result<Option<Self>> {
-        let member = location.directory.join("member");
-        if DataDirectory::exists(&location.directory) {
+        let layout = Layout::of(&location.directory);
+        let files = EtcdFiles::of(&layout, location.log_directory.as_deref());
+        let is_native = DataDirectory::exists(&location.directory);
+        let found = if is_native { None } else { layout.find()? };
+        if is_native || (found.is_none() && !layout.has_mark() && !files.exist()?) {
+            let removed = layout.remove_leftovers();
+            removed.with_context(|| format!("remove {}", layout.outside.display()))?;
             return Ok(None);
         }
-        let files = EtcdFiles {
-            snapshots: member.join("snap"),
-            wal: match &location.log_directory {
-                Some(directory) => directory.clone(),
-                None => member.join("wal"),
-            },
-        };
-        let directory = location.directory.join(SUBDIRECTORY);
-        let is_imported = DataDirectory::exists(&directory);
-        if !is_imported && !files.exist()? {
-            return Ok(None);
-        }
-        let mark = location.directory.join(IMPORTED);
         ensure!(
-            is_imported || !mark.exists(),
+            found.is_some() || !(layout.has_mark() || layout.has_earlier_mark()),
             "{} is missing: this member has used it since it imported the data of etcd. Another import would lose \
-             acknowledged writes: replace the member. To return to the old data of etcd on all members, delete {} on \
-             all of them first",
-            directory.display(),
-            mark.display()
+             acknowledged writes: replace the member. To return to the old data of etcd, run `metastore import revert` on \
+             all members first",
+            layout.inside.display()
         );
         let lock = files.lock()?;
-        if is_imported && !mark.exists() {
-            // The import was interrupted after its last step.
-            create_mark(&mark)?;
-        }
-        if is_imported && lock.is_some() {
-            EtcdFingerprint::check(&directory, &files)?;
+        let mut directory = layout.inside.clone();
+        if let Some(found) = found {
+            if lock.is_some() {
+                EtcdFingerprint::check(found, &files)?;
+            }
+            directory = layout.move_inside()?.to_owned();
+            if directory == layout.inside {
+                layout.complete();
+            }
         }
         let log = location.log_directory.as_deref();
         Ok(Some(Self {
@@ -101,10 +102,24 @@ impl EtcdDirectory {
                 log_directory: log.map(log_directory).transpose()?,
                 engine: location.engine,
             },
+            is_imported: found.is_some(),
             files,
-            is_imported,
-            _lock: lock,
+            layout,
+            lock,
         }))
+    }
+
+    /// Returns etcd's database if it still exists. After the import it is outdated.
+    pub fn database(&self) -> Option<PathBuf> {
+        self.lock.as_ref().map(|_| self.files.database())
+    }
+
+    /// Returns the directory of the generated certificates of a port: that of etcd, unless an earlier version has generated
+    /// others.
+    pub fn fixtures(&self, port: &str) -> PathBuf {
+        let of = |directory: &Path| directory.join("fixtures").join(port);
+        let own = Some(of(&self.location.directory)).filter(|own| own.exists());
+        own.unwrap_or_else(|| of(&self.layout.data_dir))
     }
 
     /// Returns the location of MetaStore's data directory.
@@ -128,14 +143,33 @@ impl EtcdDirectory {
         observe: &mut dyn FnMut(ImportProgress) -> ControlFlow<()>,
     ) -> anyhow::Result<ImportedEtcd> {
         let state = EtcdState::read(&self.files, min_lease_ttl)?;
-        let imported = state.import(&self.location, observe)?;
-        create_mark(&self.location.directory.with_file_name(IMPORTED))?;
+        let log = self.location.log_directory.as_deref();
+        if let Some(log) = log.filter(|log| *log != self.files.wal && log.exists()) {
+            bail!(
+                "{} is the log of an earlier import, which is missing in {}: the directory member and the --wal-dir \
+                 belong together, so delete, copy or restore both",
+                log.display(),
+                self.layout.member.display()
+            );
+        }
+        // `complete` reports an error.
+        let _ = self.layout.create_link();
+        let imported = state.import(&self.location, observe);
+        let imported = imported.inspect_err(|_| drop(self.layout.remove_leftovers()))?;
+        self.layout.complete();
         self.is_imported = true;
         Ok(imported)
     }
 }
 
 impl EtcdFiles {
+    fn of(layout: &Layout, wal_dir: Option<&Path>) -> Self {
+        Self {
+            snapshots: layout.member.join("snap"),
+            wal: wal_dir.map_or_else(|| layout.member.join("wal"), Path::to_owned),
+        }
+    }
+
     fn exist(&self) -> anyhow::Result<bool> {
         let is_segment = |name: &String| name.ends_with(".wal") && name.contains('-');
         Ok(self.snapshots.is_dir()
@@ -170,14 +204,9 @@ impl EtcdFiles {
     }
 }
 
-fn create_mark(path: &Path) -> anyhow::Result<()> {
-    replace_file(path, &path.with_extension("new"), b"")
-        .with_context(|| format!("write {}", path.display()))
-}
-
 /// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that contains such a log,
 /// which is the case if the flag names the subdirectory itself.
-fn log_directory(directory: &Path) -> anyhow::Result<PathBuf> {
+pub(crate) fn log_directory(directory: &Path) -> Result<PathBuf, Error> {
     let is_metastore_log = |name: &String| name.ends_with(".wal") && !name.contains('-');
     Ok(match names(directory)?.iter().any(is_metastore_log) {
         true => directory.to_owned(),

@@ -13,8 +13,11 @@ mod file_lock;
 pub mod fuzzing;
 mod identity;
 pub mod migrate;
+mod origin;
 pub mod snapshot;
+mod stopped_member;
 
 pub use builder::build_data_dir;
 pub use directory::{DataDirectory, Error, Location};
 pub use identity::{Identity, IdentityError};
+pub use stopped_member::{SavedMember, save_member};

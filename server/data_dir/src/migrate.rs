@@ -21,6 +21,7 @@ use metastore_proto::etcdserverpb::{HashKvResponse, SnapshotResponse};
 use metastore_snapshot::{Imported, Integrity, SnapshotFile, import, read_auth};
 use metastore_state_machine::exported_state::{AuthState, clear_leases, put_lease};
 use tokio::runtime::Runtime;
+use tonic::{Code, Status};
 
 use crate::builder::check_free_space;
 pub(crate) use changes::WatchedChanges;
@@ -86,6 +87,9 @@ pub fn migrate(
     engine: &Arc<dyn Engine>,
     observe: &mut StageCallback<'_>,
 ) -> anyhow::Result<MigrationResult> {
+    try_each_member(source, observe, |source, _| {
+        runtime.block_on(source.try_final_requests())
+    })?;
     let file = scratch.join("source.db");
     // The file, and the engine that was filled from it.
     let snapshot = try_each_member(source, observe, |source, observe| {
@@ -119,7 +123,7 @@ pub fn migrate(
     let auth_status = call_any_member(source, observe, |source, _| {
         runtime.block_on(source.auth_status())
     })?;
-    if auth_status != (users.enabled, users.revision) {
+    if auth_status != Some((users.enabled, users.revision)) {
         users = call_any_member(source, observe, |source, observe| {
             Ok(read_auth(&fetch(runtime, source, &file, 1, observe)?)?)
         })?;
@@ -196,13 +200,14 @@ fn catch_up(
 ) -> anyhow::Result<HashKvResponse> {
     let mut watch = None;
     let mut target: Option<HashKvResponse> = None;
+    let mut retries = Retries::default();
     loop {
         match observe(Stage::Replicating(changes.complete_through())) {
             MigrationControl::Abort => bail!("interrupted"),
             MigrationControl::Finish if target.is_none() => {
                 match runtime.block_on(source.hash_kv()) {
                     Ok(hash) => target = Some(hash),
-                    Err(error) => retry_next_member(source, &error, observe)?,
+                    Err(error) => retries.next_member(source, error, observe)?,
                 }
             }
             MigrationControl::Finish | MigrationControl::Continue => {}
@@ -217,7 +222,7 @@ fn catch_up(
             none => match runtime.block_on(source.watch(changes.complete_through() + 1)) {
                 Ok(stream) => none.insert(stream),
                 Err(error) => {
-                    retry_next_member(source, &error, observe)?;
+                    retries.next_member(source, error, observe)?;
                     continue;
                 }
             },
@@ -230,15 +235,18 @@ fn catch_up(
                 let mut batch = Batch::new();
                 changes.apply_response(&response, &mut batch)?;
                 engine.write(&batch)?;
+                if !response.events.is_empty() {
+                    retries = Retries::default();
+                }
             }
             Ok(result) => {
                 let error = match result {
-                    Ok(_) => anyhow::Error::msg("the watch has ended"),
+                    Ok(_) => Status::unavailable("the watch has ended").into(),
                     Err(status) => status.into(),
                 };
                 changes.watch_restarted();
                 watch = None;
-                retry_next_member(source, &error, observe)?;
+                retries.next_member(source, error, observe)?;
             }
         }
     }
@@ -259,18 +267,60 @@ fn try_each_member<T>(
     call(source, observe)
 }
 
-/// Tries one member of the source after another until one responds or the caller cancels.
+/// Tries one member of the source after another until one responds, the error is permanent, or the caller cancels.
 fn call_any_member<T>(
     source: &mut SourceCluster,
     observe: &mut StageCallback<'_>,
     mut call: impl FnMut(&mut SourceCluster, &mut StageCallback<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
+    let mut retries = Retries::default();
     loop {
         match call(source, observe) {
             Ok(value) => return Ok(value),
-            Err(error) => retry_next_member(source, &error, observe)?,
+            Err(error) => retries.next_member(source, error, observe)?,
         }
     }
+}
+
+/// Counts the errors of one request that waiting does not mend.
+#[derive(Default)]
+struct Retries {
+    permanent_errors: usize,
+}
+
+impl Retries {
+    /// Continues with the next member, or returns the error if each member has had the chance to avoid it.
+    fn next_member(
+        &mut self,
+        source: &mut SourceCluster,
+        error: anyhow::Error,
+        observe: &mut StageCallback<'_>,
+    ) -> anyhow::Result<()> {
+        self.permanent_errors += usize::from(!is_transient(&error));
+        if self.permanent_errors >= source.members() {
+            return Err(error);
+        }
+        retry_next_member(source, &error, observe)
+    }
+}
+
+/// Returns whether an error can end by itself: the source is unreachable, overloaded or without a leader. Errors of the
+/// local disk, of permissions and of unsupported requests cannot.
+fn is_transient(error: &anyhow::Error) -> bool {
+    let status = error
+        .chain()
+        .find_map(|cause| cause.downcast_ref::<Status>());
+    status.is_some_and(|status| {
+        !matches!(
+            status.code(),
+            Code::Unimplemented
+                | Code::PermissionDenied
+                | Code::InvalidArgument
+                | Code::FailedPrecondition
+                | Code::OutOfRange
+                | Code::DataLoss
+        )
+    })
 }
 
 /// Continues with the next member of the source after a pause, unless the caller cancels.
@@ -318,6 +368,22 @@ pub(crate) fn compare_hashes(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_errors_of_an_unavailable_source_are_retried_without_a_limit() {
+        let with_context = |status: Status| anyhow::Error::new(status).context("fetch a snapshot");
+        assert!(is_transient(&with_context(Status::unavailable(
+            "no leader"
+        ))));
+        assert!(!is_transient(&with_context(Status::unimplemented(
+            "unknown method"
+        ))));
+        assert!(!is_transient(&with_context(Status::permission_denied(
+            "no root"
+        ))));
+        let full_disk = std::io::Error::from(std::io::ErrorKind::StorageFull);
+        assert!(!is_transient(&full_disk.into()));
+    }
 
     #[test]
     fn any_size_of_a_snapshot_is_accepted() {

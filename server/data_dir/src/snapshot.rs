@@ -4,11 +4,12 @@
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use metastore_engine::{Engine, parent_directory};
-use metastore_mvcc::Store;
+use metastore_mvcc::{Snapshot, Store};
 use metastore_snapshot::{Export, Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
 use crate::change_archive::{RecoveryTarget, compact_replayed, replay};
@@ -87,10 +88,25 @@ pub fn restore(
 /// The file cannot be written; then no files remain.
 pub fn save(engine: &Arc<dyn Engine>, path: &Path) -> anyhow::Result<()> {
     let (store, writer) = Store::open(engine.clone(), metastore_mvcc::Options::default())?;
-    let export = Export::new(store.persisted_snapshot()?, &|| true)?;
-    let part = path.with_extension("part");
+    let result = write_file(store.persisted_snapshot()?, path);
+    drop((store, writer));
+    result
+}
+
+/// Returns an error if [`save`] could not create the file.
+pub fn check_writable(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    let (_, part) = create_part(path)?;
+    fs::remove_file(part)
+}
+
+pub(crate) fn write_file(state: Snapshot, path: &Path) -> anyhow::Result<()> {
+    let export = Export::new(state, &|| true)?;
+    let (file, part) = create_part(path)?;
     let result = (|| {
-        let mut file = BufWriter::new(File::create(&part)?);
+        let mut file = BufWriter::new(file);
         let sum = export.write(&mut file)?;
         file.write_all(&sum)?;
         file.into_inner()
@@ -99,6 +115,13 @@ pub fn save(engine: &Arc<dyn Engine>, path: &Path) -> anyhow::Result<()> {
         fs::rename(&part, path)?;
         anyhow::Ok(File::open(parent_directory(path))?.sync_all()?)
     })();
-    drop((export, store, writer));
     result.inspect_err(|_| drop(fs::remove_file(&part)))
+}
+
+/// Creates the file that becomes the snapshot. As with etcdctl, only its owner can read it.
+fn create_part(path: &Path) -> io::Result<(File, PathBuf)> {
+    let part = path.with_added_extension("part");
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    Ok((options.open(&part)?, part))
 }

@@ -56,6 +56,9 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 
 fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
     let config = arguments.membership.config()?;
+    if let Some(path) = &arguments.save {
+        snapshot::check_writable(path).with_context(|| format!("save {}", path.display()))?;
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

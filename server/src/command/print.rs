@@ -8,6 +8,7 @@ use anyhow::anyhow;
 use clap::builder::{EnumValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, ValueEnum};
+pub(super) use metastore_mvcc::human_size as size;
 use metastore_snapshot::{HashKv, Status};
 use serde::Serialize;
 
@@ -98,7 +99,7 @@ impl Printable for HashKv {
 }
 
 /// Parses a subcommand's arguments. Prints errors and `--help`. With a wrong number of file names, the exit code is
-/// `count_error_code`.
+/// `count_error_code`. As with Go's pflag, the last value of a repeated flag counts, and a list gets all of them.
 pub(super) fn parse<T: Parser>(
     name: &str,
     arguments: &[String],
@@ -106,7 +107,7 @@ pub(super) fn parse<T: Parser>(
 ) -> Result<T, ExitCode> {
     let program = format!("metastore {name}");
     let arguments = std::iter::once(&program).chain(arguments);
-    let mut command = T::command();
+    let mut command = T::command().args_override_self(true);
     if command.get_arguments().any(|arg| arg.get_id() == "timeout") {
         command = command.mut_arg("timeout", |arg| arg.value_parser(values::timeout));
     }
@@ -206,22 +207,6 @@ fn table(row: &[(&str, String)]) -> String {
         rule("└", "┴", "┘"),
     ]
     .concat()
-}
-
-/// Formats bytes as Go's `humanize.Bytes`.
-pub(super) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let (mut unit, mut scale) = (0, 1_u64);
-    while bytes / scale >= 1000 {
-        scale *= 1000;
-        unit += 1;
-    }
-    let tenths = (bytes as f64 / scale as f64 * 10.0 + 0.5).floor() / 10.0;
-    let digits = usize::from(tenths < 10.0);
-    format!("{tenths:.digits$} {}", UNITS[unit])
 }
 
 #[cfg(test)]

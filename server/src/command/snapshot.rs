@@ -1,25 +1,26 @@
-//! `metastore snapshot`: prints the status of a snapshot file, or creates a data directory from one
+//! `metastore snapshot`: prints the status of a snapshot file, creates a data directory from one, or one from a data directory
 //! (`etcdutl/etcdutl/snapshot_command.go`).
 
 use std::fs::File;
+use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{ArgAction, Args, Parser, Subcommand};
-use metastore_data_dir::build_data_dir;
 use metastore_data_dir::change_archive::{RecoveryTarget, parse_time};
 use metastore_data_dir::snapshot::{RestoreStage, Restored, restore};
+use metastore_data_dir::{SavedMember, build_data_dir, save_member};
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
 
 use super::auth_override::AuthOverrideArgs;
 use super::membership::MemberArgs;
 use super::print::{self, EXIT_BAD_ARGS, EXIT_ERROR, GlobalArgs, size};
 use super::progress::ProgressPrinter;
-use super::{snapshot_file, values};
+use super::{snapshot_file, stopped_member, values, write_line};
 
-/// Print information about snapshot files, and restore them.
+/// Print information about snapshot files, restore them, and save the data of a stopped member.
 #[derive(Parser)]
 pub(super) struct Arguments {
     #[command(subcommand)]
@@ -37,6 +38,22 @@ enum SnapshotCommand {
     },
     /// Create a data directory from a snapshot file of MetaStore or of etcd 3.5 to 3.7.
     Restore(Box<Restore>),
+    /// Write the data of a stopped member to a snapshot file, including the writes that are only in its log.
+    ///
+    /// The member's files are not changed. For a running member, use `etcdctl snapshot save`.
+    Save(Save),
+}
+
+#[derive(Args)]
+struct Save {
+    /// The file.
+    filename: PathBuf,
+    /// The data directory.
+    #[arg(long)]
+    data_dir: PathBuf,
+    /// The --wal-dir of the member. By default, the one that it has last used.
+    #[arg(long)]
+    wal_dir: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -106,7 +123,33 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
                 Err(error) => print::fail(EXIT_ERROR, &error),
             }
         }
+        SnapshotCommand::Save(options) => match save(options, &arguments.global) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => print::fail(EXIT_ERROR, &error),
+        },
     }
+}
+
+fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
+    let (mut member, engine) = stopped_member::open(&options.data_dir, global.timeout)?;
+    if let Some(wal_dir) = &options.wal_dir {
+        member.set_log(wal_dir)?;
+    }
+    let SavedMember {
+        revision,
+        unconfirmed_entries,
+    } = save_member(&member, engine, &options.filename)?;
+    let mut message = format!(
+        "saved revision {revision} to {}\n",
+        options.filename.display()
+    );
+    if unconfirmed_entries > 0 {
+        message += &format!(
+            "the member did not know yet whether its last {unconfirmed_entries} log entries are committed; they are included\n"
+        );
+    }
+    write_line(io::stderr(), &message);
+    Ok(())
 }
 
 fn status(path: &Path) -> anyhow::Result<Status> {

@@ -1,11 +1,15 @@
 //! Opens the snapshot file that a command names, so that each error about it contains its name.
 
+use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
 use anyhow::anyhow;
+use metastore_data_dir::etcd::data_dir_of_outdated;
 use metastore_snapshot::{Error, Integrity, SnapshotFile};
 use metastore_transport::go_errors;
+
+use super::write_line;
 
 /// Opens the file. See [`SnapshotFile::open`].
 pub(super) fn open(
@@ -13,6 +17,14 @@ pub(super) fn open(
     integrity: Integrity,
     progress: &dyn Fn(u64) -> ControlFlow<()>,
 ) -> anyhow::Result<SnapshotFile> {
+    if let Some(data_dir) = data_dir_of_outdated(path) {
+        let message = format!(
+            "{} is outdated: it lacks all writes since MetaStore imported it. To get them, run `metastore snapshot save --data-dir {} FILE`\n",
+            path.display(),
+            data_dir.display()
+        );
+        write_line(io::stderr(), &message);
+    }
     SnapshotFile::open(path, integrity, progress).map_err(|error| add_name(error, path))
 }
 

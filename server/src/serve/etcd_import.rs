@@ -58,6 +58,12 @@ pub(super) async fn use_etcd_data(
         );
         directory = imported_directory;
     }
+    if let Some(database) = directory.database() {
+        tracing::warn!(
+            path = %database.display(),
+            "the files of etcd are outdated, and a copy of them is no backup; `metastore import finish` deletes them"
+        );
+    }
     config.data.location = directory.location().clone();
     Ok(ControlFlow::Continue(Some(directory)))
 }

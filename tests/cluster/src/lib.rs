@@ -10,6 +10,7 @@
 
 pub mod client;
 pub mod disk;
+pub mod distance;
 pub mod faults;
 pub mod filter;
 pub mod load;

@@ -17,7 +17,8 @@ use crate::member::{Member, Target};
 use crate::ports::Port;
 use crate::tls::{CertificateAuthority, Identity};
 
-const TOKEN: &str = "metastore-test";
+/// The `--initial-cluster-token` of all clusters.
+pub const TOKEN: &str = "metastore-test";
 /// The part of `/version` that a member reports after it has set both versions.
 const FINAL_VERSIONS: &str = r#""etcdcluster":"3.7.0","storage":"3.7.0""#;
 const VERSIONS_TIMEOUT: Duration = Duration::from_secs(60);

@@ -21,7 +21,7 @@ pub struct HttpResponse {
     /// The headers by lower-case name, without those that describe the connection (`date`, `content-length`,
     /// `transfer-encoding`, `connection`).
     pub headers: BTreeMap<String, String>,
-    /// The complete body.
+    /// The complete body, after [`normalize_json`].
     pub body: String,
 }
 
@@ -55,8 +55,25 @@ pub async fn first_lines(url: &str, path: &str, body: &str, count: usize) -> Res
         let frame = frame.with_context(|| format!("the answer ends after {text:?}"))??;
         text.extend(frame.into_data().unwrap_or_default());
     }
-    let text = String::from_utf8_lossy(&text);
+    let text = normalize_json(&String::from_utf8_lossy(&text));
     Ok(text.lines().take(count).map(str::to_owned).collect())
+}
+
+/// Removes the spaces after commas from JSON objects; other texts are unchanged. Go's protobuf library writes these spaces
+/// in some builds of etcd and not in others, depending on a hash of the program.
+pub fn normalize_json(text: &str) -> String {
+    let mut text = text.to_owned();
+    if text.starts_with('{') {
+        let (mut is_in_string, mut is_escaped, mut previous) = (false, false, '{');
+        text.retain(|character| {
+            let is_kept = is_in_string || (previous, character) != (',', ' ');
+            is_in_string ^= character == '"' && !is_escaped;
+            is_escaped = character == '\\' && !is_escaped;
+            previous = character;
+            is_kept
+        });
+    }
+    text
 }
 
 async fn open(
@@ -134,6 +151,6 @@ async fn read(response: Response<Incoming>) -> Result<HttpResponse> {
     Ok(HttpResponse {
         status,
         headers,
-        body: String::from_utf8_lossy(&body).into_owned(),
+        body: normalize_json(&String::from_utf8_lossy(&body)),
     })
 }

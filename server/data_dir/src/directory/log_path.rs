@@ -15,7 +15,7 @@ use super::{Error, names};
 /// The default directory of the log, in the directory `member`.
 pub(super) const DEFAULT_LOG_DIR: &str = "log";
 
-/// Rejects a path without a log if the marker file of `member` records one. Without a flag for the path, also rejects
+/// Rejects the log of another member, and a path without a log if the marker file of `member` records one. Without a flag for the path, also rejects
 /// any path but the former one while that still contains a log.
 pub(super) fn check_log_path(
     log: &Path,
@@ -23,14 +23,19 @@ pub(super) fn check_log_path(
     member: &Path,
     marker: &Marker,
 ) -> Result<(), Error> {
-    let Some(former) = marker.log(member) else {
-        return Ok(());
-    };
-    if !has_log_flag && has_log_at_former_path(&former, log)? {
+    let former = marker.log(member);
+    if !has_log_flag
+        && let Some(former) = former.clone()
+        && has_log_at_former_path(&former, log)?
+    {
         let log = log.to_owned();
         return Err(Error::LogMoved { log, former });
     }
-    if has_segment(log)? {
+    // An empty log is reported as missing when it is opened.
+    if marker.is_other_log(log) && contains_log(log)? {
+        return Err(Error::OtherLog(log.to_owned()));
+    }
+    if former.is_none() || has_segment(log)? {
         return Ok(());
     }
     let is_external = relative_log_path(log, member)
@@ -203,6 +208,21 @@ mod tests {
         initial_log::create_initial_log(log, 7).expect("written on");
         let error = open_error(&default_log);
         assert!(matches!(error, Error::LogMoved { .. }), "{error}");
+    }
+
+    #[test]
+    fn log_of_a_replaced_member_is_rejected() {
+        let folder = folder();
+        let (_, data, log) = log_locations(&folder);
+        let directory = DataDirectory::open(&data).expect("a data directory");
+        initial_log::create_initial_log(log.clone(), 7).expect("a log");
+        directory.record_log_path().expect("written down");
+        drop(directory);
+        drop(DataDirectory::open(&data).expect("the same log"));
+        fs::remove_dir_all(&log).expect("removed");
+        initial_log::create_initial_log(log, 7).expect("another log");
+        let error = open_error(&data);
+        assert!(matches!(error, Error::OtherLog(_)), "{error}");
     }
 
     #[test]

@@ -23,6 +23,9 @@ pub(super) struct Marker {
     /// returns it. Earlier versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log: Option<String>,
+    /// The random number of that log, in hexadecimal. Earlier versions did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    log_id: Option<String>,
 }
 
 impl Marker {
@@ -32,6 +35,7 @@ impl Marker {
             format: FORMAT,
             engine: engine.name().to_owned(),
             log: None,
+            log_id: None,
         };
         write_marker(member, &marker)?;
         Ok(marker)
@@ -47,12 +51,28 @@ impl Marker {
         self.log.as_deref() == Some(DEFAULT_LOG_DIR)
     }
 
-    /// Records the path of the log, which has been opened.
+    /// Returns whether a directory contains a log that is known to be another one than this member's.
+    pub(super) fn is_other_log(&self, log: &Path) -> bool {
+        let ids = self.log_id.as_ref().zip(read_log_id(log));
+        ids.is_some_and(|(recorded, found)| *recorded != found)
+    }
+
+    /// Records which log belongs to the member, but not its path.
+    pub(super) fn update_log_id(&self, member: &Path, log: &Path) -> Result<(), Error> {
+        let updated = Self {
+            log_id: read_log_id(log),
+            ..self.clone()
+        };
+        write_marker(member, &updated)
+    }
+
+    /// Records the path and the id of the log, which has been opened.
     pub(super) fn update_log_path(&self, member: &Path, log: &Path) -> Result<(), Error> {
         let path = log_path::relative_log_path(log, member).map_err(failure("stat", log))?;
         let updated = Self {
             // A path that is not valid UTF-8 cannot be recorded.
             log: path.to_str().map(str::to_owned),
+            log_id: read_log_id(log),
             ..self.clone()
         };
         if updated == *self {
@@ -60,7 +80,7 @@ impl Marker {
         }
         match write_marker(member, &updated) {
             // With the old record, a log at another path would later be reported as lost.
-            Err(error) if self.has_log_inside() => Err(error),
+            Err(error) if self.has_log_inside() && !updated.has_log_inside() => Err(error),
             // In all other cases a member must start even if the disk is full.
             Err(error) => {
                 tracing::warn!(%error, "the data directory does not say where the log is");
@@ -69,6 +89,10 @@ impl Marker {
             Ok(()) => Ok(()),
         }
     }
+}
+
+fn read_log_id(log: &Path) -> Option<String> {
+    metastore_wal::log_id(log).map(|id| format!("{id:x}"))
 }
 
 /// Returns the marker file of `member` if it matches; none if the directory is empty.

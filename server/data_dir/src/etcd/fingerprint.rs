@@ -1,12 +1,14 @@
-//! Detects whether etcd has run since its data was imported.
+//! Detects whether etcd has run since its data was imported, or whether its files were replaced.
 //!
 //! Each entry that etcd applies raises the index in its database, and each change of raft's state is appended to its log.
-//! Tools such as `etcdutl defrag` change neither.
+//! Tools such as `etcdutl defrag` change neither. But all restores with the same flags have the same index and the same log,
+//! so these are told apart by the time of the log's file.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use metastore_engine::replace_file;
@@ -17,7 +19,7 @@ use super::EtcdFiles;
 use super::import::open_database;
 
 /// The file's name in the directory `member`.
-pub(super) const FILE: &str = "ETCD";
+pub(crate) const FILE: &str = "ETCD";
 /// Bytes after the end of the log. They contain the next record, if there is one.
 const LOG_BYTES: usize = 512;
 
@@ -33,6 +35,10 @@ pub(super) struct EtcdFingerprint {
     /// The last log entry that the database includes.
     term: u64,
     index: u64,
+    /// When a log was written that etcd has never used, in nanoseconds since 1970. This file gets the same time: if it has
+    /// another one, the directory was copied without its times.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restored: Option<u64>,
 }
 
 impl EtcdFingerprint {
@@ -41,6 +47,7 @@ impl EtcdFingerprint {
         let LogEnd { segment, offset } = end;
         Ok(Self {
             checksum: log_checksum(&files.wal.join(&segment), offset)?,
+            restored: restore_time(&files.wal.join(&segment), applied.term),
             segment,
             offset,
             term: applied.term,
@@ -52,7 +59,14 @@ impl EtcdFingerprint {
     pub(super) fn save(&self, member: &Path) -> anyhow::Result<()> {
         let (path, temporary) = (member.join(FILE), member.join("ETCD.new"));
         let text = serde_json::to_string(self)?;
+        let set_time = |()| match self.restored {
+            Some(nanos) => {
+                File::open(&path)?.set_modified(UNIX_EPOCH + Duration::from_nanos(nanos))
+            }
+            None => Ok(()),
+        };
         replace_file(&path, &temporary, text.as_bytes())
+            .and_then(set_time)
             .with_context(|| format!("write {}", path.display()))
     }
 
@@ -66,17 +80,29 @@ impl EtcdFingerprint {
 
     /// Returns an error if etcd has changed its files since they were imported to `directory`.
     pub(super) fn check(directory: &Path, files: &EtcdFiles) -> anyhow::Result<()> {
-        let imported = Self::load(&directory.join("member"))?;
+        let member = directory.join("member");
+        let imported = Self::load(&member)?;
+        let restored = restore_time(&files.wal.join(&imported.segment), imported.term);
+        let has_times =
+            imported.restored.is_some() && modified(&member.join(FILE)) == imported.restored;
+        let is_replaced = has_times && restored.is_some() && restored != imported.restored;
         ensure!(
-            imported.has_log_of(files)? && imported.has_database_of(files)?,
-            "etcd has written to {} since its data was imported to {}. To continue with the data of MetaStore, move {} \
-             away. To return to the data of etcd, which does not have the writes since the import, delete {}* on all \
-             members before one of them starts",
+            !is_replaced && imported.has_log_of(files)? && imported.has_database_of(files)?,
+            "etcd has written to {} since its data was imported to {}, or a restore has. To continue with the data of \
+             MetaStore, run `metastore import finish`. To continue with the files of etcd, which do not have the writes \
+             since the import, run `metastore import revert` on all members before one of them starts",
             files.database().display(),
             directory.display(),
-            files.snapshots.display(),
-            directory.display()
         );
+        if !has_times && restored.is_some() {
+            let updated = Self {
+                restored,
+                ..imported
+            };
+            if let Err(error) = updated.save(&member) {
+                tracing::warn!(%error, "failed to record the time of etcd's log");
+            }
+        }
         Ok(())
     }
 
@@ -94,6 +120,20 @@ impl EtcdFingerprint {
         let (_, cluster) = open_database(&files.database())?;
         Ok((cluster.term, cluster.consistent_index) == (self.term, self.index))
     }
+}
+
+/// Returns when a segment was written, if etcd has not elected a leader since; its first one has term 2.
+fn restore_time(segment: &Path, term: u64) -> Option<u64> {
+    modified(segment).filter(|_| term == 1)
+}
+
+fn modified(path: &Path) -> Option<u64> {
+    let time = path.metadata().ok()?.modified().ok()?;
+    time.duration_since(UNIX_EPOCH)
+        .ok()?
+        .as_nanos()
+        .try_into()
+        .ok()
 }
 
 /// Returns the checksum of up to [`LOG_BYTES`] from `offset` on. Preallocated space equals missing bytes, because etcd

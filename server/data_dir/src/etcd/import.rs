@@ -1,6 +1,6 @@
 //! Reads the state of a stopped etcd, and writes it to a new data directory.
 //!
-//! etcd counts the entries of its log from 1, and the log of MetaStore from 0, so that both report equal indexes.
+//! etcd counts the entries of its log from 1, and the log of MetaStore from 0, so that both have equal indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -19,7 +19,7 @@ use metastore_state_machine::exported_state::{InitialCluster, put_initial_cluste
 
 use super::EtcdFiles;
 use super::fingerprint::EtcdFingerprint;
-use crate::builder::build_with_log;
+use crate::builder::{build_with_log, write_origin};
 use crate::directory::{DataDirectory, Location};
 use crate::identity::Identity;
 
@@ -52,11 +52,20 @@ pub(super) struct EtcdState {
     identity: Identity,
     pub(super) log: ContinuedLog,
     fingerprint: EtcdFingerprint,
+    /// Whether etcdutl has restored the files, and etcd has not used them.
+    is_restored: bool,
 }
 
 impl EtcdState {
     /// Opens the database and reads the log.
     pub(super) fn read(files: &EtcdFiles, min_lease_ttl: i64) -> anyhow::Result<Self> {
+        ensure!(
+            files.snapshots.exists(),
+            "{} holds a log of etcd, but {} is missing: the directory member and the --wal-dir belong together, so delete, \
+             copy or restore both",
+            files.wal.display(),
+            files.snapshots.display()
+        );
         ensure!(
             last_segment(&files.wal)?.is_some(),
             "{} holds data of etcd, but {} holds no log of it: start with the --wal-dir of etcd",
@@ -103,12 +112,14 @@ impl EtcdState {
             );
         }
         let applied = applied_position(&cluster);
+        let is_restored = log.hard_state.term == 1 && log.snapshot().is_some();
         Ok(Self {
             database,
             cluster,
             identity,
             log: convert_log(log, applied, min_lease_ttl)?,
             fingerprint,
+            is_restored,
         })
     }
 
@@ -121,7 +132,8 @@ impl EtcdState {
         let database_bytes = self.database.bytes();
         let applied_index = self.cluster.consistent_index;
         let entries = self.log.entries.len();
-        let rows = cluster_rows(self.cluster, self.identity.cluster_id, self.log.applied)?;
+        let applied = self.log.applied;
+        let rows = cluster_rows(self.cluster, self.identity.cluster_id, applied)?;
         let fill = |engine: &Arc<dyn Engine>, _: &Path| -> anyhow::Result<i64> {
             let imported = import(&self.database, &**engine, None, &mut |progress| {
                 observe(ImportProgress {
@@ -131,6 +143,9 @@ impl EtcdState {
                 })
             })?;
             engine.write(&rows)?;
+            if self.is_restored {
+                write_origin(engine, applied)?;
+            }
             Ok(imported.revision)
         };
         let (log, fingerprint) = (self.log, self.fingerprint);

@@ -1,6 +1,7 @@
 //! Imports small directories that look like those of etcd. [`older`] and `tests/cluster` use real ones.
 
 mod older;
+mod runbooks;
 
 use std::fs;
 
@@ -33,7 +34,11 @@ const LOG: TestLog<'_> = TestLog {
 
 /// Writes a database that includes the log up to `index`, as etcd counts.
 fn write_database(folder: &TempDir, index: u64, path: &Path) {
-    let engine = folder.path().join(format!("engine{index}"));
+    write_database_at(folder, (3, index), path);
+}
+
+fn write_database_at(folder: &TempDir, (term, index): (u64, u64), path: &Path) {
+    let engine = folder.path().join(format!("engine{term}-{index}"));
     let engine = metastore_engine::open(Kind::Memory, &engine, Options::default());
     let engine = engine.expect("an engine");
     let member = Member {
@@ -49,7 +54,7 @@ fn write_database(folder: &TempDir, index: u64, path: &Path) {
         ..InitialCluster::default()
     };
     let applied = LogPosition {
-        term: 3,
+        term,
         index: index - 1,
     };
     let mut batch = Batch::new();
@@ -177,7 +182,10 @@ fn imported_data_is_rejected_after_etcd_has_run_again() {
     write_database(&folder, 11, &location.directory.join("member/snap/db"));
     assert!(import_error(&location).contains("has written to"));
     // Without etcd's files there is nothing to compare.
-    fs::remove_dir_all(location.directory.join("member")).expect("deleted");
+    finish_import(&location.directory, None).expect("deleted");
+    assert_eq!(open(&location).database(), None);
+    let error = revert_import(&location.directory, None).expect_err("a refusal");
+    assert!(error.to_string().contains("no longer holds"), "{error}");
     assert!(open(&location).is_imported());
 }
 
@@ -186,9 +194,9 @@ fn data_is_not_imported_again_after_it_was_deleted() {
     let folder = tempfile::tempdir().expect("a folder");
     let location = etcd(&folder);
     import(&mut open(&location)).expect("imported");
-    fs::remove_dir_all(location.directory.join("metastore")).expect("deleted");
+    fs::remove_dir_all(location.directory.join("member/metastore")).expect("deleted");
     assert!(import_error(&location).contains("replace the member"));
-    fs::remove_file(location.directory.join("metastore.imported")).expect("deleted");
+    revert_import(&location.directory, None).expect("reverted");
     import(&mut open(&location)).expect("imported");
 }
 
@@ -209,7 +217,8 @@ fn corrupt_log_is_rejected_without_leaving_files() {
     bytes[60] ^= 1;
     fs::write(log_file(&location), bytes).expect("written");
     assert!(import_error(&location).contains("is damaged at byte"));
-    assert!(!location.directory.join("metastore").exists());
+    assert_eq!(names(&location.directory).expect("read"), ["member"]);
+    assert!(!location.directory.join("member/metastore").exists());
 }
 
 #[test]
@@ -221,7 +230,8 @@ fn failed_import_leaves_no_files() {
     fs::write(wal.join("metastore.restoring"), "").expect("written");
     location.log_directory = Some(wal);
     import_error(&location);
-    assert!(!location.directory.join("metastore").exists());
+    assert_eq!(names(&location.directory).expect("read"), ["member"]);
+    assert!(!location.directory.join("member/metastore").exists());
 }
 
 #[test]

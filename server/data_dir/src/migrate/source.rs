@@ -19,7 +19,7 @@ use metastore_transport::remote::{
 };
 use metastore_transport::tls::TlsOptions;
 use tokio::task::JoinSet;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
 /// Timeout for one request. A hash reads the whole store.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -114,14 +114,31 @@ impl SourceCluster {
     }
 
     /// Returns whether authentication is enabled, and the auth revision. That grows with every change of users and
-    /// roles, but not when authentication is enabled.
-    pub(super) async fn auth_status(&self) -> anyhow::Result<(bool, u64)> {
+    /// roles, but not when authentication is enabled. Returns none for etcd 3.4, which does not have this request.
+    pub(super) async fn auth_status(&self) -> anyhow::Result<Option<(bool, u64)>> {
         let token = self.remote.authenticate().await?;
         let response = AuthClient::new(self.remote.channel())
             .auth_status(self.remote.unary_request(&token, AuthStatusRequest {}))
-            .await?;
-        let status = response.into_inner();
-        Ok((status.enabled, status.auth_revision))
+            .await;
+        let status = match response {
+            Err(status) if status.code() == Code::Unimplemented => return Ok(None),
+            response => response?.into_inner(),
+        };
+        Ok(Some((status.enabled, status.auth_revision)))
+    }
+
+    /// Sends the requests that end a migration, so that they do not fail first when the clients are already stopped.
+    pub(super) async fn try_final_requests(&self) -> anyhow::Result<()> {
+        self.leases()
+            .await
+            .context("list the leases of the source")?;
+        self.auth_status()
+            .await
+            .context("ask the source whether authentication is enabled")?;
+        self.hash_kv()
+            .await
+            .context("ask the source for its hash")?;
+        Ok(())
     }
 
     pub(super) async fn snapshot(&self) -> anyhow::Result<Streaming<SnapshotResponse>> {

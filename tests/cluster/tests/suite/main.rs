@@ -24,6 +24,8 @@ mod memory_demand;
 mod offline;
 mod one_way;
 mod privileged;
+mod runbooks;
+mod slow;
 mod snapshot;
 mod unreachable_member_logs;
 mod upgrade;

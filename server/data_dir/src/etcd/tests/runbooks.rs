@@ -1,0 +1,177 @@
+//! What administrators do with `member` after an import: it has the effect that it has in etcd.
+
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use super::*;
+
+/// Returns an imported directory with a file `written` in the data of MetaStore. With `is_earlier`, it looks as earlier
+/// versions leave it.
+fn imported(folder: &TempDir, is_earlier: bool) -> Location {
+    let location = etcd(folder);
+    import(&mut open(&location)).expect("imported");
+    let path = |name: &str| location.directory.join(name);
+    fs::write(path("metastore/written"), "").expect("written through the link");
+    if is_earlier {
+        fs::remove_file(path("metastore")).expect("deleted");
+        for name in ["metastore", "metastore.imported"] {
+            fs::rename(path("member").join(name), path(name)).expect("moved");
+        }
+    }
+    location
+}
+
+/// Returns whether a start continues with the data of [`imported`]; none if it starts as a new member.
+fn continues(location: &Location) -> Option<bool> {
+    let directory = EtcdDirectory::open(location).expect("opened")?;
+    let has_writes = directory.location().directory.join("written").exists();
+    // Earlier versions look for the data here.
+    assert_eq!(
+        location.directory.join("metastore/written").exists(),
+        has_writes
+    );
+    Some(has_writes)
+}
+
+#[test]
+fn member_can_be_renamed_replaced_and_put_back() {
+    for is_earlier in [false, true] {
+        let [folder, restored] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+        let location = imported(&folder, is_earlier);
+        assert_eq!(continues(&location), Some(true));
+        let (member, backup) = (
+            location.directory.join("member"),
+            folder.path().join("backup"),
+        );
+        fs::rename(&member, &backup).expect("renamed");
+        fs::rename(etcd(&restored).directory.join("member"), &member).expect("replaced");
+        assert_eq!(continues(&location), Some(false));
+        import(&mut open(&location)).expect("imported");
+        fs::remove_dir_all(&member).expect("deleted");
+        assert_eq!(continues(&location), None);
+        assert_eq!(names(&location.directory).expect("read"), [""; 0]);
+        fs::rename(&backup, &member).expect("put back");
+        assert_eq!(continues(&location), Some(true));
+    }
+}
+
+#[test]
+fn an_earlier_import_without_the_files_of_etcd_continues() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let location = imported(&folder, true);
+    let member = location.directory.join("member");
+    fs::remove_dir_all(&member).expect("deleted");
+    assert_eq!(continues(&location), Some(true));
+    fs::remove_dir_all(&member).expect("deleted again");
+    assert_eq!(continues(&location), None);
+}
+
+#[test]
+fn an_earlier_import_does_not_return_after_member_was_replaced_by_one_of_metastore() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let location = imported(&folder, true);
+    let member = location.directory.join("member");
+    fs::remove_dir_all(&member).expect("deleted");
+    drop(DataDirectory::open(&location).expect("another member"));
+    assert_eq!(continues(&location), None);
+    fs::remove_dir_all(&member).expect("deleted");
+    assert_eq!(continues(&location), None);
+    assert!(
+        location
+            .directory
+            .join("metastore.former-1/written")
+            .exists()
+    );
+}
+
+#[test]
+fn a_copy_that_has_followed_the_link_is_rejected() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut location = imported(&folder, false);
+    location.directory = copy(&location.directory, "--dereference");
+    assert!(import_error(&location).contains("both hold data"));
+}
+
+fn copy(directory: &Path, option: &str) -> PathBuf {
+    let copy = directory.with_extension("copy");
+    let mut command = Command::new("cp");
+    let status = command
+        .args(["--recursive", option])
+        .args([directory, &copy])
+        .status();
+    assert!(status.expect("started").success());
+    copy
+}
+
+#[test]
+fn an_equal_restore_over_the_files_of_etcd_is_noticed_but_a_copy_is_none() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let location = imported(&folder, false);
+    let member = location.directory.join("member/metastore/member");
+    let mut fingerprint = fs::read_to_string(member.join("ETCD")).expect("read");
+    // Only the database of a restore has term 1.
+    fingerprint = fingerprint.replace(r#""term":3"#, r#""term":1"#);
+    fs::write(member.join("ETCD"), fingerprint).expect("written");
+    write_database_at(&folder, (1, 10), &location.directory.join("member/snap/db"));
+    assert_eq!(continues(&location), Some(true));
+    let copied = Location {
+        directory: copy(&location.directory, "--no-preserve=timestamps"),
+        ..location.clone()
+    };
+    for location in [location, copied] {
+        assert_eq!(continues(&location), Some(true));
+        let later = SystemTime::now() + Duration::from_secs(60);
+        let log = File::open(log_file(&location)).expect("opened");
+        log.set_modified(later).expect("touched");
+        assert!(import_error(&location).contains("or a restore has"));
+    }
+}
+
+#[test]
+fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut location = etcd(&folder);
+    let wal = folder.path().join("wal");
+    fs::rename(location.directory.join("member/wal"), &wal).expect("moved");
+    location.log_directory = Some(wal.clone());
+    let start = || {
+        let mut directory = open(&location);
+        import(&mut directory).expect("imported");
+        let data = DataDirectory::open(directory.location()).expect("a data directory");
+        data.record_log_path().expect("recorded");
+        data
+    };
+    let running = start();
+    let error = revert_import(&location.directory, None).expect_err("a refusal");
+    assert!(error.to_string().contains("in use"), "{error}");
+    drop(running);
+    assert_eq!(
+        revert_import(&location.directory, None)
+            .expect("reverted")
+            .len(),
+        2
+    );
+    drop(start());
+    // A copy of `member` from before the import does not fit the log.
+    let paths = ["metastore", "metastore.imported"];
+    let paths = paths.map(|name| {
+        (
+            location.directory.join("member").join(name),
+            folder.path().join(name),
+        )
+    });
+    for (inside, outside) in &paths {
+        fs::rename(inside, outside).expect("moved");
+    }
+    assert!(import_error(&location).contains("belong together"));
+    for (inside, outside) in &paths {
+        fs::rename(outside, inside).expect("moved");
+    }
+    let _running = DataDirectory::open(open(&location).location()).expect("a data directory");
+    finish_import(&location.directory, None).expect("finished");
+    assert_eq!(
+        names(&wal).expect("read"),
+        ["metastore", "metastore.former-1"]
+    );
+    assert!(!location.directory.join("member/snap").exists());
+}

@@ -1,0 +1,65 @@
+//! `metastore import`: deletes the files of etcd after their import, or returns to them.
+
+use std::io;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Parser, Subcommand};
+use metastore_data_dir::etcd::{finish_import, revert_import};
+
+use super::print::{self, EXIT_ERROR};
+use super::write_line;
+
+/// Delete the files of etcd after a member has imported them, or return to them.
+#[derive(Parser)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Delete the outdated files of etcd. The member may be running. Afterwards only a snapshot leads back to etcd.
+    Finish(Directories),
+    /// Set the data of MetaStore aside, so that etcd can continue without the writes since the import.
+    ///
+    /// Stop all members, and run this on all of them before you start etcd.
+    Revert(Directories),
+}
+
+#[derive(Args)]
+struct Directories {
+    /// The data directory.
+    #[arg(long)]
+    data_dir: PathBuf,
+    /// The --wal-dir of the member. By default, the one that it has last used.
+    #[arg(long)]
+    wal_dir: Option<PathBuf>,
+}
+
+pub(super) fn run(arguments: &[String]) -> ExitCode {
+    let arguments: Arguments = match print::parse("import", arguments, EXIT_ERROR) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
+    };
+    let (paths, action) = match arguments.command {
+        Command::Finish(given) => (
+            finish_import(&given.data_dir, given.wal_dir.as_deref()),
+            "deleted",
+        ),
+        Command::Revert(given) => (
+            revert_import(&given.data_dir, given.wal_dir.as_deref()),
+            "moved data of MetaStore to",
+        ),
+    };
+    match paths {
+        Ok(paths) if paths.is_empty() => write_line(io::stdout(), "nothing was left to do\n"),
+        Ok(paths) => {
+            for path in paths {
+                write_line(io::stdout(), &format!("{action} {}\n", path.display()));
+            }
+        }
+        Err(error) => return print::fail(EXIT_ERROR, &error),
+    }
+    ExitCode::SUCCESS
+}
