@@ -66,6 +66,7 @@ pub(crate) use conflicts::identity;
 pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
 pub(crate) use jobs::job_state;
 pub(crate) use maintenance::revision_status;
+pub(crate) use members::lag;
 pub(crate) use operator_user::{missing_secret, operator_user};
 pub(crate) use reader::{Reader, api_and_name};
 pub(crate) use restore::{completed_backup_file, initial_data_objects, restore_task};

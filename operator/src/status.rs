@@ -19,7 +19,7 @@ use metastore_plan::{
 
 use crate::apply::write_status;
 use crate::conditions::{condition, readiness_conditions};
-use crate::observe::{Observation, revision_status};
+use crate::observe::{Observation, lag, revision_status};
 
 #[cfg(test)]
 pub(crate) use tasks::unrecorded;
@@ -264,12 +264,6 @@ fn member_status(
         .statuses
         .get(&member.ordinal)
         .filter(|_| role.is_some());
-    let newest = observation
-        .statuses
-        .values()
-        .map(|status| status.raft_index)
-        .max()
-        .unwrap_or(0);
     let former = before.members.iter().find(|former| former.name == name);
     MemberStatus {
         ordinal: Some(member.ordinal),
@@ -281,9 +275,7 @@ fn member_status(
             .filter(|_| role.is_some())
             .cloned(),
         db_size_bytes: reported.map(|status| status.db_size),
-        lag: reported.and_then(|status| {
-            i64::try_from(newest.saturating_sub(status.raft_applied_index)).ok()
-        }),
+        lag: reported.and_then(|status| i64::try_from(lag(status, &observation.statuses)).ok()),
         last_defragment_time: former.and_then(|former| former.last_defragment_time.clone()),
         name,
     }

@@ -12,6 +12,7 @@ pub mod description;
 #[cfg(feature = "gzip")]
 pub mod gzip;
 pub mod nesting;
+mod status;
 
 /// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

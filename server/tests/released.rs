@@ -52,6 +52,10 @@ fn comparable(mut response: Value) -> Value {
             value.take();
         }
     }
+    // Earlier releases lack this field.
+    if let Some(Value::Object(header)) = response.get_mut("header") {
+        header.remove("leader_id");
+    }
     // The remaining time of a lease decreases.
     if response.get("grantedTTL").is_some() {
         response["TTL"].take();

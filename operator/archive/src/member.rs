@@ -67,7 +67,10 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
             Err(error) => errors.push(format!("{url}: {error:#}")),
         }
     }
-    let newest = candidates.iter().map(|(_, status)| status.raft_index).max();
+    let newest = candidates
+        .iter()
+        .map(|(_, status)| status.committed_position())
+        .max();
     candidates.sort_by_key(|(_, status)| rank(status, newest.unwrap_or_default()));
     for (member, _) in candidates {
         match member.catch_up().await {
@@ -81,7 +84,7 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
 /// Returns the order of preference, the lowest first.
 fn rank(status: &StatusResponse, newest: u64) -> (bool, bool, bool) {
     let id = status.header.as_ref().map(|header| header.member_id);
-    let is_behind = status.raft_applied_index + MAX_FOLLOWER_LAG < newest;
+    let is_behind = status.applied_position() + MAX_FOLLOWER_LAG < newest;
     (status.is_learner, is_behind, id == Some(status.leader))
 }
 
@@ -185,7 +188,11 @@ mod tests {
         };
         let mut members = [
             member(1, 9_000, false),
-            member(2, 100, false),
+            StatusResponse {
+                committed_log_index: 100,
+                applied_log_index: 100,
+                ..member(2, 50_000, false)
+            },
             member(3, 8_999, true),
             member(4, 8_999, false),
         ];

@@ -43,7 +43,7 @@ pub struct RevisionAt {
 pub struct DatabaseSize {
     /// Allocated size. The quota applies to it.
     pub total: i64,
-    /// Size after a defragmentation.
+    /// Size without the history that a compaction removes.
     pub in_use: i64,
     /// Size at which the member rejects writes; `None` without a quota.
     pub quota: Option<i64>,

@@ -74,7 +74,7 @@ fn required_memory(status: &StatusResponse) -> Option<u64> {
 fn database_size(status: &StatusResponse) -> DatabaseSize {
     DatabaseSize {
         total: status.db_size,
-        in_use: status.db_size_in_use,
+        in_use: status.size_without_history(),
         quota: Some(status.db_size_quota).filter(|quota| *quota > 0),
     }
 }
@@ -98,7 +98,7 @@ pub(crate) fn revision_status(recorded: RevisionAt) -> Option<RevisionAtTime> {
 pub(crate) fn alarms(statuses: &BTreeMap<Ordinal, StatusResponse>) -> Vec<Alarm> {
     let newest = statuses
         .values()
-        .max_by_key(|status| status.raft_applied_index);
+        .max_by_key(|status| status.applied_position());
     let errors = newest.iter().flat_map(|status| &status.errors);
     errors.filter_map(|error| alarm(error)).collect()
 }
@@ -148,6 +148,19 @@ async fn hashes(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_history_is_reclaimable_in_all_versions() {
+        for (db_size_in_use, history_size) in [(900, 600), (300, 0)] {
+            let size = database_size(&StatusResponse {
+                db_size: 900,
+                db_size_in_use,
+                history_size,
+                ..StatusResponse::default()
+            });
+            assert_eq!((size.total, size.in_use), (900, 300));
+        }
+    }
 
     #[test]
     fn uses_the_alarms_of_the_most_advanced_member() {

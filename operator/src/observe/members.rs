@@ -104,14 +104,9 @@ fn member_state(
             .as_ref()
             .is_some_and(|header| header.member_id == member.id)
     });
-    let newest = statuses
-        .values()
-        .map(|status| status.raft_index)
-        .max()
-        .unwrap_or(0);
     let health = match reported {
         None => Health::Unreachable,
-        Some(status) if status.raft_applied_index + MAX_FOLLOWER_LAG < newest => Health::Lagging,
+        Some(status) if lag(status, statuses) > MAX_FOLLOWER_LAG => Health::Lagging,
         Some(_) => Health::Healthy,
     };
     Some(Member {
@@ -127,9 +122,37 @@ fn member_state(
     })
 }
 
+/// Returns the number of log entries that some member knows to be committed, and that this one has not applied.
+pub(crate) fn lag(status: &StatusResponse, statuses: &BTreeMap<Ordinal, StatusResponse>) -> u64 {
+    let committed = statuses.values().map(StatusResponse::committed_position);
+    let newest = committed.max().unwrap_or(0);
+    newest.saturating_sub(status.applied_position())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lag_counts_log_entries_in_all_versions() {
+        let earlier = |position| StatusResponse {
+            raft_index: position,
+            raft_applied_index: position,
+            ..StatusResponse::default()
+        };
+        let current = |position, revision| StatusResponse {
+            committed_log_index: position,
+            applied_log_index: position,
+            ..earlier(position + revision)
+        };
+        let statuses = BTreeMap::from([
+            (0, current(100, 90_000)),
+            (1, current(98, 82_000)),
+            (2, earlier(97)),
+        ]);
+        let lags = statuses.values().map(|status| lag(status, &statuses));
+        assert_eq!(lags.collect::<Vec<_>>(), [0, 2, 3]);
+    }
 
     #[test]
     fn ignores_responses_of_another_cluster() {

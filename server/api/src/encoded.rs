@@ -318,6 +318,7 @@ mod tests {
             member_id: 10_276_657_743_932_975_437,
             revision: 42,
             raft_term: 3,
+            leader_id: 10_276_657_743_932_975_437,
         }
     }
 

@@ -121,7 +121,9 @@ impl ClientApi {
         self.add_event("Send raft proposal");
         let result = self.node.propose(command).await;
         self.add_event("Receive raft result");
-        self.metrics.timing.request(kind, result.is_ok(), since);
+        // As in etcd, a command that was applied and rejected is the client's mistake, not a failure of the member.
+        let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));
+        self.metrics.timing.request(kind, is_applied, since);
         Ok(result?)
     }
 

@@ -17,14 +17,16 @@ use crate::encoded::EncodedMessage;
 use crate::error::{self, RpcError};
 use crate::grpc::decode;
 use crate::kv::unexpected_response_error;
-use crate::metrics::{RequestKind, required_memory};
+use crate::metrics::{RequestKind, history_bytes, required_memory};
 
 impl ClientApi {
     /// Maintenance.Status.
     pub(crate) fn status(&self) -> EncodedMessage {
         let status = self.node.status();
+        let indexes = self.node.reported_indexes(&status);
         let versions = self.node.versions();
         let store = self.node.store();
+        let size = bytes(store.logical_bytes());
         let members = self.node.view().members();
         let downgrade = members.downgrade_target().map(str::to_owned);
         let mut errors = Vec::new();
@@ -39,15 +41,16 @@ impl ClientApi {
                 .map(describe),
         );
         EncodedMessage::encode(&StatusResponse {
-            header: Some(self.current_header()),
+            header: Some(self.node.header(indexes.revision)),
             version: versions.server.clone(),
-            db_size: bytes(store.logical_bytes()),
+            db_size: size,
             leader: status.leader,
-            raft_index: status.committed_index,
+            raft_index: indexes.committed,
             raft_term: status.term,
-            raft_applied_index: status.applied_index,
+            raft_applied_index: indexes.applied,
             errors,
-            db_size_in_use: bytes(store.in_use_bytes()),
+            // In etcd the difference is what a compaction has freed and only a defragmentation returns. Here there is none.
+            db_size_in_use: size,
             is_learner: status.is_learner,
             storage_version: self.node.storage_version(),
             db_size_quota: quota(self.node.limits().quota_backend_bytes),
@@ -56,6 +59,9 @@ impl ClientApi {
                 target_version: downgrade.unwrap_or_default(),
             }),
             required_memory: bytes(required_memory(&self.node, &self.metrics.connections)),
+            committed_log_index: status.committed_index,
+            applied_log_index: status.applied_index,
+            history_size: bytes(history_bytes(store)),
         })
     }
 
@@ -88,11 +94,13 @@ impl ClientApi {
         }))
     }
 
-    /// Maintenance.MoveLeader. As in etcd, the response has no header.
+    /// Maintenance.MoveLeader. The response has a header, as from etcd 3.8 on.
     pub(crate) async fn move_leader(&self, message: Bytes) -> Result<EncodedMessage, RpcError> {
         let request: MoveLeaderRequest = decode(message)?;
         self.node.move_leader(request.target_id).await?;
-        Ok(EncodedMessage::encode(&MoveLeaderResponse::default()))
+        Ok(EncodedMessage::encode(&MoveLeaderResponse {
+            header: Some(self.current_header()),
+        }))
     }
 
     /// Maintenance.Downgrade: validates, enables or cancels a downgrade to the previous minor version.
@@ -120,7 +128,7 @@ impl ClientApi {
         }))
     }
 
-    /// Maintenance.Defragment. As in etcd, the response has no header.
+    /// Maintenance.Defragment. The response has a header, as from etcd 3.8 on.
     pub(crate) async fn defragment(&self) -> Result<EncodedMessage, RpcError> {
         tracing::info!("starting defragment");
         if let Err(error) = self.node.defragment().await {
@@ -128,7 +136,9 @@ impl ClientApi {
             return Err(error.into());
         }
         tracing::info!("finished defragment");
-        Ok(EncodedMessage::encode(&DefragmentResponse::default()))
+        Ok(EncodedMessage::encode(&DefragmentResponse {
+            header: Some(self.current_header()),
+        }))
     }
 
     /// Maintenance.Hash.

@@ -46,6 +46,8 @@ impl ClientApi {
         let permit = self.snapshots.clone().try_acquire_owned();
         let permit = permit.map_err(|_| error::REQUEST_TOO_MANY_REQUESTS)?;
         let since = Instant::now();
+        // etcd sends a header from 3.8 on. The file may have later revisions too.
+        let header = self.current_header();
         let (announce, announced) = oneshot::channel();
         let (sender, mut receiver) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let node = self.node.clone();
@@ -69,7 +71,7 @@ impl ClientApi {
                 let bytes = blob.len();
                 sent += bytes as u64;
                 let response = SnapshotResponse {
-                    header: None,
+                    header: Some(header),
                     remaining_bytes: file.bytes.saturating_sub(sent),
                     blob,
                     version: file.version.clone(),

@@ -276,6 +276,7 @@ mod tests {
         member_id: 2,
         revision: 3,
         raft_term: 4,
+        leader_id: 2,
     };
 
     fn decoded(notice: &Notice) -> WatchResponse {

@@ -39,5 +39,5 @@ pub use node::Node;
 pub use options::{AutoCompaction, ConsistencyChecks, Limits, Options};
 pub use simple_tokens::{SimpleTokens, TokenHash};
 pub use start::{StartError, min_lease_ttl};
-pub use status::Status;
+pub use status::{ReportedIndexes, Status};
 pub use versions::{Version, Versions};

@@ -21,7 +21,7 @@ use crate::membership::MemberRules;
 use crate::metrics::NodeMetrics;
 use crate::options::Limits;
 use crate::simple_tokens::SimpleTokens;
-use crate::status::Status;
+use crate::status::{ReportedIndexes, Status};
 use crate::token_file::TokenFile;
 use crate::versions::Versions;
 
@@ -153,6 +153,24 @@ impl Node {
         status
     }
 
+    /// Returns the indexes for tools that were written for etcd.
+    ///
+    /// etcd has an entry for each write, so tools take the index as an upper limit of the revision. Here an entry holds many
+    /// writes, so the revision is added, unless a member is too old to do the same. `status` has the positions in the log.
+    pub fn reported_indexes(&self, status: &Status) -> ReportedIndexes {
+        let revision = self.store().revision();
+        let offset = if self.inner.raft.counts_revisions() {
+            revision.unsigned_abs()
+        } else {
+            0
+        };
+        ReportedIndexes {
+            committed: status.committed_index + offset,
+            applied: status.applied_index + offset,
+            revision,
+        }
+    }
+
     /// Returns a receiver for changes of the leader. The indexes in it are not updated.
     pub fn watch_status(&self) -> watch::Receiver<Status> {
         self.inner.status.clone()
@@ -160,11 +178,13 @@ impl Node {
 
     /// Creates the header of a response.
     pub fn header(&self, revision: i64) -> ResponseHeader {
+        let status = self.inner.status.borrow();
         ResponseHeader {
             cluster_id: self.inner.cluster_id,
             member_id: self.inner.member_id,
             revision,
-            raft_term: self.inner.status.borrow().term,
+            raft_term: status.term,
+            leader_id: status.leader,
         }
     }
 

@@ -19,6 +19,17 @@ pub struct Status {
     pub is_learner: bool,
 }
 
+/// The raft indexes under etcd's names, in `Status` responses, metrics and `/debug/vars`. They are not positions in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReportedIndexes {
+    /// `raftIndex`.
+    pub committed: u64,
+    /// `raftAppliedIndex`.
+    pub applied: u64,
+    /// The revision of the store that belongs to these indexes.
+    pub revision: i64,
+}
+
 impl Status {
     /// Returns whether this member is the leader.
     pub fn is_leader(&self) -> bool {

@@ -58,6 +58,8 @@ const PORTS: &str =
     "computed from URLs, which hold the test's ports; compared with the computed id";
 const ELECTIONS: &str = "how many elections there were depends on time";
 const CHOSEN: &str = "the server chooses it at random; compared by order of appearance";
+const NEWER: &str = "etcd sends it from 3.8 on; a case of its own checks it";
+const OWN: &str = "etcd does not have this field, and its clients ignore it";
 const SIZE: &str = "bytes of another storage engine";
 const RAFT_LOG: &str =
     "the log also holds entries of the members' own, and several writes may share one";
@@ -81,6 +83,30 @@ pub const MASK: &[Masked] = &[
         "raft_term",
         Rule::NonZero,
         ELECTIONS,
+    ),
+    masked(
+        "etcdserverpb.ResponseHeader",
+        "leader_id",
+        Rule::Ignored,
+        NEWER,
+    ),
+    masked(
+        "etcdserverpb.DefragmentResponse",
+        "header",
+        Rule::Ignored,
+        NEWER,
+    ),
+    masked(
+        "etcdserverpb.MoveLeaderResponse",
+        "header",
+        Rule::Ignored,
+        NEWER,
+    ),
+    masked(
+        "etcdserverpb.SnapshotResponse",
+        "header",
+        Rule::Ignored,
+        NEWER,
     ),
     masked(
         "etcdserverpb.StatusResponse",
@@ -129,7 +155,25 @@ pub const MASK: &[Masked] = &[
         "etcdserverpb.StatusResponse",
         "requiredMemory",
         Rule::Ignored,
-        "etcd does not have this field, and its clients ignore it",
+        OWN,
+    ),
+    masked(
+        "etcdserverpb.StatusResponse",
+        "committedLogIndex",
+        Rule::Ignored,
+        OWN,
+    ),
+    masked(
+        "etcdserverpb.StatusResponse",
+        "appliedLogIndex",
+        Rule::Ignored,
+        OWN,
+    ),
+    masked(
+        "etcdserverpb.StatusResponse",
+        "historySize",
+        Rule::Ignored,
+        OWN,
     ),
     masked(
         "etcdserverpb.AlarmMember",

@@ -135,9 +135,11 @@ const ALERTS: &[Alert] = &[
         name: "etcdDatabaseHighFragmentationRatio",
         severity: Warning,
         minutes: 10,
-        condition: "last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m]) \
-            / last_over_time(etcd_mvcc_db_total_size_in_bytes{$job}[5m]) < 0.5 \
-            and last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m]) > 104857600",
+        // Members of earlier versions have no metric for the history, and subtract it from the size in use.
+        condition: "((last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m]) \
+            - last_over_time(metastore_store_history_bytes{$job}[5m]) \
+            or last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{$job}[5m])) > 104857600) \
+            / last_over_time(etcd_mvcc_db_total_size_in_bytes{$job}[5m]) < 0.5",
         summary: "more than half of the data of {{ $labels.pod }} could be compacted away",
     },
     Alert {
@@ -153,6 +155,14 @@ const ALERTS: &[Alert] = &[
         minutes: 10,
         condition: "rate(metastore_engine_write_stall_seconds_total{$job}[5m]) > 0.1",
         summary: "the storage engine of {{ $labels.pod }} does not keep up with what is written",
+    },
+    Alert {
+        name: "metastoreSyncHangs",
+        severity: Critical,
+        minutes: 1,
+        // The histogram of the syncs has only those that have returned.
+        condition: "metastore_wal_running_sync_seconds{$job} > 5",
+        summary: "a sync of the log on {{ $labels.pod }} has not returned for {{ $value | humanize }} s",
     },
     Alert {
         name: "metastoreLogTooLong",

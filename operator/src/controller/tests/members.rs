@@ -41,6 +41,7 @@ impl MemberStub {
             member_id: self.0,
             revision: 5,
             raft_term: 2,
+            ..ResponseHeader::default()
         })
     }
 }

@@ -24,6 +24,7 @@ pub(super) fn page(api: &ClientApi) -> String {
 
 fn raft_status(api: &ClientApi) -> serde_json::Value {
     let status = api.node.status();
+    let indexes = api.node.reported_indexes(&status);
     let state = match status.leader {
         leader if leader == status.member_id => "StateLeader",
         0 => "StateCandidate",
@@ -32,9 +33,9 @@ fn raft_status(api: &ClientApi) -> serde_json::Value {
     json!({
         "id": format!("{:x}", status.member_id),
         "term": status.term,
-        "commit": status.committed_index,
+        "commit": indexes.committed,
         "lead": format!("{:x}", status.leader),
         "raftState": state,
-        "applied": status.applied_index,
+        "applied": indexes.applied,
     })
 }

@@ -1,5 +1,6 @@
 //! Collects the metrics of the member when they are requested.
 
+use metastore_mvcc::Store;
 use metastore_node::{Node, PeerCounters, RaftCounters, TransferCounters};
 use metastore_proto::etcdserverpb::AlarmType;
 use prometheus::core::{Collector, Desc};
@@ -78,6 +79,11 @@ pub(crate) fn required_memory(node: &Node, connections: &IntGauge) -> u64 {
     node.memory_demand(connections).bytes()
 }
 
+/// Returns the bytes of old revisions and deletions, which a compaction at the current revision frees.
+pub(crate) fn history_bytes(store: &Store) -> u64 {
+    store.logical_bytes().saturating_sub(store.in_use_bytes())
+}
+
 /// Formats an id like etcd.
 fn hex(id: u64) -> String {
     format!("{id:x}")
@@ -111,6 +117,7 @@ fn identity(families: &mut FamilyValues, node: &Node, features: &[Feature]) {
 
 fn server(families: &mut FamilyValues, node: &Node, raft: &RaftCounters) {
     let status = node.status();
+    let indexes = node.reported_indexes(&status);
     let quota = match node.limits().quota_backend_bytes {
         0 => -1.0,
         bytes => bytes as f64,
@@ -137,11 +144,11 @@ fn server(families: &mut FamilyValues, node: &Node, raft: &RaftCounters) {
         ),
         (
             "etcd_server_proposals_committed_total",
-            status.committed_index as f64,
+            indexes.committed as f64,
         ),
         (
             "etcd_server_proposals_applied_total",
-            status.applied_index as f64,
+            indexes.applied as f64,
         ),
         (
             "etcd_server_proposals_pending",
@@ -213,6 +220,7 @@ fn leases(families: &mut FamilyValues, node: &Node) {
 fn store(families: &mut FamilyValues, node: &Node) {
     let store = node.store();
     let (counters, times) = (store.counters(), store.durations());
+    let size = store.logical_bytes() as f64;
     for (name, value) in [
         ("etcd_mvcc_put_total", counters.puts as f64),
         ("etcd_mvcc_delete_total", counters.deletions as f64),
@@ -222,14 +230,9 @@ fn store(families: &mut FamilyValues, node: &Node) {
             "etcd_mvcc_db_open_read_transactions",
             counters.open_reads as f64,
         ),
-        (
-            "etcd_mvcc_db_total_size_in_bytes",
-            store.logical_bytes() as f64,
-        ),
-        (
-            "etcd_mvcc_db_total_size_in_use_in_bytes",
-            store.in_use_bytes() as f64,
-        ),
+        ("etcd_mvcc_db_total_size_in_bytes", size),
+        // A compaction frees space at once, so nothing waits for a defragmentation.
+        ("etcd_mvcc_db_total_size_in_use_in_bytes", size),
         (
             "etcd_debugging_mvcc_total_put_size_in_bytes",
             counters.put_bytes as f64,
@@ -417,6 +420,7 @@ fn snapshot_transfers(
 fn metastore_metrics(families: &mut FamilyValues, node: &Node, raft: &RaftCounters) {
     let engine = node.store().engine();
     let counters = node.store().counters();
+    let status = node.status();
     for (name, value) in [
         ("metastore_engine_disk_bytes", engine.disk_bytes() as f64),
         (
@@ -430,6 +434,11 @@ fn metastore_metrics(families: &mut FamilyValues, node: &Node, raft: &RaftCounte
         (
             "metastore_engine_write_stall_seconds_total",
             engine.stall_time().as_secs_f64(),
+        ),
+        ("metastore_raft_applied_index", status.applied_index as f64),
+        (
+            "metastore_raft_committed_index",
+            status.committed_index as f64,
         ),
         ("metastore_raft_last_index", raft.last_index as f64),
         ("metastore_raft_last_term", raft.last_term as f64),
@@ -445,12 +454,20 @@ fn metastore_metrics(families: &mut FamilyValues, node: &Node, raft: &RaftCounte
             counters.engine_reads as f64,
         ),
         (
+            "metastore_store_history_bytes",
+            history_bytes(node.store()) as f64,
+        ),
+        (
             "metastore_store_pending_bytes",
             counters.pending_bytes as f64,
         ),
         (
             "metastore_store_write_errors_total",
             counters.write_errors as f64,
+        ),
+        (
+            "metastore_wal_running_sync_seconds",
+            raft.log.running_sync_time.as_secs_f64(),
         ),
     ] {
         families.add_value(name, &[], value);

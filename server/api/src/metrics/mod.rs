@@ -19,7 +19,7 @@ use prometheus::{
 };
 
 pub use member::Feature;
-pub(crate) use member::{register_member, required_memory};
+pub(crate) use member::{history_bytes, register_member, required_memory};
 pub use method::{MethodCounters, RequestMetricsGuard};
 pub use timing::{RequestDurations, RequestKind};
 

@@ -92,6 +92,8 @@ pub(super) const MEMBER: &[FamilyDesc] = &[
     counter("metastore_engine_write_stall_seconds_total", &[], "Seconds for which the storage engine slowed or stopped writes because it fell behind."),
     counter("metastore_engine_write_stalls_total", &[], "How often the storage engine slowed or stopped writes because it fell behind."),
     gauge("metastore_memory_required_bytes", &[], "Bytes of memory that the member needs for its present content and clients."),
+    gauge("metastore_raft_applied_index", &[], "Index of the last applied entry of the raft log."),
+    gauge("metastore_raft_committed_index", &[], "Index of the last entry of the raft log that is known to be committed."),
     gauge("metastore_raft_last_index", &[], "Index of the last entry of the raft log, committed or not."),
     gauge("metastore_raft_last_term", &[], "Term of the last entry of the raft log."),
     gauge("metastore_raft_log_bytes", &[], "Bytes of the raft log that are kept."),
@@ -99,8 +101,10 @@ pub(super) const MEMBER: &[FamilyDesc] = &[
     counter("metastore_store_back_pressure_waits_total", &[], "How often applying waited for the storage engine."),
     gauge("metastore_store_cached_bytes", &[], "Bytes of current values kept in memory."),
     counter("metastore_store_engine_reads_total", &[], "Values that were read from the storage engine."),
+    gauge("metastore_store_history_bytes", &[], "Bytes of old revisions and deletions, which a compaction at the current revision frees."),
     gauge("metastore_store_pending_bytes", &[], "Bytes of applied transactions that the storage engine has not got yet."),
     counter("metastore_store_write_errors_total", &[], "Failed attempts to write to the storage engine."),
+    gauge("metastore_wal_running_sync_seconds", &[], "Seconds for which the running write and sync of the raft log has not returned. 0 if none is running."),
 ];
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! Each acknowledged put is on the disk, as the system calls of the member show.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{lazy_clients, put};
-use metastore_harness::{Cluster, Engine, Spec, Target};
+use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_harness::{Cluster, Engine, Spec, Target, get};
 
 const PUTS: usize = 100;
+const WAIT: Duration = Duration::from_secs(60);
 
 /// Counts the completed syncs of log segments in the output of strace. A segment in preparation has another suffix.
 fn completed_syncs(trace: &str) -> usize {
@@ -98,4 +100,43 @@ async fn the_flag_disables_syncs() -> Result<()> {
         );
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sync_that_has_not_returned_shows_in_a_metric() -> Result<()> {
+    let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(Engine::RocksDb), 1))?;
+    // strace counts the calls of each thread, and no thread has that many during the start.
+    let strace = "strace -D -f --output=/dev/null --trace=fdatasync --inject=fdatasync:when=50+:delay_enter=2s";
+    let member = cluster.member(0);
+    member.set_runner(strace.split(' ').map(Into::into).collect());
+    member.start().await?;
+    let url = member.client_url();
+    let running_sync = async || -> Result<f64> {
+        let page = get(url, "/metrics").await?.body;
+        let name = "metastore_wal_running_sync_seconds ";
+        let value = page.lines().find_map(|line| line.strip_prefix(name));
+        Ok(value.context("the metric")?.parse()?)
+    };
+    retry("no sync is running", WAIT, async || {
+        ensure!(running_sync().await? <= 0.0);
+        Ok(())
+    })
+    .await?;
+    let mut clients = lazy_clients(url)?;
+    let writes = async {
+        loop {
+            // A write may time out.
+            let _ = clients.kv.put(put("key", "value")).await;
+        }
+    };
+    // The second value shows that the page does not wait for the sync.
+    let grows = retry("the metric grows during a sync", WAIT, async || {
+        let (first, second) = (running_sync().await?, running_sync().await?);
+        ensure!(first > 0.5 && second > first, "{first} s, then {second} s");
+        Ok(())
+    });
+    tokio::select! {
+        result = grows => result,
+        result = writes => result,
+    }
 }

@@ -13,7 +13,7 @@ use metastore_harness::{Clients, Cluster, Engine, Exit, Spec, Target, released_b
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
-    MoveLeaderRequest, PutRequest, RequestOp, TxnRequest,
+    MoveLeaderRequest, PutRequest, RequestOp, StatusRequest, TxnRequest,
 };
 
 const WAIT: Duration = Duration::from_secs(60);
@@ -40,6 +40,26 @@ async fn move_leader(cluster: &Cluster, target: usize) -> Result<()> {
     .await
 }
 
+/// Waits until all members report the same kind of indexes: with the revision, or the positions in the log. The operator
+/// of the previous release compares them, and restarts no member while another one seems to lag.
+async fn wait_comparable_indexes(cluster: &Cluster, counts_revisions: bool) -> Result<()> {
+    retry("comparable indexes", WAIT, async || {
+        for url in urls(cluster) {
+            let mut maintenance = lazy_clients(&url)?.maintenance;
+            let status = maintenance.status(StatusRequest {}).await?.into_inner();
+            let revision = status.header.unwrap_or_default().revision.unsigned_abs();
+            let offset = if counts_revisions { revision } else { 0 };
+            ensure!(
+                status.raft_index == status.committed_position() + offset
+                    && status.raft_applied_index == status.applied_position() + offset,
+                "{url}: {status:?}"
+            );
+        }
+        Ok(())
+    })
+    .await
+}
+
 /// Restarts the members one after another with `program`. After each restart, leadership moves to this member and to
 /// one with the other program, so that both programs transfer leadership to each other.
 async fn replace_all(cluster: &mut Cluster, load: &Load, program: Option<PathBuf>) -> Result<()> {
@@ -50,6 +70,8 @@ async fn replace_all(cluster: &mut Cluster, load: &Load, program: Option<PathBuf
         load.progress(50, WAIT).await?;
         cluster.member(index).set_program(program.clone());
         cluster.member(index).start().await?;
+        let are_all_new = program.is_none() && index + 1 == size;
+        wait_comparable_indexes(cluster, are_all_new).await?;
         move_leader(cluster, index).await?;
         load.progress(50, WAIT).await?;
         move_leader(cluster, (index + 1) % size).await?;

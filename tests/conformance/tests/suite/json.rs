@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures::{SinkExt, StreamExt};
 use metastore_conformance::build::put;
 use metastore_conformance::{Session, Setup, check, check_with, expect};
-use metastore_harness::{HttpResponse, first_lines, post};
+use metastore_harness::{HttpResponse, first_lines, normalize_json, post};
 use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Message;
@@ -28,9 +28,26 @@ const MASKED: [&str; 8] = [
     "hash",
 ];
 
-/// Replaces the values of the fields in [`MASKED`] by `#`.
+/// Paths whose responses have a header from etcd 3.8 on.
+const WITH_NEWER_HEADER: [&str; 2] = ["/defragment", "/transfer-leadership"];
+
+/// Removes the header from a response, for comparisons with an etcd that sends none.
+fn without_header(text: &str) -> String {
+    let parts = text.split_once(r#""header":{"#);
+    let parts = parts.and_then(|(before, rest)| Some((before, rest.split_once('}')?.1)));
+    parts.map_or_else(
+        || text.to_owned(),
+        |(before, after)| format!("{before}{}", after.trim_start_matches(',')),
+    )
+}
+
+/// Replaces the values of the fields in [`MASKED`] by `#`, and removes `leader_id`, which etcd sends from 3.8 on.
 pub(crate) fn masked(text: &str) -> String {
     let mut text = text.to_owned();
+    while let Some(start) = text.find(r#","leader_id":"#) {
+        let length = text[start..].find('}').unwrap_or(text.len() - start);
+        text.replace_range(start..start + length, "");
+    }
     for name in MASKED {
         let name = format!("\"{name}\":");
         let mut searched = 0;
@@ -53,7 +70,10 @@ async fn call_with(
     headers: &[(&str, &str)],
     body: &str,
 ) -> Result<HttpResponse> {
-    let response = post(t.url(), path, headers, body).await?;
+    let mut response = post(t.url(), path, headers, body).await?;
+    if WITH_NEWER_HEADER.iter().any(|end| path.ends_with(end)) {
+        response.body = without_header(&response.body);
+    }
     let text = format!(
         "{} {:?} {}",
         response.status,
@@ -422,7 +442,7 @@ pub(crate) async fn exchange_messages(
             .next()
             .await
             .with_context(|| format!("{path} ends after {responses:?}"))?;
-        responses.push(masked(response?.to_text()?));
+        responses.push(masked(&normalize_json(response?.to_text()?)));
     }
     // The server can have closed the connection first.
     let _ = socket.close(None).await;

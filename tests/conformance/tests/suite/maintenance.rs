@@ -2,15 +2,21 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
 use metastore_conformance::build::{IntoOp, all, delete, delete_range, get, put, txn};
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
+use metastore_harness::Target;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest, LeaseRevokeRequest,
-    RangeRequest,
+    MoveLeaderRequest, MoveLeaderResponse, RangeRequest, SnapshotResponse,
 };
+use prost::Message as _;
 use tonic::Code;
+
+use crate::metrics::load::eventually;
+use crate::metrics::page::Page;
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const CORRUPT: &str = "etcdserver: corrupt cluster";
@@ -93,6 +99,117 @@ fn raft_indexes_and_sizes_grow() -> Result<()> {
         ensure!(after.raft_term >= before.raft_term, "{before:?} {after:?}");
         t.status().await?;
         Ok(())
+    })
+}
+
+async fn is_etcd(t: &Session) -> bool {
+    t.cluster().await.target() == Target::Etcd
+}
+
+/// OpenShift derives from `raftIndex` by how much a restore must raise the revision.
+#[test]
+fn raft_indexes_grow_with_each_revision() -> Result<()> {
+    check(async |t| {
+        let t = t.unrecorded();
+        let before = t.status().await?;
+        // Concurrent writes share log entries.
+        try_join_all((0..300).map(|number| t.put(put(format!("k{number}"), "")))).await?;
+        let revision = before.header.unwrap_or_default().revision.unsigned_abs() + 300;
+        let least = revision.max(before.raft_applied_index + 300);
+        eventually("the indexes should cover the writes", async || {
+            let status = t.status().await?;
+            let page = Page::get(&t).await?;
+            let variables = t.http_get("/debug/vars").await?.body;
+            let variable = |name: &str| -> Result<f64> {
+                let value = variables.split_once(&format!("\"{name}\":"));
+                let value = value.and_then(|(_, rest)| rest.split([',', '}']).next());
+                Ok(value.context("a variable")?.parse()?)
+            };
+            let indexes = [
+                status.raft_index as f64,
+                status.raft_applied_index as f64,
+                page.value("etcd_server_proposals_committed_total", ""),
+                page.value("etcd_server_proposals_applied_total", ""),
+                variable("commit")?,
+                variable("applied")?,
+            ];
+            Ok(indexes.iter().all(|index| *index >= least as f64))
+        })
+        .await?;
+        if is_etcd(&t).await {
+            return Ok(());
+        }
+        eventually("own fields should have the log's end", async || {
+            let (status, page) = (t.status().await?, Page::get(&t).await?);
+            let positions = [
+                status.committed_log_index as f64,
+                status.applied_log_index as f64,
+                page.value("metastore_raft_committed_index", ""),
+                page.value("metastore_raft_applied_index", ""),
+            ];
+            let last = page.value("metastore_raft_last_index", "");
+            Ok(positions.iter().all(|index| (index - last).abs() < 0.5))
+        })
+        .await
+    })
+}
+
+/// The mixin's alert and tools that defragment compare the two sizes.
+#[test]
+fn history_counts_as_in_use() -> Result<()> {
+    check_with(&Setup::single(), async |t| {
+        let t = t.unrecorded();
+        for _ in 0..20 {
+            t.put(put("a", vec![b'x'; 100_000])).await?;
+        }
+        t.defragment().await?;
+        let (status, page) = (t.status().await?, Page::get(&t).await?);
+        ensure!(
+            status.db_size_in_use > status.db_size / 10 * 9,
+            "{status:?}"
+        );
+        let in_use = page.value("etcd_mvcc_db_total_size_in_use_in_bytes", "");
+        let total = page.value("etcd_mvcc_db_total_size_in_bytes", "");
+        ensure!(in_use > total * 0.9, "{in_use} of {total}");
+        if is_etcd(&t).await {
+            return Ok(());
+        }
+        ensure!(status.history_size / 100_000 == 19, "{status:?}");
+        let history = page.value("metastore_store_history_bytes", "");
+        expect("the metric", history as i64, status.history_size)?;
+        t.compact(CompactionRequest {
+            revision: 21,
+            physical: true,
+        })
+        .await?;
+        let compacted = t.status().await?;
+        expect("history", compacted.history_size, 0)?;
+        expect("size", compacted.db_size, status.size_without_history())
+    })
+}
+
+/// etcd does so from 3.8 on.
+#[test]
+fn headers_name_the_leader() -> Result<()> {
+    check_with(&Setup::three().leader(), async |t| {
+        let leader = t.unrecorded();
+        let follower = t.at((t.index() + 1) % 3).await?.unrecorded();
+        let target_id = t.member_id();
+        let request = MoveLeaderRequest { target_id };
+        let moved = leader.call("etcdserverpb.Maintenance/MoveLeader", &request);
+        let moved: MoveLeaderResponse = moved.await?;
+        let part = follower.first_of_stream("etcdserverpb.Maintenance/Snapshot", &[]);
+        let headers = [
+            follower.put(put("a", "1")).await?.header,
+            follower.range(get("a")).await?.header,
+            follower.status().await?.header,
+            follower.defragment().await?.header,
+            SnapshotResponse::decode(part.await?)?.header,
+            moved.header,
+        ];
+        let leaders = headers.map(|header| header.unwrap_or_default().leader_id);
+        let expected = if is_etcd(t).await { 0 } else { target_id };
+        expect("leaders", leaders, [expected; 6])
     })
 }
 
@@ -326,8 +443,7 @@ fn defragment_does_not_change_the_data() -> Result<()> {
         })
         .await?;
         let before = t.hash_kv(HashKvRequest { revision: 0 }).await?;
-        let response = t.defragment().await?;
-        expect("header", response.header, None)?;
+        t.defragment().await?;
         let after = t.hash_kv(HashKvRequest { revision: 0 }).await?;
         expect("hash", after.hash, before.hash)?;
         t.range(RangeRequest {

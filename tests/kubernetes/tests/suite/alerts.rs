@@ -44,13 +44,17 @@ etcd_server_quota_backend_bytes 100+0x60
 
 etcdDatabaseHighFragmentationRatio 1
 etcd_mvcc_db_total_size_in_bytes 900000000+0x60
-etcd_mvcc_db_total_size_in_use_in_bytes 200000000+0x60
+etcd_mvcc_db_total_size_in_use_in_bytes 900000000+0x60
+metastore_store_history_bytes 700000000+0x60
 
 metastoreStorageErrors 1
 metastore_store_write_errors_total 0+1x60
 
 metastoreStorageStalls 1
 metastore_engine_write_stall_seconds_total 0+30x60
+
+metastoreSyncHangs 1
+metastore_wal_running_sync_seconds 0+60x60
 
 metastoreLogTooLong 1
 metastore_raft_log_bytes 3000000000+0x60
@@ -63,7 +67,10 @@ fn alerts_identify_members_by_their_pods() -> Result<()> {
     let cluster = Cluster::create("alerts", spec)?;
     let name = format!("prometheusrule/{}-etcd", cluster.name());
     let rules = wait_until(&name, TIMEOUT, || find(&name))?["spec"].take();
-    evaluate(&rules, &[cases(), firing_cases()?].concat())
+    evaluate(
+        &rules,
+        &[cases(), storage_cases(), firing_cases()?].concat(),
+    )
 }
 
 #[test]
@@ -197,6 +204,28 @@ fn cases() -> Vec<Value> {
             "etcdExcessiveDatabaseGrowth",
             false,
         ),
+    ]
+}
+
+fn storage_cases() -> Vec<Value> {
+    let constant = |metric: &str, value: f64| series(metric, 0, "", &format!("{value}+0x60"));
+    // Members of earlier versions do not report the history.
+    let sizes = |in_use: f64, history: Option<f64>| {
+        let mut all = vec![
+            constant("etcd_mvcc_db_total_size_in_bytes", 9e8),
+            constant("etcd_mvcc_db_total_size_in_use_in_bytes", in_use),
+        ];
+        all.extend(history.map(|bytes| constant("metastore_store_history_bytes", bytes)));
+        all
+    };
+    let ratio = "etcdDatabaseHighFragmentationRatio";
+    let syncs = vec![constant("metastore_wal_running_sync_seconds", 1.3)];
+    vec![
+        case("little history", sizes(9e8, Some(2e8)), ratio, false),
+        case("few current data", sizes(9e8, Some(8.5e8)), ratio, false),
+        case("earlier, much history", sizes(2e8, None), ratio, true),
+        case("earlier, little history", sizes(7e8, None), ratio, false),
+        case("slow syncs return", syncs, "metastoreSyncHangs", false),
     ]
 }
 

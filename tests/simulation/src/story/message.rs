@@ -9,11 +9,12 @@ use prost_reflect::{
 
 /// Longer keys and values are shortened.
 const MAX_SHOWN_BYTES: usize = 60;
-/// Fields that are always the same, or follow from the sender.
-const HIDDEN_FIELDS: [&str; 3] = [
+/// Fields that are always the same, or follow from the sender and its state.
+const HIDDEN_FIELDS: [&str; 4] = [
     "commandpb.Entry.format",
     "etcdserverpb.ResponseHeader.cluster_id",
     "etcdserverpb.ResponseHeader.member_id",
+    "etcdserverpb.ResponseHeader.leader_id",
 ];
 
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {

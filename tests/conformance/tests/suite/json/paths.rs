@@ -7,7 +7,7 @@ use metastore_conformance::build::put;
 use metastore_conformance::{Setup, check_with, expect};
 use metastore_harness::{post, reference_binary};
 
-use super::{call, masked};
+use super::{call, masked, without_header};
 use crate::snapshot::output;
 
 /// All paths of etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`, but for those that answer an empty request with a
@@ -148,9 +148,9 @@ fn a_snapshot_in_json_lines_is_accepted_by_etcdutl() -> Result<()> {
         // There are several parts.
         t.put(put("a", vec![b'x'; 500_000])).await?;
         let response = post(t.url(), "/v3/maintenance/snapshot", &[], "{}").await?;
-        let first = response.body.lines().next().context("a line")?;
+        let first = without_header(response.body.lines().next().context("a line")?);
         let names = vec!["result", "remaining_bytes", "blob", "version"];
-        expect("names", decode_part(first)?.1, names)?;
+        expect("names", decode_part(&first)?.1, names)?;
         let mut bytes = Vec::new();
         for line in response.body.lines() {
             bytes.extend(decode_part(line)?.0);

@@ -35,6 +35,20 @@ async fn pause_others(t: &Session, paused: bool) -> Result<()> {
 }
 
 #[test]
+fn a_rejected_write_is_no_failure_of_the_member() -> Result<()> {
+    check_with(&Setup::single(), async |t| {
+        let mut request = put("a", "1");
+        request.lease = 7;
+        ensure!(t.put(request).await.is_err(), "the lease does not exist");
+        let labels = r#"success="true",type="Put""#;
+        let page = Page::get(t).await?;
+        let successes = page.value("etcd_server_request_duration_seconds", labels);
+        ensure!(successes > 0.0, "it is counted as a failure");
+        Ok(())
+    })
+}
+
+#[test]
 fn failures_without_a_quorum_are_counted() -> Result<()> {
     check_with(&Setup::three().leader(), async |t| {
         let unrecorded = t.unrecorded();

@@ -1,0 +1,33 @@
+//! Reads MetaStore's own fields of a `Status` response. The results of members with and without these fields are comparable.
+
+use crate::etcdserverpb::StatusResponse;
+
+impl StatusResponse {
+    /// Returns the position in the log of the last entry that the member knows to be committed.
+    pub fn committed_position(&self) -> u64 {
+        if self.has_log_indexes() {
+            self.committed_log_index
+        } else {
+            self.raft_index
+        }
+    }
+
+    /// Returns the position in the log of the last entry that the member has applied.
+    pub fn applied_position(&self) -> u64 {
+        if self.has_log_indexes() {
+            self.applied_log_index
+        } else {
+            self.raft_applied_index
+        }
+    }
+
+    /// Returns the bytes that remain after a compaction at the current revision.
+    pub fn size_without_history(&self) -> i64 {
+        self.db_size_in_use.saturating_sub(self.history_size)
+    }
+
+    /// A member with an empty log also sends 0. Its store is empty too, so its `raftIndex` is at most 1.
+    fn has_log_indexes(&self) -> bool {
+        self.committed_log_index > 0
+    }
+}
