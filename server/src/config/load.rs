@@ -50,6 +50,7 @@ pub fn load(
         log: log.clone(),
     };
     warnings::warn_ineffective_flags(&values, events);
+    warnings::warn_name_with_separator(&values, events);
     check::check(&values, source).map_err(with_log)?;
     let config = build::build(&values, source, events).map_err(with_log)?;
     warnings::warn_config(&config, events);
@@ -67,6 +68,9 @@ fn collect_values(
         .iter()
         .find(|(key, _)| key == "ETCD_CONFIG_FILE")
         .map(|(_, value)| value.as_str());
+    if let Some(path) = variable {
+        environment::warn_of_mistakes("ETCD_CONFIG_FILE", path, events);
+    }
     let path = values
         .some_text("config-file")
         .or(variable.filter(|path| !path.is_empty()));
@@ -240,6 +244,21 @@ mod tests {
         let members = config.members_of_new_cluster().expect("members");
         assert_eq!(members.keys().collect::<Vec<_>>(), ["a"]);
         assert_eq!(config.data.location.directory.to_str(), Some("a.etcd"));
+    }
+
+    #[test]
+    fn an_empty_file_and_a_name_with_a_separator_cause_warnings() {
+        let warns = |loaded: Loaded, cause: &str| {
+            let (.., events) = loaded.expect("a configuration");
+            events.iter().any(|event| event.message().contains(cause))
+        };
+        for text in ["", "\u{feff}\r\n", "# name: a\n", "---\n", "{}", "name:\n"] {
+            assert!(warns(load_file(text), "sets nothing"), "{text:?}");
+        }
+        assert!(!warns(load_file("name: a"), "sets nothing"));
+        assert!(warns(load_file("name: a,b"), "a comma"));
+        assert!(warns(load(&["--name=a,b"]), "a comma"));
+        assert!(warns(load(&["--name=a=b"]), "an equals sign"));
     }
 
     /// Messages of etcd 3.7.5.

@@ -21,6 +21,19 @@ pub(super) fn warn_ineffective_flags(values: &Values, events: &mut Vec<DeferredE
     }
 }
 
+/// Adds a warning if the name cannot be written in `--initial-cluster`. The error that follows is about a URL.
+pub(super) fn warn_name_with_separator(values: &Values, events: &mut Vec<DeferredEvent>) {
+    let name = values.text("name");
+    for (separator, called) in [(',', "a comma"), ('=', "an equals sign")] {
+        if name.contains(separator) {
+            let message = format!(
+                "the name contains {called}, which is a separator in --initial-cluster; choose another name"
+            );
+            events.push(DeferredEvent::warn(message).with("name", name));
+        }
+    }
+}
+
 /// Adds the warnings about a valid configuration.
 pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
     if config.name == "default" {

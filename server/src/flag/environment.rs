@@ -4,7 +4,12 @@
 //! is also on the command line prevents the start, because one of the two is a mistake.
 //!
 //! systemd removes the quotes around values in an `EnvironmentFile`, such as Debian's `/etc/default/etcd`. Docker does not,
-//! and then they are part of the value, as in etcd.
+//! and then they are part of the value, as in etcd. Unlike in etcd, white space around a number or another typed value is
+//! ignored.
+
+mod mistakes;
+
+pub use mistakes::warn_of_mistakes;
 
 use super::redaction;
 use super::table::FLAGS;
@@ -64,27 +69,22 @@ pub fn apply(
         if variable == "ETCD_VERSION" {
             continue;
         }
-        let Some((_, value)) = environment
+        let Some(value) = environment
             .iter()
-            .find(|(key, value)| *key == variable && !value.is_empty())
+            .filter(|(key, _)| *key == variable)
+            .map(|(_, value)| mistakes::trim(flag, value))
+            .find(|value| !value.is_empty())
         else {
             continue;
         };
         if on_command_line.contains(&flag.name) {
             continue;
         }
-        if is_quoted(value) {
-            events.push(
-                DeferredEvent::warn(
-                    "the quotes are part of the value of this environment variable",
-                )
-                .with("environment-variable", variable.as_str()),
-            );
-        }
+        warn_of_mistakes(&variable, value, events);
         if let Err(error) = values.read(position, value) {
             failure = Err(Error::Value {
                 variable: variable.clone(),
-                value: value.clone(),
+                value: value.to_owned(),
                 error,
             });
         } else {
@@ -115,12 +115,6 @@ pub fn apply(
         );
     }
     failure
-}
-
-fn is_quoted(value: &str) -> bool {
-    let quotes =
-        |quote: char| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
-    quotes('"') || quotes('\'')
 }
 
 #[cfg(test)]
@@ -238,6 +232,56 @@ mod tests {
         assert_eq!((values.text("name"), result), ("\"a\"", Ok(())));
         let warned = events.iter().filter(|event| event.contains("quotes"));
         assert_eq!(warned.count(), 1);
+    }
+
+    #[test]
+    fn white_space_around_typed_values_is_ignored() {
+        let (values, events, result) = apply(
+            &[],
+            &[
+                ("ETCD_HEARTBEAT_INTERVAL", "50  "),
+                ("ETCD_QUOTA_BACKEND_BYTES", " 7\t"),
+                ("ETCD_PRE_VOTE", "false\r"),
+                ("ETCD_GRPC_KEEPALIVE_MIN_TIME", "7s \r"),
+                ("ETCD_INITIAL_CLUSTER_STATE", "existing\r"),
+                ("ETCD_AUTO_COMPACTION_RETENTION", "1 "),
+            ],
+        );
+        assert_eq!(result, Ok(()));
+        assert_eq!(values.unsigned("heartbeat-interval"), 50);
+        assert_eq!(values.signed("quota-backend-bytes"), 7);
+        assert_eq!(values.text("auto-compaction-retention"), "1");
+        assert_eq!(events, ["recognized and used environment variable"; 6]);
+        let (values, _, result) = apply(&[], &[("ETCD_HEARTBEAT_INTERVAL", "\r")]);
+        assert_eq!(
+            (values.is_set("heartbeat-interval"), result),
+            (false, Ok(()))
+        );
+    }
+
+    #[test]
+    fn text_is_kept_and_a_warning_names_its_mistake() {
+        for (value, cause) in [
+            ("alpha  # checked", "comment"),
+            ("alpha\t# checked", "comment"),
+            ("alpha\r", "carriage return"),
+            ("alpha ", "white space"),
+            (" alpha", "white space"),
+            ("${HOSTNAME}", "not expanded"),
+        ] {
+            for (variable, flag) in [("ETCD_NAME", "name"), ("ETCD_DATA_DIR", "data-dir")] {
+                let (values, events, result) = apply(&[], &[(variable, value)]);
+                assert_eq!((values.text(flag), result), (value, Ok(())));
+                assert!(events.len() == 2 && events[0].contains(cause), "{events:?}");
+            }
+        }
+        let (_, events, _) = apply(&[], &[("ETCD_NAME", "rack#1 left")]);
+        assert_eq!(events.len(), 1, "{events:?}");
+        let (_, events, result) = apply(&[], &[("ETCD_HEARTBEAT_INTERVAL", "50 # ms")]);
+        assert!(
+            result.is_err() && events[0].contains("comment"),
+            "{events:?}"
+        );
     }
 
     #[test]

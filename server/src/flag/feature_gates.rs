@@ -1,4 +1,4 @@
-//! `--feature-gates`: the gates of etcd 3.7 with their defaults, stages and syntax.
+//! `--feature-gates`: the gates of etcd 3.7 and 3.8 with their defaults, stages and syntax.
 //!
 //! Follows `server/features/etcd_features.go` and `pkg/featuregate/feature_gate.go`.
 
@@ -25,7 +25,7 @@ impl Stage {
     }
 }
 
-/// One gate of etcd 3.7.
+/// One gate of etcd.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate {
     /// Its name.
@@ -52,8 +52,11 @@ const fn gate(
     }
 }
 
+/// The gates that etcd 3.7 does not have.
+pub const GATES_OF_3_8: [&str; 1] = ["NonBlockingDefrag"];
+
 /// All gates, ordered by name.
-pub const GATES: [Gate; 11] = [
+pub const GATES: [Gate; 12] = [
     gate("AllAlpha", Stage::Alpha, false, None),
     gate(
         "AllBeta",
@@ -75,6 +78,12 @@ pub const GATES: [Gate; 11] = [
         Stage::Alpha,
         false,
         Some("checkpoints are always persisted"),
+    ),
+    gate(
+        "NonBlockingDefrag",
+        Stage::Beta,
+        true,
+        Some("defragmentation does not interrupt requests"),
     ),
     gate(
         "PriorityRequest",
@@ -221,6 +230,13 @@ mod tests {
             gates.to_string(),
             "CompactHashCheck=true,FastLeaseKeepAlive=false,LeaseCheckpoint=true"
         );
+    }
+
+    #[test]
+    fn the_gate_of_etcd_3_8_is_accepted() {
+        let without_effect = |text| set(text).expect("gates").without_effect().count();
+        assert_eq!(without_effect("NonBlockingDefrag=true"), 0);
+        assert_eq!(without_effect("NonBlockingDefrag=false"), 1);
     }
 
     #[test]

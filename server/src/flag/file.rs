@@ -165,9 +165,14 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
         KEYS_WITHOUT_FLAG.iter().any(|key| same(key))
             || flags.iter().any(|(yaml_path, ..)| same(&yaml_path.path))
     };
-    let mut unknown_keys = Vec::new();
-    collect_leaves("", &root, &mut unknown_keys);
-    unknown_keys.retain(|path| !is_known(path));
+    let mut keys = Vec::new();
+    collect_leaves("", &root, &mut keys);
+    if keys.is_empty() {
+        events.push(DeferredEvent::warn(
+            "the configuration file is empty or sets nothing; the member uses the default of every flag",
+        ));
+    }
+    let unknown_keys: Vec<_> = keys.into_iter().filter(|path| !is_known(path)).collect();
     if !unknown_keys.is_empty() {
         events.push(
             DeferredEvent::warn(
@@ -186,6 +191,11 @@ fn root(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Map, Error> {
         events.push(DeferredEvent::warn(
             "the configuration file sets environment variables: name it in EnvironmentFile= of a systemd unit instead",
         ));
+    }
+    if let Some(line) = suggestion::line_with_no_break_space(&text) {
+        let message =
+            "the configuration file contains a no-break space; write an ordinary space instead";
+        events.push(DeferredEvent::warn(message).with("line", line));
     }
     let mut documents = serde_yaml::Deserializer::from_slice(&text);
     let Some(first) = documents.next() else {
@@ -351,6 +361,18 @@ mod tests {
         assert!(
             events[0].message().contains("EnvironmentFile="),
             "{events:?}"
+        );
+    }
+
+    #[test]
+    fn a_no_break_space_is_reported_with_its_line() {
+        let mut events = Vec::new();
+        let text = "# a\u{a0}member\nname:\u{a0}a\ndata-dir: b\n";
+        super::parse(text.as_bytes(), &mut events).expect_err("no YAML map");
+        let event = events[0].to_string();
+        assert!(
+            event.contains("no-break") && event.contains("\"line\":2"),
+            "{event}"
         );
     }
 

@@ -17,6 +17,18 @@ pub(super) fn is_environment_file(text: &[u8]) -> bool {
     first.starts_with(b"ETCD_") && first.contains(&b'=')
 }
 
+/// Returns the number of the first line with a no-break space before any comment. Text from web pages has them, and YAML
+/// does not count them as white space.
+pub(super) fn line_with_no_break_space(text: &[u8]) -> Option<usize> {
+    let has_one = |line: &str| {
+        line.chars()
+            .take_while(|c| *c != '#')
+            .any(|c| c == '\u{a0}')
+    };
+    let index = String::from_utf8_lossy(text).lines().position(has_one)?;
+    Some(index + 1)
+}
+
 /// Returns the line of the file with a value of the correct type, if the given value is unambiguous.
 pub(super) fn line(flag: &Flag, path: &str, node: &YamlValue) -> Option<String> {
     let key = path.rsplit('.').next().unwrap_or(path);
