@@ -3,7 +3,8 @@
 //! Guarantees complete lines with `level`, `ts`, `caller`, `msg` and the event's fields. `--log-level`, `--log-format`,
 //! `--log-outputs` and rotation work as in etcd. Events of other libraries are logged from level `warn`, and never
 //! above it, because a library cannot know what is an error of the member. Of equal lines, the first hundred per second
-//! and then every hundredth are written, as in etcd.
+//! and then every hundredth are written, as in etcd. The fields of the others are not formatted, and long fields are
+//! shortened, so that a client cannot fill the disk with the content of its requests.
 
 mod deferred_event;
 mod line;
@@ -70,10 +71,12 @@ struct Logger {
 }
 
 impl Logger {
+    /// Returns whether the next line with this level and message is written, and counts it.
+    fn should_log(&self, level: Level, message: &str) -> bool {
+        level >= self.level && self.sampler.should_log(level, message)
+    }
+
     fn write(&self, line: &Line<'_>) {
-        if line.level < self.level || !self.sampler.should_log(line.level, line.message) {
-            return;
-        }
         let text = line.encode(self.format);
         for output in &self.outputs {
             output.write(line.level, line.caller, &text);
@@ -126,7 +129,9 @@ pub fn end_process_on_panic() {
 }
 
 fn write(line: &Line<'_>) {
-    if let Some(logger) = LOGGER.get() {
+    if let Some(logger) = LOGGER.get()
+        && logger.should_log(line.level, line.message)
+    {
         logger.write(line);
     }
 }

@@ -10,6 +10,7 @@ mod node_options;
 mod peer_port;
 
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,7 +87,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
     let clients = BoundPorts::open(&config)?;
     let imported = etcd_import::use_etcd_data(&mut config, &signals).await;
     // The log shows only the outermost message of an error.
-    let _etcd = match imported.map_err(|error| anyhow::anyhow!("{error:#}"))? {
+    let etcd = match imported.map_err(|error| anyhow::anyhow!("{error:#}"))? {
         ControlFlow::Continue(directory) => directory,
         ControlFlow::Break(signal) => return Ok(ExitReason::Signal(signal)),
     };
@@ -95,8 +96,9 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         return Ok(ExitReason::Signal(signal));
     }
     config.log_start(Identity::exists(&config.data.location.directory));
-    let peer_tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &data)?;
-    let client_tls = server_tls("client", &config.client_tls, &client_urls(&config), &data)?;
+    let fixtures = |port| etcd.as_ref().map_or_else(|| data.fixtures(port), |etcd| etcd.fixtures(port));
+    let peer_tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &fixtures("peer"))?;
+    let client_tls = server_tls("client", &config.client_tls, &client_urls(&config), &fixtures("client"))?;
     let tokens = tokens(&config)?;
     let node = start_node(&config, &data, &files).await?;
     let router = peer_port::router(&node);
@@ -108,7 +110,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
             node.peer_runtime(),
         );
     }
-    let stop = CancellationToken::new();
+    let (name, stop) = (config.name.clone(), CancellationToken::new());
     let (served_node, served_stop) = (node.clone(), stop.clone());
     let mut serving = tokio::spawn(async move {
         serve_clients(
@@ -142,7 +144,9 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
     if matches!(reason, ExitReason::Signal(_)) {
         node.wait_safe_to_stop().await;
     }
+    tracing::info!(name, "closing etcd server");
     stop_member(&node, &stop, serving).await;
+    tracing::info!(name, "closed etcd server");
     Ok(reason)
 }
 
@@ -215,7 +219,7 @@ fn server_tls(
     port: &'static str,
     options: &TlsOptions,
     urls: &[Url],
-    directory: &DataDirectory,
+    fixtures: &Path,
 ) -> anyhow::Result<Option<Arc<ServerTls>>> {
     if !urls.iter().any(Url::is_secure) {
         return Ok(None);
@@ -224,6 +228,6 @@ fn server_tls(
         port,
         options,
         urls,
-        &directory.fixtures(port),
+        fixtures,
     )?)))
 }

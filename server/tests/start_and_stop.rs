@@ -209,7 +209,7 @@ fn a_member_that_waits_for_the_others_passes_the_liveness_check() -> Result<()> 
         let mut member = Process::spawn("bare", &mut command, &directory.path().join("log"))?;
         let address = url(&metrics);
         let serves =
-            |line: &str| line.contains("serving client traffic") && line.contains(&address);
+            |line: &str| line.contains("serving metrics") && line.contains(&address);
         member.wait_for_line(serves, TIMEOUT).await?;
         let response = metastore_harness::get(&address, "/livez").await?;
         ensure!(response.status == 200, "/livez: {response:?}");

@@ -273,7 +273,14 @@ impl ClientApi {
                 .password_hasher
                 .verify(password.clone(), hash, highest_cost);
             if !matches.await? {
-                tracing::warn!(user = name, "invalid authentication was requested");
+                if auth.user(&name).is_some() {
+                    tracing::info!(user_name = name, "invalid password");
+                }
+                tracing::warn!(
+                    user = name,
+                    error = "auth: authentication failed, invalid user ID or password",
+                    "invalid authentication was requested"
+                );
                 return Err(error::AUTH_FAILED);
             }
             match self.token(&name, auth.revision()).await {

@@ -5,6 +5,7 @@
 //! `server/etcdserver/v3_server.go`, and `AuthAdmin` in `api/v3rpc/auth.go`.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::HeaderValue;
@@ -14,6 +15,7 @@ use metastore_state_machine::{self as state_machine, StateView};
 use crate::client_api::ClientApi;
 use crate::error::{self, RpcError};
 use crate::grpc::Method;
+use crate::token;
 
 /// The credentials in a request and its connection.
 #[derive(Clone, Default)]
@@ -22,6 +24,8 @@ pub(crate) struct Credentials {
     pub(crate) token: Option<HeaderValue>,
     /// The common name of the connection's verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
+    /// The address of the client for the log, if it uses TCP.
+    pub(crate) remote: Option<SocketAddr>,
 }
 
 impl fmt::Debug for Credentials {
@@ -30,6 +34,7 @@ impl fmt::Debug for Credentials {
             .debug_struct("Credentials")
             .field("token", &self.token.is_some())
             .field("common_name", &self.common_name)
+            .field("remote", &self.remote)
             .finish()
     }
 }
@@ -45,7 +50,10 @@ impl ClientApi {
         }
         if let Some(token) = &credentials.token {
             let caller = self.verify_token(token).await;
-            return caller.map(Some).ok_or(error::INVALID_AUTH_TOKEN);
+            return caller.map(Some).ok_or_else(|| {
+                token::warn_invalid(token);
+                error::INVALID_AUTH_TOKEN
+            });
         }
         let name = credentials.common_name.as_ref();
         let name = name.filter(|_| self.options.users_by_certificate);

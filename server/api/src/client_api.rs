@@ -4,6 +4,7 @@
 //! metrics. Each method is implemented in the file of its service.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,9 +28,10 @@ use crate::grpc::{
 };
 use crate::http::{AccessControl, Profiler};
 use crate::leader_monitor;
+use crate::lease;
 use crate::metrics::{self, Feature, Metrics, RequestMetricsGuard};
 use crate::password::PasswordHasher;
-use crate::slow_log;
+use crate::slow_log::SlowRequestGuard;
 use crate::snapshot;
 use crate::token::TokenProvider;
 use crate::trace::{self, RequestTracer};
@@ -80,6 +82,8 @@ pub struct ClientApi {
     pub(crate) password_hasher: PasswordHasher,
     /// Limits the number of concurrent snapshots.
     pub(crate) snapshots: Arc<Semaphore>,
+    /// Limits the renewals that are executed in batches.
+    pub(crate) renewals: Semaphore,
     /// The current status of the member.
     status: watch::Receiver<Status>,
     /// Changes each time streams that require a leader must be cancelled.
@@ -122,6 +126,7 @@ impl ClientApi {
             stopping: CancellationToken::new(),
             password_hasher: PasswordHasher::new(options.bcrypt_cost),
             snapshots: Arc::new(Semaphore::new(snapshot::MAX_CONCURRENT_SNAPSHOTS)),
+            renewals: Semaphore::new(lease::MAX_CONCURRENT_RENEWALS),
             node,
             metrics,
             options,
@@ -159,16 +164,17 @@ impl ClientApi {
         self.status.borrow().has_leader()
     }
 
-    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate, and
-    /// `connection_budget` is the budget of its connection.
+    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate,
+    /// `remote` the client's address, and `connection_budget` the budget of its connection.
     pub(crate) fn accept(
         &self,
         request: Request<Incoming>,
         client: Option<&Arc<str>>,
+        remote: Option<SocketAddr>,
         connection_budget: ConnectionBudget,
     ) -> Result<(AcceptedCall, RequestStream), RpcError> {
         let method = Method::find(request.uri().path())?;
-        let call = self.intercept(method, request.headers(), client)?;
+        let call = self.intercept(method, request.headers(), client, remote)?;
         if let Some(span) = call.request_metrics.span()
             && let Some(address) = request.extensions().get()
         {
@@ -220,12 +226,13 @@ impl ClientApi {
         method: Method,
         metadata: &HeaderMap,
         client: Option<&Arc<str>>,
+        remote: Option<SocketAddr>,
     ) -> Result<AcceptedCall, RpcError> {
         let mut request_metrics = RequestMetricsGuard::start(self.metrics.method(method));
         if let Some(tracing) = &self.options.tracing {
             request_metrics.trace(tracing.call_span(method, metadata));
         }
-        match self.read_call_metadata(method, metadata, client) {
+        match self.read_call_metadata(method, metadata, client, remote) {
             Ok(call_metadata) => Ok(AcceptedCall {
                 method,
                 call_metadata,
@@ -243,6 +250,7 @@ impl ClientApi {
         method: Method,
         metadata: &HeaderMap,
         client: Option<&Arc<str>>,
+        remote: Option<SocketAddr>,
     ) -> Result<CallMetadata, RpcError> {
         let status = self.status.borrow();
         // Whether a learner can execute a range depends on the request.
@@ -262,6 +270,7 @@ impl ClientApi {
             credentials: Credentials {
                 token: metadata.token.cloned(),
                 common_name: client.filter(|_| !metadata.from_gateway).cloned(),
+                remote,
             },
             encoding: metadata.encoding,
         })
@@ -278,24 +287,26 @@ impl ClientApi {
             call_metadata,
             mut request_metrics,
         } = call;
-        let handle = pin!(self.handle(method, &call_metadata.credentials, message));
-        let handle = trace::with_span(request_metrics.span(), handle);
-        let result = match call_metadata.timeout {
-            None => handle.await,
-            // A future that is immediately ready would not check the timeout.
-            Some(timeout) if request_metrics.since().elapsed() >= timeout => {
-                Err(error::CONTEXT_DEADLINE_EXCEEDED)
+        let credentials = &call_metadata.credentials;
+        let mut slow_log =
+            SlowRequestGuard::new(self, credentials, method, request_metrics.since());
+        let result = {
+            let handle = pin!(self.handle(method, credentials, message, &mut slow_log));
+            let handle = trace::with_span(request_metrics.span(), handle);
+            match call_metadata.timeout {
+                None => handle.await,
+                // A future that is immediately ready would not check the timeout.
+                Some(timeout) if request_metrics.since().elapsed() >= timeout => {
+                    Err(error::CONTEXT_DEADLINE_EXCEEDED)
+                }
+                Some(timeout) => match tokio::time::timeout(timeout, handle).await {
+                    Ok(result) => result,
+                    Err(_) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
+                },
             }
-            Some(timeout) => match tokio::time::timeout(timeout, handle).await {
-                Ok(result) => result,
-                Err(_) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
-            },
         };
         let code = result.as_ref().map_or_else(RpcError::code, |_| Code::Ok);
-        let took = request_metrics.finish(code);
-        if took >= self.options.slow_request && !self.options.slow_request.is_zero() {
-            slow_log::warn_slow_unary(method, took, code);
-        }
+        slow_log.finish(request_metrics.finish(code), code, result.as_ref().ok());
         result
     }
 
@@ -304,8 +315,10 @@ impl ClientApi {
         method: Method,
         credentials: &Credentials,
         message: impl Future<Output = Result<Bytes, RpcError>>,
+        slow_log: &mut SlowRequestGuard<'_>,
     ) -> Result<EncodedMessage, RpcError> {
         let message = message.await?;
+        slow_log.set_request(&message);
         let counters = self.metrics.method(method);
         counters.received(message.len());
         let span = self.unary_span(method, &message);

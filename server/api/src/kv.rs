@@ -5,7 +5,6 @@
 mod range;
 mod txn;
 
-use std::fmt::Display;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -18,9 +17,8 @@ use crate::check;
 use crate::client_api::ClientApi;
 use crate::encoded::{EncodedMessage, ResponseWriter};
 use crate::error::{self, RpcError};
-use crate::grpc::decode;
+use crate::grpc::{Method, decode};
 use crate::metrics::RequestKind;
-use crate::slow_log;
 
 /// Tags of `PutResponse` and `DeleteRangeResponse`, except the header.
 const PUT_PREV: u32 = 2;
@@ -136,19 +134,25 @@ impl ClientApi {
         Ok(())
     }
 
-    /// Records the duration of a read that started at `since`. A slow one is logged with `summary`.
+    /// Records the duration of a range or a read-only transaction that started at `since`. A slow one is logged with its
+    /// encoded request, `message`.
     fn record_read(
         &self,
-        kind: RequestKind,
-        success: bool,
+        credentials: &Credentials,
+        method: Method,
+        message: &Bytes,
+        result: &Result<EncodedMessage, RpcError>,
         since: Instant,
-        prefix: &str,
-        summary: &dyn Display,
     ) {
-        let took = self.metrics.timing.request(kind, success, since);
+        let kind = if method == Method::Range {
+            RequestKind::Range
+        } else {
+            RequestKind::ReadonlyTxn
+        };
+        let took = self.metrics.timing.request(kind, result.is_ok(), since);
         if took > self.options.slow_read {
             self.node.metrics().count_slow_read();
-            slow_log::warn_slow_read(prefix, summary, took, self.options.slow_read);
+            self.warn_slow_read(credentials, method, message, result, took);
         }
     }
 }

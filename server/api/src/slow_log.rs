@@ -1,99 +1,298 @@
 //! Logs slow requests with the messages and fields of etcd (`server/etcdserver/txn/util.go`,
-//! `server/etcdserver/api/v3rpc/interceptor.go`).
+//! `server/etcdserver/api/v3rpc/interceptor.go`), and with their client and user.
 //!
-//! Guarantees: values are never logged. Does not depend on: the thresholds.
+//! Guarantees: values, passwords and tokens are never logged. A request that is not slow costs a reference to its encoded
+//! message; it is decoded again only for the log.
 
-use std::fmt;
-use std::time::Duration;
+use std::fmt::{self, Display, from_fn};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use metastore_proto::etcdserverpb::TxnRequest;
+use metastore_node::request_text;
+use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use prost::Message;
+use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::grpc::{Code, Method};
+use crate::caller::Credentials;
+use crate::check;
+use crate::client_api::ClientApi;
+use crate::encoded::EncodedMessage;
+use crate::error::RpcError;
+use crate::grpc::{Code, Method, decode};
 
-/// Logs a unary request that took longer than `--warning-unary-request-duration`.
-#[cold]
-pub(crate) fn warn_slow_unary(method: Method, took: Duration, code: Code) {
-    tracing::warn!(
-        "time spent" = ?took,
-        "response type" = format_args!("/{}/{}", method.service(), method.name()),
-        "grpc code" = code.name(),
-        "request stats"
-    );
+/// Tags of fields in responses.
+const RANGE_KVS: u32 = 2;
+const RANGE_COUNT: u32 = 4;
+const DELETED: u32 = 2;
+const TXN_SUCCEEDED: u32 = 2;
+const TXN_RESPONSES: u32 = 3;
+const RESPONSE_RANGE: u32 = 1;
+
+/// Logs a unary request that takes longer than `--warning-unary-request-duration`, also if the client cancels it.
+pub(crate) struct SlowRequestGuard<'a> {
+    api: &'a ClientApi,
+    credentials: &'a Credentials,
+    method: Method,
+    since: Instant,
+    /// The encoded request of a method of the KV service, after it was received.
+    request: Option<Bytes>,
+    is_finished: bool,
 }
 
-/// Logs a read that took longer than `--warning-apply-duration`, including the time for waiting for the leader.
-#[cold]
-pub(crate) fn warn_slow_read(
-    prefix: &str,
-    request: &dyn fmt::Display,
-    took: Duration,
-    expected: Duration,
-) {
-    tracing::warn!(
-        ?took,
-        expected_duration = ?expected,
-        prefix,
-        request = %request,
-        "apply request took too long"
-    );
-}
-
-/// Formats a range request for the log.
-pub(crate) struct RangeSummary {
-    pub(crate) key: Bytes,
-    pub(crate) end: Bytes,
-}
-
-impl fmt::Display for RangeSummary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "key:\"{}\" ", self.key.escape_ascii())?;
-        match self.end.is_empty() {
-            true => Ok(()),
-            false => write!(f, "range_end:\"{}\" ", self.end.escape_ascii()),
-        }
-    }
-}
-
-/// Formats a transaction for the log as the number and size of its parts.
-pub(crate) struct TxnSummary {
-    compares: usize,
-    success: usize,
-    failure: usize,
-}
-
-impl TxnSummary {
-    pub(crate) fn of(txn: &TxnRequest) -> Self {
+impl<'a> SlowRequestGuard<'a> {
+    pub(crate) fn new(
+        api: &'a ClientApi,
+        credentials: &'a Credentials,
+        method: Method,
+        since: Instant,
+    ) -> Self {
         Self {
-            compares: txn.compare.len(),
-            success: txn.success.len(),
-            failure: txn.failure.len(),
+            api,
+            credentials,
+            method,
+            since,
+            request: None,
+            is_finished: false,
+        }
+    }
+
+    /// Records the encoded request.
+    pub(crate) fn set_request(&mut self, message: &Bytes) {
+        use Method::{DeleteRange, Put, Range, Txn};
+        if matches!(self.method, Range | Put | DeleteRange | Txn) {
+            self.request = Some(message.clone());
+        }
+    }
+
+    /// Records the end of the request.
+    pub(crate) fn finish(&mut self, took: Duration, code: Code, response: Option<&EncodedMessage>) {
+        self.is_finished = true;
+        let limit = self.api.options.slow_request;
+        if took > limit && !limit.is_zero() {
+            self.warn(took, code, response);
+        }
+    }
+
+    #[cold]
+    fn warn(&self, took: Duration, code: Code, response: Option<&EncodedMessage>) {
+        let (api, method) = (self.api, self.method);
+        let message = self.request.as_ref();
+        let request = message.and_then(|message| api.decode_for_log(method, message));
+        let stats = match (&request, message) {
+            (Some(request), Some(message)) => request.stats(message.len(), response),
+            _ => Stats::UNKNOWN,
+        };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let start = now.unwrap_or_default().saturating_sub(took);
+        tracing::warn!(
+            "start time" = u64::try_from(start.as_micros()).ok(),
+            "time spent" = ?took,
+            remote = %remote(self.credentials),
+            user = %user(api, self.credentials),
+            "response type" = format_args!("/{}/{}", method.service(), method.name()),
+            "request count" = stats.request_count,
+            "request size" = stats.request_size,
+            "response count" = stats.response_count,
+            "response size" = stats.response_size,
+            "request content" = %content(request.as_ref()),
+            "grpc code" = code.name(),
+            "request stats"
+        );
+    }
+}
+
+impl Drop for SlowRequestGuard<'_> {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            self.finish(self.since.elapsed(), Code::Canceled, None);
         }
     }
 }
 
-impl fmt::Display for TxnSummary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            compares,
-            success,
-            failure,
-        } = self;
-        write!(f, "compares:{compares} success:{success} failure:{failure}")
+impl ClientApi {
+    /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`, including the time for
+    /// waiting for the leader.
+    #[cold]
+    pub(crate) fn warn_slow_read(
+        &self,
+        credentials: &Credentials,
+        method: Method,
+        message: &Bytes,
+        result: &Result<EncodedMessage, RpcError>,
+        took: Duration,
+    ) {
+        let is_range = method == Method::Range;
+        let response = from_fn(|f| match result {
+            Ok(response) if is_range => write_range_response(f, response),
+            Ok(response) => write_txn_response(f, response),
+            Err(_) => Ok(()),
+        });
+        tracing::warn!(
+            ?took,
+            expected_duration = ?self.options.slow_read,
+            prefix = if is_range { "read-only range " } else { "read-only txn " },
+            request = %content(self.decode_for_log(method, message).as_ref()),
+            %response,
+            error = result.as_ref().err().map(RpcError::text),
+            remote = %remote(credentials),
+            user = %user(self, credentials),
+            "apply request took too long"
+        );
+    }
+
+    /// Returns None if the message is invalid.
+    fn decode_for_log(&self, method: Method, message: &Bytes) -> Option<KvRequest> {
+        let message = message.clone();
+        match method {
+            Method::Range => decode(message).ok().map(KvRequest::Range),
+            Method::Put => decode(message).ok().map(KvRequest::Put),
+            Method::DeleteRange => decode(message).ok().map(KvRequest::DeleteRange),
+            Method::Txn => {
+                check::encoded_txn(&message, self.node.limits().max_txn_ops).ok()?;
+                decode(message).ok().map(KvRequest::Txn)
+            }
+            _ => None,
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// A request whose content is logged.
+enum KvRequest {
+    Range(RangeRequest),
+    Put(PutRequest),
+    DeleteRange(DeleteRangeRequest),
+    Txn(TxnRequest),
+}
 
-    #[test]
-    fn range_summaries_contain_the_keys() {
-        let summary = |key: &'static str, end: &'static str| {
-            let (key, end) = (Bytes::from(key), Bytes::from(end));
-            RangeSummary { key, end }.to_string()
+/// The numbers of a request and its response, as etcd counts them.
+struct Stats {
+    request_count: i64,
+    request_size: i64,
+    response_count: i64,
+    response_size: i64,
+}
+
+impl Stats {
+    const UNKNOWN: Self = Self {
+        request_count: -1,
+        request_size: -1,
+        response_count: -1,
+        response_size: -1,
+    };
+}
+
+impl KvRequest {
+    /// Returns the numbers for a request of `size` encoded bytes. Of a transaction with a response, only the executed
+    /// branch counts.
+    fn stats(&self, size: usize, response: Option<&EncodedMessage>) -> Stats {
+        let number = |tag| {
+            let mut fields = response.into_iter().flat_map(response_fields);
+            let field = fields.find(|field| field.tag == tag);
+            field.map_or(0, |field| field.number)
         };
-        assert_eq!(summary("a\n", ""), "key:\"a\\n\" ");
-        assert_eq!(summary("a", "\0"), "key:\"a\" range_end:\"\\x00\" ");
+        let (request_count, request_size, response_count) = match self {
+            Self::Range(_) => (0, size, number(RANGE_COUNT)),
+            Self::Put(_) => (1, size, 0),
+            Self::DeleteRange(_) => (0, size, number(DELETED)),
+            Self::Txn(_) if response.is_none() => (0, size, 0),
+            Self::Txn(txn) => {
+                let succeeded = number(TXN_SUCCEEDED) != 0;
+                let branch = if succeeded {
+                    &txn.success
+                } else {
+                    &txn.failure
+                };
+                (
+                    branch.len(),
+                    branch.iter().map(Message::encoded_len).sum(),
+                    0,
+                )
+            }
+        };
+        let signed = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+        Stats {
+            request_count: signed(request_count),
+            request_size: signed(request_size),
+            response_count: response_count.cast_signed(),
+            response_size: signed(response.map_or(0, EncodedMessage::len)),
+        }
     }
+}
+
+fn content(request: Option<&KvRequest>) -> impl Display {
+    from_fn(move |f| match request {
+        Some(KvRequest::Range(request)) => request_text::range(request).fmt(f),
+        Some(KvRequest::Put(request)) => request_text::put(request).fmt(f),
+        Some(KvRequest::DeleteRange(request)) => request_text::delete_range(request).fmt(f),
+        Some(KvRequest::Txn(request)) => request_text::txn(request).fmt(f),
+        None => Ok(()),
+    })
+}
+
+/// Returns the client's address as Go prints it; `@` stands for a Unix socket.
+fn remote(credentials: &Credentials) -> impl Display {
+    from_fn(|f| match credentials.remote {
+        Some(address) => SocketAddr::new(address.ip().to_canonical(), address.port()).fmt(f),
+        None => f.write_str("@"),
+    })
+}
+
+/// Returns the user of the token, or else the common name of the client's certificate.
+fn user(api: &ClientApi, credentials: &Credentials) -> impl Display {
+    from_fn(|f| {
+        let token = credentials.token.as_ref();
+        let user = token.and_then(|token| api.known_user(token));
+        let user = user.as_deref().or(credentials.common_name.as_deref());
+        f.write_str(user.unwrap_or_default())
+    })
+}
+
+fn write_range_response(f: &mut fmt::Formatter<'_>, response: &EncodedMessage) -> fmt::Result {
+    let kvs = response_fields(response).filter(|field| field.tag == RANGE_KVS);
+    let (count, size) = (kvs.count(), response.len());
+    write!(f, "range_response_count:{count} size:{size}")
+}
+
+fn write_txn_response(f: &mut fmt::Formatter<'_>, response: &EncodedMessage) -> fmt::Result {
+    let ranges = response_fields(response)
+        .filter(|field| field.tag == TXN_RESPONSES)
+        .flat_map(|operation| fields(operation.content))
+        .filter(|field| field.tag == RESPONSE_RANGE);
+    f.write_str("responses:<")?;
+    for (index, range) in ranges.enumerate() {
+        let kvs = fields(range.content).filter(|field| field.tag == RANGE_KVS);
+        let separator = if index == 0 { "" } else { " " };
+        write!(f, "{separator}range_response_count:{}", kvs.count())?;
+    }
+    write!(f, "> size:{}", response.len())
+}
+
+/// An encoded field: a number, or an embedded message.
+struct Field {
+    tag: u32,
+    number: u64,
+    content: Bytes,
+}
+
+/// Returns the fields of a response without copying it: it can be very large. Its chunks consist of whole fields.
+fn response_fields(response: &EncodedMessage) -> impl Iterator<Item = Field> {
+    response.clone().into_content().flat_map(fields)
+}
+
+fn fields(mut message: Bytes) -> impl Iterator<Item = Field> {
+    std::iter::from_fn(move || {
+        let (tag, wire_type) = decode_key(&mut message).ok()?;
+        let number = decode_varint(&mut message).ok()?;
+        let length = match wire_type {
+            WireType::Varint => 0,
+            WireType::LengthDelimited => usize::try_from(number).ok()?,
+            _ => return None,
+        };
+        (length <= message.len()).then(|| Field {
+            tag,
+            number,
+            content: message.split_to(length),
+        })
+    })
 }

@@ -78,14 +78,26 @@ impl SimpleTokenSecret {
 impl ClientApi {
     /// Verifies a token. Returns its user, or None if the token is invalid or has expired.
     pub(crate) async fn verify_token(&self, token: &HeaderValue) -> Option<Caller> {
-        let token = token.to_str().ok()?;
-        let token = token.strip_prefix("Bearer ").unwrap_or(token);
+        let token = text(token)?;
         match &self.options.tokens {
             TokenProvider::Simple => self.verify_simple_token(token).await,
             TokenProvider::Signed(tokens) => tokens.verify(token).map(|claims| Caller {
                 user: claims.user,
                 auth_revision: claims.auth_revision,
             }),
+            TokenProvider::None => None,
+        }
+    }
+
+    /// Returns the user of a token for the log. Does not wait for a token that another member has just issued.
+    pub(crate) fn known_user(&self, token: &HeaderValue) -> Option<Arc<str>> {
+        let token = text(token)?;
+        match &self.options.tokens {
+            TokenProvider::Simple => {
+                let (hash, index) = parse(token)?;
+                self.node.simple_tokens().user_for_token(&hash, index)
+            }
+            TokenProvider::Signed(tokens) => Some(tokens.verify(token)?.user.into()),
             TokenProvider::None => None,
         }
     }
@@ -108,6 +120,19 @@ impl ClientApi {
         caller.user = user?.to_string();
         Some(caller)
     }
+}
+
+/// Logs an invalid token by the start of its hash (etcd: `redactToken`).
+#[cold]
+pub(crate) fn warn_invalid(token: &HeaderValue) {
+    let digest = hash(text(token).unwrap_or_default());
+    let start = std::fmt::from_fn(|f| digest[..6].iter().try_for_each(|b| write!(f, "{b:02x}")));
+    tracing::warn!(token_fingerprint = %start, "invalid auth token");
+}
+
+fn text(token: &HeaderValue) -> Option<&str> {
+    let token = token.to_str().ok()?;
+    Some(token.strip_prefix("Bearer ").unwrap_or(token))
 }
 
 /// Parses a simple token. Returns the hash of its random part and its index.

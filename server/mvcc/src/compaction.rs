@@ -20,11 +20,11 @@ use metastore_blocking::Condvar;
 use metastore_engine::{Batch, Keyspace};
 use parking_lot::Mutex;
 
-use crate::Error;
 use crate::compaction_hashes::{CompactionHash, CompactionHashes, HashCompleteness};
 use crate::index::Version;
 use crate::revision::Revision;
 use crate::shared::{Index, StoreInner};
+use crate::{Error, human_size};
 use change_scan::ChangeScan;
 
 /// The key of the compaction revision in `System`. The value has 8 bytes, big-endian.
@@ -69,6 +69,12 @@ pub(crate) struct Compactor {
 impl Compactor {
     /// Creates the state after the store was opened. An unfinished compaction resumes.
     pub(crate) fn resume_from(scheduled: i64, finished: i64) -> Self {
+        if scheduled > finished {
+            tracing::info!(
+                scheduled_compact_revision = scheduled,
+                "resume scheduled compaction"
+            );
+        }
         Self {
             state: Mutex::new(CompactorState {
                 scheduled,
@@ -246,6 +252,8 @@ enum CompactionOutcome {
 
 /// Compacts the store at `to`. The previous compaction finished at `from`.
 fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome, Error> {
+    tracing::info!(revision = to, "compact tree index");
+    let removed_before = shared.compaction.removed();
     let mut changes = ChangeScan::new(from, to, shared.options.compaction_rows);
     // Their events are created from versions that this compaction removes. The engine has them.
     let runs = shared.recent.write().evict_runs(to);
@@ -282,6 +290,18 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome,
     durations.index_pause.observe_millis(locked);
     durations.compaction.observe_millis(since.elapsed());
     shared.metrics.compaction_finished();
+    let bytes = shared.index.read().logical_bytes();
+    tracing::info!(
+        compact_revision = to,
+        took = ?since.elapsed(),
+        number_of_keys_compacted = shared.compaction.removed() - removed_before,
+        hash,
+        current_db_size_bytes = bytes,
+        current_db_size = human_size(bytes),
+        current_db_size_in_use_bytes = bytes,
+        current_db_size_in_use = human_size(bytes),
+        "finished scheduled compaction"
+    );
     Ok(CompactionOutcome::Done(CompactionHash {
         revision: to,
         previous: from,

@@ -12,6 +12,7 @@ mod event;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod hash;
+mod human_size;
 mod import_export;
 mod index;
 mod meta_row;
@@ -33,6 +34,7 @@ mod write;
 pub use error::Error;
 pub use event::{Event, EventKind, EventLimits, Events, PrevKv};
 pub use hash::HashKv;
+pub use human_size::human_size;
 pub use import_export::{
     CompactionState, ReadSystemRows, put_applied, put_compaction_state, put_record,
 };

@@ -11,28 +11,45 @@ use metastore_mvcc::HashKv;
 /// The hashes of the reachable members at one revision.
 pub(crate) type MemberHashes = [(u64, HashKv)];
 
+/// The reason why a member counts as corrupt, with its hash.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Mismatch<'a> {
+    /// The leader has computed two different hashes of the same data.
+    Leader,
+    /// A follower has a newer revision than the leader.
+    Revision(&'a HashKv),
+    /// A follower has compacted further than the leader.
+    CompactRevision(&'a HashKv),
+    /// A follower has other data than the leader.
+    Hash(&'a HashKv),
+}
+
 /// Returns the corrupt member, if there is one. Compares the leader's own hashes from before and after the requests,
 /// and those of the others with them (`PeriodicCheck`).
-pub(crate) fn find_corrupt_member(
+pub(crate) fn find_corrupt_member<'a>(
     leader: u64,
     before: &HashKv,
     after: &HashKv,
-    peer_hashes: &MemberHashes,
-) -> Option<u64> {
+    peer_hashes: &'a MemberHashes,
+) -> Option<(u64, Mismatch<'a>)> {
     let same_moment = after.hash_revision == before.hash_revision
         && after.compact_revision == before.compact_revision;
     if same_moment && after.hash != before.hash {
-        return Some(leader);
+        return Some((leader, Mismatch::Leader));
     }
-    let differs = |peer_hash: &HashKv| {
+    peer_hashes.iter().find_map(|(member, peer)| {
         // After the requests, the leader must have applied everything that the others had applied.
-        peer_hash.current_revision > after.current_revision
-            || peer_hash.compact_revision > after.compact_revision
-            || (peer_hash.compact_revision == before.compact_revision
-                && peer_hash.hash != before.hash)
-    };
-    let corrupt = peer_hashes.iter().find(|(_, peer_hash)| differs(peer_hash));
-    corrupt.map(|(member, _)| *member)
+        let mismatch = if peer.current_revision > after.current_revision {
+            Mismatch::Revision(peer)
+        } else if peer.compact_revision > after.compact_revision {
+            Mismatch::CompactRevision(peer)
+        } else if peer.compact_revision == before.compact_revision && peer.hash != before.hash {
+            Mismatch::Hash(peer)
+        } else {
+            return None;
+        };
+        Some((*member, mismatch))
+    })
 }
 
 /// The result of comparing the hashes at a compaction.
@@ -115,6 +132,7 @@ mod tests {
         };
         let corrupt_member = |peer_hash| {
             find_corrupt_member(1, &before, &after, &[(2, hash(1, 5, 10)), (3, peer_hash)])
+                .map(|(member, _)| member)
         };
         assert_eq!(corrupt_member(hash(1, 5, 12)), None);
         assert_eq!(corrupt_member(hash(9, 5, 10)), Some(3));
@@ -126,7 +144,8 @@ mod tests {
         );
         assert_eq!(corrupt_member(hash(1, 6, 10)), Some(3), "compacted further");
         let changed = hash(2, 5, 10);
-        assert_eq!(find_corrupt_member(1, &before, &changed, &[]), Some(1));
+        let found = find_corrupt_member(1, &before, &changed, &[]);
+        assert!(matches!(found, Some((1, Mismatch::Leader))), "{found:?}");
     }
 
     #[test]

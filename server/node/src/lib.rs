@@ -6,6 +6,7 @@
 mod background;
 mod command_cost;
 mod data_consistency;
+mod defragment;
 mod downgrade;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -19,6 +20,7 @@ mod metrics;
 mod node;
 mod options;
 mod quota;
+pub mod request_text;
 mod simple_tokens;
 mod start;
 mod status;

@@ -49,7 +49,8 @@ impl Node {
         let rules = self.inner.member_rules;
         if rules.strict {
             self.inner.raft.probe_members().await;
-            may_add(&self.view().members(), is_learner, |id| self.is_healthy(id))?;
+            may_add(&self.view().members(), is_learner, |id| self.is_healthy(id))
+                .inspect_err(|error| self.warn_rejected_addition(&peer_urls, error))?;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let seconds = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
@@ -71,10 +72,13 @@ impl Node {
             let is_reachable = |id| id == self.inner.member_id || self.reachable_for(id).is_some();
             may_remove(&self.view().members(), id, is_reachable, |id| {
                 self.is_healthy(id)
-            })?;
+            })
+            .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         }
         let deadline = Instant::now() + self.inner.raft.request_timeout();
-        self.wait_for_quorum_without(id, deadline).await?;
+        self.wait_for_quorum_without(id, deadline)
+            .await
+            .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         let removal = MemberRemove { member_id: id };
         let members = self.change_members(Request::MemberRemove(removal)).await;
         // The caller may also stop the member if it is not found, because an earlier request has removed it.
@@ -104,17 +108,26 @@ impl Node {
         if members.is_learner(id) {
             let progress = self.inner.raft.progress(id).await?;
             if !is_learner_ready(progress.replicated, progress.total) {
-                tracing::warn!(
+                tracing::error!(
+                    learner_ready_percent =
+                        progress.replicated as f64 / progress.total.max(1) as f64,
+                    ready_percent_threshold = READY_PERCENT as f64 / 100.0,
                     member = format_args!("{id:x}"),
-                    has = progress.replicated,
-                    all = progress.total,
                     "rejecting promote learner: learner is not ready"
                 );
                 return Err(Error::LearnerNotReady);
             }
         }
         if members.get(id).is_some() && self.inner.member_rules.strict {
-            may_promote(&members)?;
+            may_promote(&members).inspect_err(|error| {
+                // The name of the field is etcd's.
+                tracing::warn!(
+                    local_member_id = format_args!("{:x}", self.inner.member_id),
+                    requested_member_remove_id = format_args!("{id:x}"),
+                    %error,
+                    "rejecting member promote request; not enough healthy members"
+                );
+            })?;
         }
         let promotion = MemberPromote { member_id: id };
         let members = self
@@ -189,6 +202,41 @@ impl Node {
         match self.propose(command).await?.response {
             Response::Members(members) => Ok(members),
             _ => Ok(self.view().members()),
+        }
+    }
+
+    fn warn_rejected_addition(&self, peer_urls: &[String], error: &Error) {
+        let reason = if matches!(error, Error::Unhealthy) {
+            "local member has not been connected to majority peers, reconfigure breaks active quorum"
+        } else {
+            "not enough healthy members"
+        };
+        tracing::warn!(
+            local_member_id = format_args!("{:x}", self.inner.member_id),
+            requested_member_add = peer_urls.join(","),
+            %error,
+            "rejecting member add request; {reason}"
+        );
+    }
+
+    fn warn_rejected_removal(&self, id: u64, error: &Error) {
+        let local_member_id = format!("{:x}", self.inner.member_id);
+        if matches!(error, Error::Unhealthy) {
+            let voters = voting(&self.view().members());
+            tracing::warn!(
+                local_member_id,
+                requested_member_remove = format_args!("{id:x}"),
+                active_peers = voters.iter().filter(|(id, _)| self.is_healthy(*id)).count(),
+                %error,
+                "rejecting member remove request; local member has not been connected to all peers, reconfigure breaks active quorum"
+            );
+        } else {
+            tracing::warn!(
+                local_member_id,
+                requested_member_remove_id = format_args!("{id:x}"),
+                %error,
+                "rejecting member remove request; not enough healthy members"
+            );
         }
     }
 

@@ -9,6 +9,8 @@ use metastore_histogram::{Histogram, HistogramSnapshot};
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_state_machine::{Error, Observer, Outcome, Response};
 
+use crate::request_text;
+
 /// The kinds of commands with etcd's names (`dispatch` in `server/etcdserver/apply/uber_applier.go`).
 const OPERATIONS: [&str; 25] = [
     "Put",
@@ -194,7 +196,7 @@ impl NodeMetrics {
     }
 
     fn applied(&self, command: &Command, outcome: &Outcome, took: Duration) {
-        let success = matches!(outcome, Ok(_) | Err(Error::Compacted));
+        let success = is_success(outcome);
         let histogram = &self.applying[operation(command)][usize::from(success)];
         let histogram = histogram.get_or_init(|| Histogram::exponential(0.0001, 2.0, 20));
         histogram.observe_duration(took);
@@ -211,6 +213,11 @@ impl NodeMetrics {
     }
 }
 
+/// Returns whether etcd counts an outcome as a success.
+fn is_success(outcome: &Outcome) -> bool {
+    matches!(outcome, Ok(_) | Err(Error::Compacted))
+}
+
 /// A defragmentation in progress.
 pub(crate) struct DefragmentGuard<'a> {
     metrics: &'a NodeMetrics,
@@ -225,7 +232,7 @@ impl Drop for DefragmentGuard<'_> {
     }
 }
 
-/// Measures the duration of applied commands. Reads the clock once per command.
+/// Measures the duration of applied commands, and logs those that are slow or rejected. Reads the clock once per command.
 pub(crate) struct ApplyTimer {
     metrics: Arc<NodeMetrics>,
     slow: Duration,
@@ -241,6 +248,31 @@ impl ApplyTimer {
             since: Instant::now(),
         }
     }
+
+    /// Logs a command with the messages of etcd's `server/etcdserver/txn/util.go`. Its response is unknown, because only the
+    /// member of the client creates one.
+    #[cold]
+    fn report(&mut self, command: &Command, outcome: &Outcome, took: Duration) {
+        let request = request_text::command(command);
+        let error = outcome.as_ref().err().map(tracing::field::display);
+        if took > self.slow {
+            self.metrics.slow_applies.fetch_add(1, Relaxed);
+            tracing::warn!(
+                ?took,
+                expected_duration = ?self.slow,
+                prefix = "",
+                %request,
+                response = "",
+                error,
+                "apply request took too long"
+            );
+        }
+        if !is_success(outcome) {
+            tracing::warn!(?took, %request, response = "", error, "failed to apply request");
+        }
+        // A slow output of the log must not make the next command count as slow.
+        self.since = Instant::now();
+    }
 }
 
 impl Observer for ApplyTimer {
@@ -252,8 +284,8 @@ impl Observer for ApplyTimer {
         let now = Instant::now();
         let took = now - self.since;
         self.since = now;
-        if took > self.slow {
-            self.metrics.slow_applies.fetch_add(1, Relaxed);
+        if took > self.slow || outcome.is_err() {
+            self.report(command, outcome, took);
         }
         self.metrics.applied(command, outcome, took);
     }

@@ -269,17 +269,8 @@ impl Node {
     pub async fn defragment(&self) -> Result<(), Error> {
         let _one = self.inner.defragmenting.lock().await;
         let _measured = self.inner.metrics.start_defragment();
-        let engine = self.inner.store.engine().clone();
-        let reclaimed = metastore_blocking::spawn_blocking(move || {
-            engine.reclaim_space(&|progress| {
-                tracing::debug!(
-                    done = progress.done,
-                    total = progress.total,
-                    "defragmenting"
-                );
-                std::ops::ControlFlow::Continue(())
-            })
-        });
+        let store = self.inner.store.clone();
+        let reclaimed = metastore_blocking::spawn_blocking(move || crate::defragment::run(&store));
         let reclaimed = reclaimed
             .await
             .map_err(|error| Error::Storage(error.to_string()))?;
@@ -383,7 +374,9 @@ impl Node {
         &self.inner.lessor
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
+    /// Returns whether the member was told to stop.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
         self.inner.stopped.load(Ordering::Relaxed)
     }
 }

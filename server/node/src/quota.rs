@@ -1,5 +1,6 @@
 //! Rejects requests that would exceed the quota (etcd: server/storage/quota.go).
 
+use metastore_mvcc::human_size;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest, alarm_request::AlarmAction,
@@ -23,6 +24,7 @@ impl Node {
         if limit == 0 || cost == 0 || self.inner.store.logical_bytes() + (cost as u64) < limit {
             return Ok(());
         }
+        self.warn_quota_exceeded();
         let alarm = AlarmRequest {
             action: AlarmAction::Activate.into(),
             member_id: self.inner.member_id,
@@ -34,6 +36,20 @@ impl Node {
         })
         .await?;
         Err(Error::Apply(metastore_state_machine::Error::NoSpace))
+    }
+
+    #[cold]
+    fn warn_quota_exceeded(&self) {
+        if self.view().has_alarm(AlarmType::Nospace) {
+            return;
+        }
+        let limit = self.inner.limits.quota_backend_bytes;
+        tracing::warn!(
+            quota_size_bytes = limit,
+            quota_size = human_size(limit),
+            error = "etcdserver: no space",
+            "message exceeded backend quota; raising alarm"
+        );
     }
 }
 

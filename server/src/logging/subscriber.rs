@@ -1,7 +1,7 @@
 //! The `tracing` subscriber, which turns events into lines. Spans are ignored, because no output uses them.
 
-use std::fmt::{self, Debug};
-use std::time::SystemTime;
+use std::fmt::{self, Debug, Write};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 use tracing::field::{Field, Visit};
@@ -9,8 +9,15 @@ use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-use super::Level;
 use super::line::{self, Line};
+use super::{LOGGER, Level, timestamp};
+
+/// Longer texts of a field are shortened.
+const MAX_FIELD_BYTES: usize = 4096;
+/// The field with the text of an event.
+const MESSAGE_FIELD: &str = "message";
+/// `tracing` has no type for times, so this field is given in microseconds since 1970.
+const TIME_FIELD: &str = "start time";
 
 /// Logs events of `level` and above.
 pub(super) struct LogSubscriber {
@@ -40,22 +47,26 @@ impl Subscriber for LogSubscriber {
 
     fn event(&self, event: &Event<'_>) {
         let metadata = event.metadata();
-        let Some(level) = level_of(metadata) else {
+        let (Some(level), Some(logger)) = (level_of(metadata), LOGGER.get()) else {
             return;
         };
+        let message = message_of(event);
+        if !logger.should_log(level, &message) {
+            return;
+        }
         let mut fields = Fields::default();
         event.record(&mut fields);
         let caller = match (metadata.file(), metadata.line()) {
             (Some(file), Some(line)) => line::caller(file, line),
             _ => String::new(),
         };
-        super::write(&Line {
+        logger.write(&Line {
             level,
             time: SystemTime::now(),
             logger: external_target(metadata.target()),
             caller: &caller,
-            message: &fields.message,
-            fields: &fields.fields,
+            message: &message,
+            fields: &fields.0,
         });
     }
 
@@ -103,22 +114,51 @@ fn level_of(metadata: &Metadata<'_>) -> Option<Level> {
     (level >= Level::Warn).then_some(Level::Warn)
 }
 
-#[derive(Default)]
-struct Fields {
-    message: String,
-    fields: Vec<(String, Value)>,
+/// Returns the message without formatting the other fields.
+fn message_of(event: &Event<'_>) -> String {
+    struct Message(String);
+    impl Visit for Message {
+        fn record_str(&mut self, field: &Field, value: &str) {
+            self.record_debug(field, &format_args!("{value}"));
+        }
+
+        fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+            if field.name() == MESSAGE_FIELD {
+                self.0 = shortened(format_args!("{value:?}"));
+            }
+        }
+    }
+    let mut message = Message(String::new());
+    event.record(&mut message);
+    message.0
 }
+
+/// Formats a text up to [`MAX_FIELD_BYTES`]. Dots replace the rest.
+fn shortened(text: fmt::Arguments<'_>) -> String {
+    struct Bounded(String);
+    impl Write for Bounded {
+        fn write_str(&mut self, part: &str) -> fmt::Result {
+            let length = part.floor_char_boundary(MAX_FIELD_BYTES - self.0.len());
+            self.0.push_str(&part[..length]);
+            (length == part.len()).then_some(()).ok_or(fmt::Error)
+        }
+    }
+    let mut bounded = Bounded(String::new());
+    if bounded.write_fmt(text).is_err() {
+        bounded.0.push_str("...");
+    }
+    bounded.0
+}
+
+/// The fields of an event, except its message.
+#[derive(Default)]
+struct Fields(Vec<(String, Value)>);
 
 impl Fields {
     fn put(&mut self, field: &Field, value: Value) {
-        if field.name() == "message" {
-            self.message = match value {
-                Value::String(text) => text,
-                other => other.to_string(),
-            };
-        } else {
+        if field.name() != MESSAGE_FIELD {
             // etcd's field names have dashes.
-            self.fields.push((field.name().replace('_', "-"), value));
+            self.0.push((field.name().replace('_', "-"), value));
         }
     }
 }
@@ -133,6 +173,11 @@ impl Visit for Fields {
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
+        if field.name() == TIME_FIELD {
+            let mut text = String::new();
+            timestamp::append(&mut text, UNIX_EPOCH + Duration::from_micros(value));
+            return self.put(field, text.into());
+        }
         self.put(field, value.into());
     }
 
@@ -141,15 +186,15 @@ impl Visit for Fields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.put(field, value.into());
+        self.put(field, shortened(format_args!("{value}")).into());
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
-        self.put(field, value.to_string().into());
+        self.put(field, shortened(format_args!("{value}")).into());
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        let text = fmt::format(format_args!("{value:?}"));
+        let text = shortened(format_args!("{value:?}"));
         // A list of strings that was logged with `?` becomes a list in the line.
         let list = text
             .starts_with('[')
@@ -178,7 +223,7 @@ mod tests {
             let mut fields = Fields::default();
             event.record(&mut fields);
             let level = level_of(event.metadata()).expect("an event that is shown");
-            let text = format!("{level} {} {:?}", fields.message, fields.fields);
+            let text = format!("{level} {} {:?}", message_of(event), fields.0);
             self.0.lock().expect("no test panicked").push(text);
         }
 
@@ -215,6 +260,25 @@ mod tests {
                 "info ready 1 [(\"member-id\", Number(3)), (\"ok\", Bool(true)), (\"error\", String(\"broken\")), \
               (\"urls\", Array [String(\"a\")])]"
             ]
+        );
+    }
+
+    #[test]
+    fn long_fields_are_shortened_without_formatting_the_rest() {
+        let endless = fmt::from_fn(|f| {
+            loop {
+                f.write_str("€")?;
+            }
+        });
+        let name = "€".repeat(MAX_FIELD_BYTES);
+        let lines = log_lines(|| tracing::info!(name, %endless, "long"));
+        let start = "€".repeat(MAX_FIELD_BYTES / "€".len());
+        let value = format!("String(\"{start}...\")");
+        assert_eq!(
+            lines,
+            [format!(
+                "info long [(\"name\", {value}), (\"endless\", {value})]"
+            )]
         );
     }
 

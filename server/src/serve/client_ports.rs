@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{AllowList, AuthToken, Config};
 use crate::file_budget::FileBudget;
-use crate::flag::feature_gates::{GATES, Gate};
+use crate::flag::feature_gates::{GATES, GATES_OF_3_8, Gate};
 use crate::flag::redaction::redact_arguments;
 use crate::init_daemon;
 use crate::jwt::{self, Jwt};
@@ -81,7 +81,7 @@ pub(super) async fn serve_clients(
                 drop(file);
             });
             for url in &urls {
-                tracing::info!(address = url.as_str(), "serving client traffic");
+                log_serving(url, traffic);
             }
         }
     };
@@ -95,15 +95,39 @@ pub(super) async fn serve_clients(
     } else {
         ListenerRole::Both
     };
-    serve(bound_ports.client, calls);
-    serve(bound_ports.client_http, ListenerRole::Http);
-    tracing::info!("ready to serve client requests");
-    init_daemon::notify_ready();
+    // A member that has failed meanwhile may have wrong data.
+    if !node.is_stopped() {
+        serve(bound_ports.client, calls);
+        serve(bound_ports.client_http, ListenerRole::Http);
+        tracing::info!("ready to serve client requests");
+        init_daemon::notify_ready();
+    }
     ports.join_all().await;
     if let Some(trace_exporter) = trace_exporter {
         trace_exporter.close().await;
     }
     Ok(())
+}
+
+/// Follows `server/embed/serve.go`.
+fn log_serving(url: &Url, role: ListenerRole) {
+    let traffic = match role {
+        ListenerRole::Both => "grpc+http",
+        ListenerRole::Grpc => "grpc",
+        ListenerRole::Http => "http",
+        ListenerRole::Metrics => return tracing::info!(address = url.as_str(), "serving metrics"),
+    };
+    let address = if url.is_unix() {
+        url.as_str()
+    } else {
+        url.authority()
+    };
+    let security = if url.is_secure() {
+        "securely"
+    } else {
+        "insecurely; this is strongly discouraged!"
+    };
+    tracing::info!(traffic, address, "serving client traffic {security}");
 }
 
 pub(super) fn client_urls(config: &Config) -> Vec<Url> {
@@ -220,14 +244,15 @@ fn client_api_options(
     }
 }
 
-/// Returns all feature gates and whether they are enabled.
+/// Returns the feature gates of the etcd version that the member reports, and whether they are enabled.
 fn features(config: &Config) -> Vec<Feature> {
     let feature = |gate: &Gate| Feature {
         name: gate.name.to_owned(),
         stage: gate.stage.name().to_owned(),
         enabled: config.features.enabled(gate.name),
     };
-    GATES.iter().map(feature).collect()
+    let is_reported = |gate: &&Gate| !GATES_OF_3_8.contains(&gate.name);
+    GATES.iter().filter(is_reported).map(feature).collect()
 }
 
 /// Follows `NewURLs` of `client/pkg/types/urls.go`.

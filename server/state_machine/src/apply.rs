@@ -18,6 +18,7 @@ use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Command, Entry};
 
 pub(crate) use compare::{CompareSource, ComparedKey, all_hold};
+pub(crate) use membership::log_member_changes;
 pub(crate) use txn::check_revision;
 
 use crate::admission::ADMISSION_CHECKS;

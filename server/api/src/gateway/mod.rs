@@ -15,10 +15,10 @@ mod reply;
 mod route;
 mod websocket;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method, Request, Response};
-use hyper::body::Incoming;
 use parking_lot::Mutex;
 
 pub(crate) use route::{PATH, is_gateway_path};
@@ -27,6 +27,7 @@ use crate::client_api::ClientApi;
 use crate::error::RpcError;
 use crate::grpc::{Body, Encoding, Kind, RequestStream, StreamBody};
 use crate::http::ConnectionInfo;
+use crate::serve::RequestBody;
 use futures::TryStreamExt;
 use messages::{BodyText, RequestMessages};
 use route::Route;
@@ -44,7 +45,7 @@ pub(crate) fn sends_ignored_certificate(api: &ClientApi, client: Option<&Arc<str
 /// Handles a request to the gateway.
 pub(crate) async fn handle_request(
     api: &Arc<ClientApi>,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
     connection_info: ConnectionInfo<'_>,
 ) -> Response<Body> {
     if websocket::is_websocket_request(request.headers()) {
@@ -52,7 +53,8 @@ pub(crate) async fn handle_request(
     }
     let (head, body) = request.into_parts();
     let text = BodyText::of(body, connection_info.connection_budget);
-    respond(api, &head.method, head.uri.path(), &head.headers, text).await
+    let (path, remote) = (head.uri.path(), connection_info.remote);
+    respond(api, &head.method, path, &head.headers, remote, text).await
 }
 
 /// Handles a request with the body `text`. Each chunk of the response body is one line.
@@ -61,10 +63,11 @@ async fn respond(
     verb: &Method,
     path: &str,
     headers: &HeaderMap,
+    remote: Option<SocketAddr>,
     text: BodyText,
 ) -> Response<Body> {
     let result = match Route::find(verb, path) {
-        Ok(route) => call_route(api, route, headers, text).await,
+        Ok(route) => call_route(api, route, headers, remote, text).await,
         Err(rpc_error) => Err(rpc_error),
     };
     result.unwrap_or_else(|rpc_error| reply::error_response(&rpc_error))
@@ -103,6 +106,7 @@ async fn call_route(
     api: &Arc<ClientApi>,
     route: Route,
     headers: &HeaderMap,
+    remote: Option<SocketAddr>,
     text: BodyText,
 ) -> Result<Response<Body>, RpcError> {
     let metadata = metadata::of(headers)?;
@@ -112,7 +116,7 @@ async fn call_route(
     let request_stream = match route.method.kind() {
         Kind::Unary => {
             let message = messages.into_first().await?;
-            let call = api.intercept(route.method, &metadata, None)?;
+            let call = api.intercept(route.method, &metadata, None, remote)?;
             let response = api.run_unary(call, async { Ok(message) }).await?;
             return Ok(reply::unary(route.response, response).await);
         }
@@ -131,7 +135,7 @@ async fn call_route(
             )
         }
     };
-    let admitted = api.intercept(route.method, &metadata, None);
+    let admitted = api.intercept(route.method, &metadata, None, remote);
     let api = api.clone();
     let responses = StreamBody::new(counters, Encoding::Identity, move |sink| async move {
         let result = api.run_stream(admitted?, request_stream, sink).await;

@@ -7,6 +7,7 @@
 mod partial;
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use http::header::{
     SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use http::{Method, Request, Response, StatusCode};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use hyper_util::rt::TokioIo;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -30,6 +31,7 @@ use super::messages::BodyText;
 use crate::client_api::ClientApi;
 use crate::grpc::Body;
 use crate::http::{ConnectionInfo, error_page};
+use crate::serve::RequestBody;
 use partial::{MeteredStream, PartialMessage};
 
 /// Maximum time to wait for the client to close the connection after the last response.
@@ -51,7 +53,7 @@ pub(super) fn is_websocket_request(headers: &HeaderMap) -> bool {
 /// Accepts a WebSocket and handles its messages in a separate task until either side closes it.
 pub(super) fn accept(
     api: &Arc<ClientApi>,
-    mut request: Request<Incoming>,
+    mut request: Request<RequestBody>,
     connection_info: ConnectionInfo<'_>,
 ) -> Response<Body> {
     let key = match check(&request) {
@@ -70,7 +72,7 @@ pub(super) fn accept(
     }
     let upgraded = hyper::upgrade::on(&mut request);
     let api = api.clone();
-    let connection_budget = connection_info.connection_budget;
+    let (remote, connection_budget) = (connection_info.remote, connection_info.connection_budget);
     connection_info.upgrades.spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         // Longer messages cannot be valid requests.
@@ -83,7 +85,7 @@ pub(super) fn accept(
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
         let path = request.uri().path().to_owned();
         let headers = forwarded(request.headers());
-        run_socket(&api, &path, &headers, &partial, socket).await;
+        run_socket(&api, &path, &headers, remote, &partial, socket).await;
     });
     response
 }
@@ -128,6 +130,7 @@ async fn run_socket<S>(
     api: &Arc<ClientApi>,
     path: &str,
     headers: &HeaderMap,
+    remote: Option<SocketAddr>,
     partial: &PartialMessage,
     socket: S,
 ) where
@@ -155,7 +158,7 @@ async fn run_socket<S>(
     };
     let writing = async {
         let text = BodyText::new(pieces.map(Ok).boxed(), partial.share().clone());
-        let mut body = super::respond(api, &Method::POST, path, headers, text)
+        let mut body = super::respond(api, &Method::POST, path, headers, remote, text)
             .await
             .into_body();
         while let Some(Ok(frame)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await

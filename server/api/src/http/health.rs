@@ -198,15 +198,21 @@ async fn first_failure(
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
         }
+        tracing::warn!(
+            alarm = format_args!("memberID:{} alarm:{name}", alarm.member_id),
+            "serving /health false due to an alarm"
+        );
         return Some(match alarm.alarm() {
             AlarmType::None => "ALARM UNKNOWN".to_owned(),
             _ => format!("ALARM {name}"),
         });
     }
     if !serializable && !api.has_leader() {
+        tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
     let error = read(api, serializable).await.err()?;
+    tracing::warn!(error = error.text(), "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{}", error.text()))
 }
 

@@ -12,11 +12,12 @@ mod query;
 mod response;
 mod vars;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use metastore_node::Node;
 use prometheus::TextEncoder;
 
@@ -27,7 +28,7 @@ pub use profile::{Profile, Profiler, profile_page};
 use crate::client_api::ClientApi;
 use crate::gateway;
 use crate::grpc::{Body, ConnectionBudget};
-use crate::serve::UpgradedConnections;
+use crate::serve::{RequestBody, UpgradedConnections};
 pub(crate) use response::error_page;
 use response::{document, method_not_allowed, not_found};
 
@@ -51,6 +52,8 @@ pub(crate) struct ConnectionInfo<'a> {
     pub(crate) secure: bool,
     /// The common name of the verified client certificate.
     pub(crate) client: Option<&'a Arc<str>>,
+    /// The address of the client, if it uses TCP.
+    pub(crate) remote: Option<SocketAddr>,
     /// The budget for its incomplete requests.
     pub(crate) connection_budget: ConnectionBudget,
     /// Runs the connection after it has been upgraded to another protocol.
@@ -60,7 +63,7 @@ pub(crate) struct ConnectionInfo<'a> {
 /// Handles a request for a page.
 pub(crate) async fn handle_request(
     api: &Arc<ClientApi>,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
     pages: PageSet,
     connection_info: ConnectionInfo<'_>,
 ) -> Response<Body> {
@@ -109,7 +112,11 @@ fn page_directories(api: &ClientApi, pages: PageSet) -> Vec<&'static str> {
     directories.filter(|_| pages == PageSet::All).collect()
 }
 
-async fn page(api: &Arc<ClientApi>, request: &Request<Incoming>, pages: PageSet) -> Response<Body> {
+async fn page(
+    api: &Arc<ClientApi>,
+    request: &Request<RequestBody>,
+    pages: PageSet,
+) -> Response<Body> {
     let path = request.uri().path();
     let query = request.uri().query().unwrap_or_default();
     let get = request.method() == Method::GET;

@@ -17,9 +17,7 @@ use crate::check;
 use crate::client_api::ClientApi;
 use crate::encoded::{EncodedMessage, ResponseWriter};
 use crate::error::{self, RpcError};
-use crate::grpc::{RequestStream, ResponseSink, decode};
-use crate::metrics::RequestKind;
-use crate::slow_log::RangeSummary;
+use crate::grpc::{Method, RequestStream, ResponseSink, decode};
 use crate::trace;
 
 /// Maximum number of keys that are read in a single step.
@@ -45,25 +43,14 @@ impl ClientApi {
         credentials: &Credentials,
         message: Bytes,
     ) -> Result<EncodedMessage, RpcError> {
-        let request: RangeRequest = decode(message)?;
+        let request: RangeRequest = decode(message.clone())?;
         if !request.serializable && self.is_learner() {
             return Err(error::NOT_SUPPORTED_FOR_LEARNER);
         }
         check::range(&request)?;
-        let summary = RangeSummary {
-            key: request.key.clone(),
-            end: request.range_end.clone(),
-        };
         let since = Instant::now();
         let result = self.read_range(credentials, request).await;
-        let success = result.is_ok();
-        self.record_read(
-            RequestKind::Range,
-            success,
-            since,
-            "read-only range ",
-            &summary,
-        );
+        self.record_read(credentials, Method::Range, &message, &result, since);
         result
     }
 

@@ -15,9 +15,8 @@ use crate::check;
 use crate::client_api::ClientApi;
 use crate::encoded::{EncodedMessage, ResponseWriter};
 use crate::error::RpcError;
-use crate::grpc::decode;
+use crate::grpc::{Method, decode};
 use crate::metrics::RequestKind;
-use crate::slow_log::TxnSummary;
 
 impl ClientApi {
     /// KV.Txn. A read-only transaction does not use the log.
@@ -28,19 +27,23 @@ impl ClientApi {
     ) -> Result<EncodedMessage, RpcError> {
         let size = message.len();
         check::encoded_txn(&message, self.node.limits().max_txn_ops)?;
-        let request = Request::Txn(decode(message)?);
+        let request = Request::Txn(decode(message.clone())?);
         self.node.check_quota(&request).await?;
         let Request::Txn(txn) = &request else {
             return Err(unexpected_response_error(&request));
         };
         check::txn(txn, self.node.limits().max_txn_ops)?;
-        let applied = if is_read_only(txn) {
+        if is_read_only(txn) {
             // Boxed, because the futures of writes would contain it, too.
-            Box::pin(self.timed_read_txn(credentials, txn)).await?
-        } else {
-            self.propose(credentials, RequestKind::Txn, request, size)
-                .await?
-        };
+            return Box::pin(self.timed_read_txn(credentials, txn, &message)).await;
+        }
+        let applied = self
+            .propose(credentials, RequestKind::Txn, request, size)
+            .await?;
+        self.txn_response(applied)
+    }
+
+    fn txn_response(&self, applied: AppliedCommand) -> Result<EncodedMessage, RpcError> {
         let header = self.node.header(applied.revision);
         match applied.response {
             Response::Txn { body, .. } => Ok(ResponseWriter::new(&header).finish_with_body(body)),
@@ -52,17 +55,12 @@ impl ClientApi {
         &self,
         credentials: &Credentials,
         txn: &TxnRequest,
-    ) -> Result<AppliedCommand, RpcError> {
+        message: &Bytes,
+    ) -> Result<EncodedMessage, RpcError> {
         let since = Instant::now();
         let result = self.read_txn(credentials, txn).await;
-        let (success, summary) = (result.is_ok(), TxnSummary::of(txn));
-        self.record_read(
-            RequestKind::ReadonlyTxn,
-            success,
-            since,
-            "read-only txn ",
-            &summary,
-        );
+        let result = result.and_then(|applied| self.txn_response(applied));
+        self.record_read(credentials, Method::Txn, message, &result, since);
         result
     }
 

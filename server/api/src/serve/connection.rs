@@ -9,8 +9,9 @@ use http::header::CONTENT_TYPE;
 use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
+use metastore_transport::http2::{FlowControl, ListenerSettings};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -21,24 +22,13 @@ use tokio_util::sync::CancellationToken;
 use super::authority_filter::AuthorityFilter;
 use super::header_timeout::{HEADER_READ_TIMEOUT, HeaderTimer};
 use super::io::Socket;
+use super::request_body::RequestBody;
 use super::requests::{ConnectionEvent, RequestExecutor};
 use super::write_buffer::buffer_writes;
 use super::{ConnectionOptions, Limited, ListenerRole, TlsSource, UpgradedConnections};
 use crate::client_api::ClientApi;
 use crate::grpc::{self, Body, ConnectionBudget};
 use crate::http::{self as pages, ConnectionInfo, PageSet};
-
-/// Flow control window per stream and per connection. A put of the maximum size needs only a few round trips, and many
-/// small requests are never delayed.
-const STREAM_WINDOW: u32 = 1024 * 1024;
-const CONNECTION_WINDOW: u32 = 8 * 1024 * 1024;
-
-/// Maximum size of the headers of a request. Tokens can be long; the limit of grpc-go is much higher.
-const HEADER_LIST_BYTES: u32 = 256 * 1024;
-
-/// Number of streams that a client can reset early, or that it can break with protocol errors, before the connection is
-/// closed. A client that cancels a thousand requests at once is not an attacker.
-const MAX_PENDING_RESET_STREAMS: usize = 10_000;
 
 /// Maximum number of headers of an HTTP/1.1 request. Go limits only their size.
 const MAX_HEADERS: usize = 1_000;
@@ -158,6 +148,7 @@ impl ConnectionContext {
         let requests = RequestExecutor::default();
         let (shared, executor, connection_budget) =
             (self.clone(), requests.clone(), ConnectionBudget::default());
+        let address = remote.parse().ok();
         let service = service_fn(move |mut request: Request<Incoming>| {
             if let Some(local) = local {
                 request.extensions_mut().insert(local);
@@ -168,7 +159,7 @@ impl ConnectionContext {
             // watch is as long as the connection.
             Box::pin(async move {
                 let response = shared
-                    .handle_request(request, &client, connection_budget)
+                    .handle_request(request, &client, address, connection_budget)
                     .await;
                 let bytes = response.body().size_hint().lower();
                 executor.answered(usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -207,12 +198,13 @@ impl ConnectionContext {
         &self,
         request: Request<Incoming>,
         client: &ClientIdentity,
+        remote: Option<SocketAddr>,
         connection_budget: ConnectionBudget,
     ) -> Response<Body> {
         let pages = match self.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
                 let name = client.name.as_ref();
-                return match self.api.accept(request, name, connection_budget) {
+                return match self.api.accept(request, name, remote, connection_budget) {
                     Ok((call, request_stream)) => self.api.respond(call, request_stream).await,
                     Err(rpc_error) => grpc::status_response(&rpc_error),
                 };
@@ -229,11 +221,12 @@ impl ConnectionContext {
         };
         Box::pin(pages::handle_request(
             &self.api,
-            request,
+            RequestBody::wrap(request),
             pages,
             ConnectionInfo {
                 secure: client.secure,
                 client: client.name.as_ref(),
+                remote,
                 connection_budget,
                 upgrades: &self.upgrades,
             },
@@ -254,18 +247,13 @@ fn builder(
         .max_headers(MAX_HEADERS)
         .header_read_timeout(HEADER_READ_TIMEOUT)
         .title_case_headers(true);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .auto_date_header(false)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(options.max_concurrent_streams)
-        .max_header_list_size(HEADER_LIST_BYTES)
-        .max_pending_accept_reset_streams(MAX_PENDING_RESET_STREAMS)
-        .max_local_error_reset_streams(MAX_PENDING_RESET_STREAMS)
-        .keep_alive_interval(options.keepalive_interval)
-        .keep_alive_timeout(options.keepalive_timeout);
+    let settings = ListenerSettings {
+        flow_control: FlowControl::CLIENT_REQUESTS,
+        max_concurrent_streams: options.max_concurrent_streams,
+        keepalive_interval: options.keepalive_interval,
+        keepalive_timeout: options.keepalive_timeout,
+    };
+    settings.apply(&mut builder);
     builder
 }
 

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::CompactionRequest;
 use metastore_state_machine::Error as Refused;
+use tracing::field::debug;
 
 use crate::error::Error;
 use crate::node::Node;
+use crate::options::AutoCompaction;
 
 /// Maximum time between two compactions, also for longer retention periods.
 const MAX_COMPACTION_INTERVAL: Duration = Duration::from_secs(3600);
@@ -27,7 +29,7 @@ pub(crate) async fn run_periodic_compactor(node: Node, period: Duration) {
             continue;
         };
         if let Some(revision) = window.due(Instant::now())
-            && compact(&node, term, "periodic", revision).await
+            && compact(&node, term, AutoCompaction::Periodic(period), revision).await
         {
             window.compacted(revision, Instant::now());
         }
@@ -43,7 +45,7 @@ pub(crate) async fn run_revision_compactor(node: Node, retention: i64) {
             continue;
         };
         if let Some(revision) = due_revision(node.store().revision(), retention, last)
-            && compact(&node, term, "revision", revision).await
+            && compact(&node, term, AutoCompaction::Revision(retention), revision).await
         {
             last = revision;
         }
@@ -58,8 +60,17 @@ fn due_revision(newest: i64, retention: i64, last: i64) -> Option<i64> {
 }
 
 /// Compacts up to `revision`. Returns whether it is compacted now.
-async fn compact(node: &Node, term: u64, mode: &str, revision: i64) -> bool {
-    tracing::info!(revision, "starting auto {mode} compaction");
+async fn compact(node: &Node, term: u64, retention: AutoCompaction, revision: i64) -> bool {
+    let (mode, compact_period, revision_compaction_retention) = match retention {
+        AutoCompaction::Periodic(period) => ("periodic", Some(debug(period)), None),
+        AutoCompaction::Revision(revisions) => ("revision", None, Some(revisions)),
+    };
+    tracing::info!(
+        revision,
+        compact_period,
+        revision_compaction_retention,
+        "starting auto {mode} compaction"
+    );
     let since = Instant::now();
     let request = Request::Compaction(CompactionRequest {
         revision,
@@ -71,11 +82,23 @@ async fn compact(node: &Node, term: u64, mode: &str, revision: i64) -> bool {
     };
     match node.propose_as_leader(term, command).await {
         Ok(_) | Err(Error::Apply(Refused::Compacted)) => {
-            tracing::info!(revision, took = ?since.elapsed(), "completed auto {mode} compaction");
+            tracing::info!(
+                revision,
+                compact_period,
+                revision_compaction_retention,
+                took = ?since.elapsed(),
+                "completed auto {mode} compaction"
+            );
             true
         }
         Err(error) => {
-            tracing::warn!(revision, %error, "failed auto {mode} compaction");
+            tracing::warn!(
+                revision,
+                compact_period,
+                revision_compaction_retention,
+                %error,
+                "failed auto {mode} compaction"
+            );
             false
         }
     }

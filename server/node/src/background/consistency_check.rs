@@ -10,7 +10,7 @@ use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::Alar
 use metastore_raft::{HashError, PeerQuery};
 use metastore_state_machine::Members;
 
-use crate::data_consistency::{self, CompactionHashCheck};
+use crate::data_consistency::{self, CompactionHashCheck, MemberHashes, Mismatch};
 use crate::error::Error;
 use crate::node::Node;
 
@@ -34,16 +34,10 @@ async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
     node.read_barrier().await?;
     let after = node.hash_kv(0).await?;
     let local_id = node.inner.member_id;
-    if let Some(suspect) =
+    if let Some((suspect, mismatch)) =
         data_consistency::find_corrupt_member(local_id, &before, &after, &peer_hashes)
     {
-        tracing::warn!(
-            suspect = format_args!("{suspect:x}"),
-            leader = ?before,
-            leader_afterwards = ?after,
-            others = ?peer_hashes,
-            "found hash mismatch"
-        );
+        log_mismatch(suspect, mismatch, &before, &after);
         raise_corrupt_alarm(node, term, suspect).await;
     }
     let checked = peer_hashes.len();
@@ -52,6 +46,41 @@ async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
         "finished peer corruption check"
     );
     Ok(())
+}
+
+fn log_mismatch(suspect: u64, mismatch: Mismatch<'_>, before: &HashKv, after: &HashKv) {
+    let follower_peer_id = format!("{suspect:x}");
+    match mismatch {
+        Mismatch::Leader => tracing::warn!(
+            revision_1 = before.hash_revision,
+            compact_revision_1 = before.compact_revision,
+            hash_1 = before.hash,
+            revision_2 = after.hash_revision,
+            compact_revision_2 = after.compact_revision,
+            hash_2 = after.hash,
+            "found hash mismatch"
+        ),
+        Mismatch::Revision(follower) => tracing::warn!(
+            leader_revision = after.current_revision,
+            follower_revision = follower.current_revision,
+            follower_peer_id,
+            "revision from follower must be less than or equal to leader's"
+        ),
+        Mismatch::CompactRevision(follower) => tracing::warn!(
+            leader_compact_revision = after.compact_revision,
+            follower_compact_revision = follower.compact_revision,
+            follower_peer_id,
+            "compact revision from follower must be less than or equal to leader's"
+        ),
+        Mismatch::Hash(follower) => tracing::warn!(
+            leader_compact_revision = before.compact_revision,
+            leader_hash = before.hash,
+            follower_compact_revision = follower.compact_revision,
+            follower_hash = follower.hash,
+            follower_peer_id,
+            "same compact revision then hashes must match"
+        ),
+    }
 }
 
 /// Compares the hashes at the last compactions (etcd: the feature gate CompactHashCheck). Runs until the member stops.
@@ -90,7 +119,7 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
             }
             CompactionHashCheck::Incomplete => {}
             CompactionHashCheck::Corrupt(members) => {
-                tracing::error!(?members, leader = ?local_hash, others = ?peer_hashes, "Detected compaction hash mismatch");
+                log_compaction_mismatch(node.inner.member_id, &local_hash, &peer_hashes, &members);
                 for member in members {
                     raise_corrupt_alarm(node, term, member).await;
                 }
@@ -99,6 +128,29 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
         }
     }
     checked
+}
+
+/// Logs each member that differs from the majority; without a majority, each one that differs from the leader.
+fn log_compaction_mismatch(leader: u64, local: &HashKv, peers: &MemberHashes, corrupt: &[u64]) {
+    let quorum_exist = corrupt != [0];
+    let is_reported = |member: &u64, hash: &HashKv| {
+        corrupt.contains(member) || (!quorum_exist && hash.hash != local.hash)
+    };
+    let peers = peers.iter().map(|(member, hash)| (member, hash));
+    for (member, hash) in peers.chain([(&leader, local)]) {
+        if is_reported(member, hash) {
+            tracing::error!(
+                leader_id = format_args!("{leader:x}"),
+                leader_revision = local.hash_revision,
+                leader_compact_revision = local.compact_revision,
+                leader_hash = local.hash,
+                peer_hash = hash.hash,
+                peer_ids = format_args!("{member:x}"),
+                quorum_exist,
+                "Detected compaction hash mismatch"
+            );
+        }
+    }
 }
 
 /// Returns the hashes of the members that have one.

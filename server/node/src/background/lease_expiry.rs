@@ -48,7 +48,7 @@ async fn revoke(node: &Node, term: u64, id: i64) {
             expired.fetch_add(1, Ordering::Relaxed);
         }
         Err(error) => {
-            tracing::debug!(lease = format!("{id:016x}"), error = %error, "failed to revoke an expired lease; retrying");
+            tracing::warn!(lease_id = format_args!("{id:016x}"), %error, "failed to revoke lease");
         }
     }
 }

@@ -46,10 +46,13 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
     machine.admission.update_from_alarms(&alarms);
     drop(alarms);
     let name = system_rows::alarm_name(kind, member);
+    let (alarm, from) = (target.alarm().as_str_name(), format!("{member:x}"));
     let mut txn = machine.writer.begin();
     if raise {
+        tracing::warn!(alarm, from, "alarm raised");
         txn.put_system(&name, &[]);
     } else {
+        tracing::warn!(alarm, from, "alarm disarmed");
         txn.delete_system(&name);
     }
     txn.commit();

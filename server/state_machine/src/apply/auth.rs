@@ -1,7 +1,7 @@
 //! Changes users, roles and permissions (etcd: `server/auth/store.go`).
 //!
 //! Guarantees: each change is one transaction of rows and creates one new state with the next revision. The caller's
-//! permission was checked before.
+//! permission was checked before. Each change is logged with etcd's message, and never with a password.
 
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ use crate::{AppliedCommand, Error, LogPosition, Response, StateMachine, system_r
 pub(super) fn enable(machine: &mut StateMachine) -> Result<AppliedCommand, ApplyError> {
     let auth = machine.tables.auth.load_full();
     if auth.enabled {
+        tracing::info!("authentication is already enabled; ignored auth enable request");
         return finish(machine);
     }
     let root = auth.user(ROOT_USER).ok_or(Error::RootUserNotFound)?;
@@ -34,6 +35,7 @@ pub(super) fn enable(machine: &mut StateMachine) -> Result<AppliedCommand, Apply
     change
         .rows
         .push((system_rows::AUTH_ENABLED.to_vec(), Some(Vec::new())));
+    tracing::info!("enabled authentication");
     change.write(machine)
 }
 
@@ -46,6 +48,7 @@ pub(super) fn disable(machine: &mut StateMachine) -> Result<AppliedCommand, Appl
     let mut change = AuthUpdate::of(&auth);
     change.next.enabled = false;
     change.rows.push((system_rows::AUTH_ENABLED.to_vec(), None));
+    tracing::info!("disabled authentication");
     change.commit(machine)
 }
 
@@ -91,6 +94,7 @@ pub(super) fn user_add(
         roles: Vec::new(),
         options: Some(request.options.unwrap_or_default()),
     };
+    tracing::info!(user_name = request.name, "added a user");
     let mut change = AuthUpdate::of(&auth);
     change.set_user(&request.name, user);
     change.commit(machine)
@@ -106,6 +110,11 @@ pub(super) fn user_password(
         true => bytes::Bytes::new(),
         false => request.password_hash.clone(),
     };
+    tracing::info!(
+        user_name = request.name,
+        user_roles = ?user.roles,
+        "changed a password of a user"
+    );
     let mut change = AuthUpdate::of(&auth);
     change.set_user(&request.name, user);
     change.commit(machine)
@@ -117,9 +126,11 @@ pub(super) fn user_delete(
 ) -> Result<AppliedCommand, ApplyError> {
     let auth = machine.tables.auth.load_full();
     if auth.enabled && request.name == ROOT_USER {
+        tracing::error!(user_name = ROOT_USER, "cannot delete 'root' user");
         return Err(Error::InvalidAuthManagement.into());
     }
-    auth.user(&request.name).ok_or(Error::UserNotFound)?;
+    let user = auth.user(&request.name).ok_or(Error::UserNotFound)?;
+    tracing::info!(user_name = request.name, user_roles = ?user.roles, "deleted a user");
     let mut change = AuthUpdate::of(&auth);
     change.next.remove_user(&request.name);
     change
@@ -139,10 +150,22 @@ pub(super) fn user_grant_role(
         return Err(Error::RoleNotFound.into());
     }
     if user.roles.contains(&request.role) {
+        tracing::warn!(
+            user_name = request.user,
+            user_roles = ?user.roles,
+            duplicate_role_name = request.role,
+            "ignored grant role request to a user"
+        );
         return finish(machine);
     }
     user.roles.push(request.role.clone());
     user.roles.sort_unstable();
+    tracing::info!(
+        user_name = request.user,
+        user_roles = ?user.roles,
+        added_role_name = request.role,
+        "granted a role to a user"
+    );
     let mut change = AuthUpdate::of(&auth);
     change.set_user(&request.user, user);
     change.commit(machine)
@@ -154,13 +177,26 @@ pub(super) fn user_revoke_role(
 ) -> Result<AppliedCommand, ApplyError> {
     let auth = machine.tables.auth.load_full();
     if auth.enabled && request.name == ROOT_USER && request.role == ROOT_ROLE {
+        tracing::error!(
+            user_name = ROOT_USER,
+            role_name = ROOT_ROLE,
+            "'root' user cannot revoke 'root' role"
+        );
         return Err(Error::InvalidAuthManagement.into());
     }
     let mut user = auth.user(&request.name).ok_or(Error::UserNotFound)?.clone();
     if !user.roles.contains(&request.role) {
         return Err(Error::RoleNotGranted.into());
     }
+    let old_user_roles = user.roles.clone();
     user.roles.retain(|role| *role != request.role);
+    tracing::info!(
+        user_name = request.name,
+        ?old_user_roles,
+        new_user_roles = ?user.roles,
+        revoked_role_name = request.role,
+        "revoked a role from a user"
+    );
     let mut change = AuthUpdate::of(&auth);
     change.set_user(&request.name, user);
     change.commit(machine)
@@ -181,6 +217,7 @@ pub(super) fn role_add(
         name: request.name.clone().into(),
         key_permission: Vec::new(),
     };
+    tracing::info!(role_name = request.name, "created a role");
     let mut change = AuthUpdate::of(&auth);
     change.set_role(&request.name, role);
     change.commit(machine)
@@ -193,9 +230,11 @@ pub(super) fn role_delete(
 ) -> Result<AppliedCommand, ApplyError> {
     let auth = machine.tables.auth.load_full();
     if auth.enabled && request.role == ROOT_ROLE {
+        tracing::error!(role_name = ROOT_ROLE, "cannot delete 'root' role");
         return Err(Error::InvalidAuthManagement.into());
     }
     auth.role(&request.role).ok_or(Error::RoleNotFound)?;
+    tracing::info!(role_name = request.role, "deleted a role");
     let mut change = AuthUpdate::of(&auth);
     change.next.remove_role(&request.role);
     change
@@ -232,6 +271,14 @@ pub(super) fn role_grant_permission(
                 .sort_by(|permission, other| permission.key.cmp(&other.key));
         }
     }
+    // etcd calls the role a user here.
+    tracing::info!(
+        user_name = request.name,
+        permission_name = granted.perm_type().as_str_name(),
+        key = %granted.key.escape_ascii(),
+        range_end = %granted.range_end.escape_ascii(),
+        "granted/updated a permission to a user"
+    );
     let mut change = AuthUpdate::of(&auth);
     change.set_role(&request.name, role);
     change.commit(machine)
@@ -249,6 +296,12 @@ pub(super) fn role_revoke_permission(
     if role.key_permission.len() == before {
         return Err(Error::PermissionNotGranted.into());
     }
+    tracing::info!(
+        role_name = request.role,
+        key = %request.key.escape_ascii(),
+        range_end = %request.range_end.escape_ascii(),
+        "revoked a permission on range"
+    );
     let mut change = AuthUpdate::of(&auth);
     change.set_role(&request.role, role);
     change.commit(machine)

@@ -66,6 +66,49 @@ fn change(
     })
 }
 
+/// Logs the differences between two states of the members (etcd: `api/membership/cluster.go`).
+pub(crate) fn log_member_changes(local_id: u64, previous: &Members, next: &Members) {
+    let hex = |id: u64| format!("{id:x}");
+    let (cluster_id, local_member_id) = (hex(next.cluster_id()), hex(local_id));
+    for member in previous.iter().filter(|old| next.get(old.id).is_none()) {
+        tracing::info!(
+            cluster_id,
+            local_member_id,
+            removed_remote_peer_id = hex(member.id),
+            removed_remote_peer_urls = ?member.peer_urls,
+            removed_remote_peer_is_learner = member.is_learner,
+            "removed member"
+        );
+    }
+    for member in next.iter() {
+        match previous.get(member.id) {
+            None => tracing::info!(
+                cluster_id,
+                local_member_id,
+                added_peer_id = hex(member.id),
+                added_peer_peer_urls = ?member.peer_urls,
+                added_peer_is_learner = member.is_learner,
+                "added member"
+            ),
+            Some(old) if old.peer_urls != member.peer_urls => tracing::info!(
+                cluster_id,
+                local_member_id,
+                updated_remote_peer_id = hex(member.id),
+                updated_remote_peer_urls = ?member.peer_urls,
+                updated_remote_peer_is_learner = member.is_learner,
+                "updated member"
+            ),
+            Some(old) if old.is_learner && !member.is_learner => tracing::info!(
+                cluster_id,
+                local_member_id,
+                promoted_member_id = hex(member.id),
+                "promote member"
+            ),
+            Some(_) => {}
+        }
+    }
+}
+
 /// Records a member's name and client URLs. Ignored if the member is unknown or removed.
 pub(super) fn attributes(
     machine: &mut StateMachine,
@@ -92,6 +135,7 @@ pub(super) fn cluster_version(
     if !is_version(&request.version) {
         return Err(Error::MalformedVersion.into());
     }
+    log_cluster_version(machine, &request.version);
     let mut txn = machine.writer.begin();
     txn.put_system(system_rows::CLUSTER_VERSION, request.version.as_bytes());
     txn.commit();
@@ -102,6 +146,34 @@ pub(super) fn cluster_version(
     Ok(empty(machine))
 }
 
+fn log_cluster_version(machine: &StateMachine, version: &str) {
+    let view = machine.view();
+    let members = view.members();
+    let cluster_id = format!("{:x}", members.cluster_id());
+    let local_member_id = format!("{:x}", view.member_id);
+    let to = without_patch(version);
+    match members.cluster_version().map(without_patch) {
+        Some(from) => tracing::info!(
+            cluster_id,
+            local_member_id,
+            from,
+            to,
+            "updated cluster version"
+        ),
+        None => tracing::info!(
+            cluster_id,
+            local_member_id,
+            cluster_version = to,
+            "set initial cluster version"
+        ),
+    }
+}
+
+/// Returns `3.7` for `3.7.0`.
+fn without_patch(version: &str) -> &str {
+    version.rsplit_once('.').map_or(version, |(start, _)| start)
+}
+
 /// Records that a downgrade to an older version is enabled or cancelled.
 pub(super) fn downgrade(
     machine: &mut StateMachine,
@@ -110,6 +182,9 @@ pub(super) fn downgrade(
     let target = request.enabled.then(|| request.target_version.clone());
     if target.as_deref().is_some_and(|target| !is_version(target)) {
         return Err(Error::MalformedVersion.into());
+    }
+    if let Some(target_version) = &target {
+        tracing::info!(target_version, "The server is ready to downgrade");
     }
     let mut txn = machine.writer.begin();
     match &target {
