@@ -3,8 +3,10 @@
 use tonic::Request;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
+/// The metadata with which a request requires a leader.
+pub(crate) const REQUIRE_LEADER: &str = "hasleader";
 /// Metadata that a request of a client takes along: its token, whether it requires a leader, and its timeout.
-pub(crate) const FORWARDED_METADATA: [&str; 3] = ["token", "hasleader", "grpc-timeout"];
+pub(crate) const FORWARDED_METADATA: [&str; 3] = ["token", REQUIRE_LEADER, "grpc-timeout"];
 
 /// Creates the request for a member from the message and the metadata of a client's request.
 pub(crate) fn forwarded<T>(metadata: &MetadataMap, message: T) -> Request<T> {
@@ -31,13 +33,26 @@ impl Caller {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn with_token(token: &'static str) -> Self {
+        Self {
+            token: Some(MetadataValue::from_static(token)),
+        }
+    }
+
     /// Creates a request that fails at a member without a leader, so that another one is used.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
+        let mut request = self.local_request(message);
         let metadata = request.metadata_mut();
-        metadata.insert("hasleader", MetadataValue::from_static("true"));
+        metadata.insert(REQUIRE_LEADER, MetadataValue::from_static("true"));
+        request
+    }
+
+    /// Creates a request that a member also executes without a leader.
+    pub(crate) fn local_request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
         if let Some(token) = &self.token {
-            metadata.insert("token", token.clone());
+            request.metadata_mut().insert("token", token.clone());
         }
         request
     }

@@ -8,7 +8,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use crate::caller::FORWARDED_METADATA;
-use crate::member_channel::MemberChannel;
+use crate::member_channel::{MemberChannel, Traffic};
 
 /// The services of which every request is forwarded.
 pub(crate) const FORWARDED_SERVICES: [&str; 4] = [
@@ -20,18 +20,14 @@ pub(crate) const FORWARDED_SERVICES: [&str; 4] = [
 /// Headers that describe the encoding of the messages.
 const ENCODING_HEADERS: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
 
-/// The method whose response is as long as the database. A client that reads it slowly must not fill the window of the
-/// connection that all clients share, so it gets a separate connection.
-const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
-
 /// Sends a request to a member, and returns its response as it arrives.
-pub(crate) async fn forward(
-    State(mut members): State<MemberChannel>,
-    request: Request,
-) -> Response {
-    if request.uri().path() == SNAPSHOT {
-        members = members.with_own_connection();
-    }
+pub(crate) async fn forward(State(members): State<MemberChannel>, request: Request) -> Response {
+    // A client that reads a stream slowly must not fill the window of the connection that all requests share.
+    let mut members = match request.uri().path() {
+        "/etcdserverpb.Maintenance/Snapshot" => members.with_traffic(Traffic::Snapshots),
+        "/v3electionpb.Election/Observe" => members.with_traffic(Traffic::Observers),
+        _ => members,
+    };
     let (received, body) = request.into_parts();
     let mut request = http::Request::new(Body::new(body));
     *request.method_mut() = Method::POST;

@@ -227,7 +227,7 @@ impl Kv for KvProxy {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_cached_response_is_not_older_than_the_last_read() {
         let members = KvClient::new(MemberChannel::unreachable());
         let metrics = Arc::new(Metrics::new().expect("distinct names"));

@@ -1,9 +1,9 @@
 //! The service Lease. Renewals are combined; everything else is forwarded (`server/proxy/grpcproxy/lease.go`).
 
-use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::lease_server::Lease;
 use metastore_proto::etcdserverpb::{
@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::caller::{Caller, forwarded};
 use crate::kv::plain;
+use crate::leader::LeaderState;
 use crate::member_channel::MemberChannel;
 use crate::namespace::Namespace;
 use crate::renewals::Renewals;
@@ -28,13 +29,13 @@ pub(crate) struct LeaseProxy {
     pub(crate) members: LeaseClient<MemberChannel>,
     pub(crate) namespace: Namespace,
     pub(crate) renewals: Arc<Renewals>,
+    pub(crate) leader: LeaderState,
     pub(crate) stopping: CancellationToken,
 }
 
 #[tonic::async_trait]
 impl Lease for LeaseProxy {
-    type LeaseKeepAliveStream =
-        Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
+    type LeaseKeepAliveStream = BoxStream<'static, Result<LeaseKeepAliveResponse, Status>>;
 
     async fn lease_grant(
         &self,
@@ -61,17 +62,18 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let caller = Caller::new(request.metadata());
+        let (metadata, _, requests) = request.into_parts();
+        let caller = Caller::new(&metadata);
         let renewals = self.renewals.clone();
-        let responses = request
-            .into_inner()
+        let responses = requests
             .map(move |request| {
                 let (renewals, caller) = (renewals.clone(), caller.clone());
                 async move { renewals.renew(request?.id, &caller).await }
             })
             .buffer_unordered(MAX_CONCURRENT_RENEWALS)
             .take_until(self.stopping.clone().cancelled_owned());
-        Ok(Response::new(Box::pin(responses)))
+        let responses = self.leader.guard(&metadata, responses.boxed())?;
+        Ok(Response::new(responses))
     }
 
     async fn lease_time_to_live(

@@ -11,6 +11,7 @@ mod cluster;
 mod forward;
 mod key_range;
 mod kv;
+mod leader;
 mod lease;
 mod member_channel;
 mod metrics;

@@ -1,38 +1,38 @@
-//! The connection to the members: one connection to one of them, which all requests share.
+//! Sends requests to the members: all to the same one, until it fails.
 //!
-//! Guarantees: if the connection is lost, or the member has no leader, the next request uses another member. A request
-//! that may have reached a member is never repeated. Does not depend on: the content of requests.
+//! Guarantees: if the member is unreachable, does not respond or has no leader, requests go to another one. A request that
+//! may have reached a member is never repeated. Does not depend on: the content of requests.
+
+mod member;
+mod monitor;
+mod pool;
 
 use std::error::Error;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
-use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::stream::Stream;
 use metastore_transport::tls::PeerClientTls;
 use metastore_transport::url::{self, Url};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::body::Body;
-use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Code, Status, TimeoutExpired};
+use tonic::{Code, Status};
 use tower::Service;
 
-/// Timeout for connecting to a member, including the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long sent data may stay unacknowledged before the connection counts as lost.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Without pings, a watch would never notice that its member's host has failed. Go uses TCP's own ones for this.
-const DEFAULT_KEEPALIVE_TIME: Duration = Duration::from_secs(30);
-/// Minimum time between two switches to another member. Without a quorum each request would open a connection otherwise.
-const MIN_SWITCH_INTERVAL: Duration = Duration::from_millis(100);
-const STREAM_WINDOW: u32 = 4 << 20;
-const CONNECTION_WINDOW: u32 = 64 << 20;
+use crate::leader::LeaderState;
+use member::Member;
+use monitor::Monitor;
+pub(crate) use pool::Traffic;
+use pool::{ReservedStream, SendError};
+
+/// How long a request waits for a member that accepts a connection.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How to connect to the members.
 #[derive(Clone, Default)]
@@ -49,86 +49,56 @@ pub struct MemberAccess {
     pub pings_while_idle: bool,
 }
 
-/// A connection to the members. A clone is another handle.
+/// The way to the members. A clone is another handle.
 #[derive(Clone)]
-pub(crate) struct MemberChannel(Arc<MemberChannelInner>);
+pub(crate) struct MemberChannel {
+    members: Arc<Members>,
+    traffic: Traffic,
+}
 
-struct MemberChannelInner {
+struct Members {
     access: MemberAccess,
-    rotation: Arc<Rotation>,
-    current: Mutex<CurrentConnection>,
-}
-
-struct CurrentConnection {
-    channel: Channel,
-    /// Number of switches to another member so far.
-    generation: u64,
-    /// The time of the last one.
-    switched: Option<Instant>,
-}
-
-/// The endpoints in the order in which they are tried.
-struct Rotation {
-    dialer: Dialer,
-    order: Mutex<EndpointOrder>,
-}
-
-struct EndpointOrder {
-    urls: Vec<String>,
-    /// The index of the endpoint that is tried first.
-    first: usize,
+    urls: Mutex<Vec<String>>,
+    /// The member that receives new requests.
+    current: Mutex<Arc<Member>>,
 }
 
 impl MemberChannel {
-    /// Connects on the first request. To be called within a tokio runtime.
+    /// Begins with the first endpoint.
     ///
     /// # Errors
     /// An endpoint is invalid, or there is none.
     pub(crate) fn new(access: MemberAccess) -> anyhow::Result<Self> {
         let urls = member_urls(&access.endpoints, access.tls.is_some())?;
         anyhow::ensure!(!urls.is_empty(), "no available endpoints");
-        let timeouts = Timeouts {
-            connect: CONNECT_TIMEOUT,
-            write: WRITE_TIMEOUT,
-        };
-        let rotation = Arc::new(Rotation {
-            dialer: Dialer::new(access.tls.clone(), None, timeouts),
-            order: Mutex::new(EndpointOrder { urls, first: 0 }),
-        });
-        let current = Mutex::new(CurrentConnection {
-            channel: open_channel(&access, &rotation),
-            generation: 0,
-            switched: None,
-        });
-        Ok(Self(Arc::new(MemberChannelInner {
+        let members = Members {
+            current: Mutex::new(Member::new(&urls[0], &access)),
+            urls: Mutex::new(urls),
             access,
-            rotation,
-            current,
-        })))
+        };
+        Ok(Self {
+            members: Arc::new(members),
+            traffic: Traffic::Requests,
+        })
     }
 
-    /// Returns a channel to the same members with another connection, which is closed after its last request.
-    pub(crate) fn with_own_connection(&self) -> Self {
-        let MemberChannelInner {
-            access, rotation, ..
-        } = &*self.0;
-        Self(Arc::new(MemberChannelInner {
-            access: access.clone(),
-            rotation: rotation.clone(),
-            current: Mutex::new(CurrentConnection {
-                channel: open_channel(access, rotation),
-                generation: 0,
-                switched: None,
-            }),
-        }))
+    /// Returns a channel to the same members for another kind of requests.
+    pub(crate) fn with_traffic(&self, traffic: Traffic) -> Self {
+        Self {
+            members: self.members.clone(),
+            traffic,
+        }
     }
 
-    /// Replaces the endpoints. The present connection remains in use.
+    /// Replaces the current member whenever it fails, and reports whether the cluster has a leader. Never returns.
+    pub(crate) async fn monitor(self, leader: LeaderState) {
+        Monitor::new(self.members, leader).run().await;
+    }
+
+    /// Replaces the endpoints. The current member remains in use.
     pub(crate) fn set_endpoints(&self, endpoints: &[String]) {
-        match member_urls(endpoints, self.0.access.tls.is_some()) {
-            Ok(urls) if !urls.is_empty() => {
-                *self.0.rotation.order.lock() = EndpointOrder { urls, first: 0 };
-            }
+        match member_urls(endpoints, self.members.access.tls.is_some()) {
+            Ok(urls) if !urls.is_empty() => *self.members.urls.lock() = urls,
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "ignored the client URLs of the members"),
         }
@@ -144,30 +114,53 @@ impl MemberChannel {
         Self::new(access).expect("valid")
     }
 
-    /// Opens another connection to a member, for requests that are not gRPC.
+    /// Opens another connection to the current member, for requests that are not gRPC.
     pub(crate) async fn dial(&self) -> io::Result<Stream> {
-        self.0.rotation.connect().await
+        self.members.current().dial().await
     }
 
-    fn current(&self) -> (Channel, u64) {
-        let current = self.0.current.lock();
-        (current.channel.clone(), current.generation)
+    async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            let (member, stream) = self.reserve_stream(deadline).await?;
+            match stream.send(request).await {
+                Ok(response) => {
+                    if is_unavailable(&response) {
+                        member.report_failure();
+                    }
+                    return Ok(response);
+                }
+                Err(SendError::NotSent(unsent)) if Instant::now() < deadline => request = *unsent,
+                Err(SendError::NotSent(_)) => return Err(Status::unavailable("connection closed")),
+                Err(SendError::Failed(status)) => return Err(status),
+            }
+        }
     }
 
-    /// Uses another member for the next requests, unless that has already happened since `generation`.
-    fn switch_from(&self, generation: u64) {
-        let mut current = self.0.current.lock();
-        let is_recent = |switched: Instant| switched.elapsed() < MIN_SWITCH_INTERVAL;
-        if current.generation != generation || current.switched.is_some_and(is_recent) {
-            return;
-        }
-        if self.0.rotation.skip_first() {
-            *current = CurrentConnection {
-                channel: open_channel(&self.0.access, &self.0.rotation),
-                generation: generation + 1,
-                switched: Some(Instant::now()),
-            };
-        }
+    /// Waits until the current member has a connection with a free stream.
+    async fn reserve_stream(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Arc<Member>, ReservedStream), Status> {
+        let mut failure = None;
+        let attempts = async {
+            loop {
+                let member = self.members.current();
+                let reserved = tokio::select! {
+                    biased;
+                    reserved = member.pool(self.traffic).reserve() => reserved,
+                    () = member.wait_replaced() => continue,
+                };
+                match reserved {
+                    Ok(stream) => return (member, stream),
+                    Err(status) => failure = Some(status),
+                }
+                member.report_failure();
+                let _ = timeout(RETRY_INTERVAL, member.wait_replaced()).await;
+            }
+        };
+        let reserved = timeout_at(deadline, attempts).await;
+        reserved.map_err(|_| failure.unwrap_or_else(no_response))
     }
 }
 
@@ -177,72 +170,33 @@ impl Service<http::Request<Body>> for MemberChannel {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Status>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
-        // The channel is chosen for each request.
+        // The connection is chosen for each request.
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let members = self.clone();
-        Box::pin(async move {
-            let (mut channel, generation) = members.current();
-            poll_fn(|context| channel.poll_ready(context))
-                .await
-                .map_err(|error| status_of(&error))?;
-            let response = channel.call(request).await;
-            let response = response.map_err(|error| status_of(&error))?;
-            if is_unavailable(&response) {
-                members.switch_from(generation);
-            }
-            Ok(response)
-        })
+        Box::pin(self.clone().send(request))
     }
 }
 
-impl Rotation {
-    /// Connects to the first endpoint that responds.
-    async fn connect(&self) -> io::Result<Stream> {
-        let (urls, first) = {
-            let order = self.order.lock();
-            (order.urls.clone(), order.first)
-        };
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "no available endpoints");
-        for step in 0..urls.len() {
-            let index = (first + step) % urls.len();
-            match self.dialer.connect(&urls[index]).await {
-                Ok(stream) => {
-                    self.order.lock().first = index;
-                    return Ok(stream);
-                }
-                Err(error) => {
-                    tracing::warn!(endpoint = urls[index], %error, "failed to connect to a member");
-                    failure = error;
-                }
-            }
-        }
-        Err(failure)
+impl Members {
+    fn current(&self) -> Arc<Member> {
+        self.current.lock().clone()
     }
 
-    /// Moves the first endpoint to the end. Returns whether there is another one.
-    fn skip_first(&self) -> bool {
-        let mut order = self.order.lock();
-        order.first = (order.first + 1) % order.urls.len();
-        order.urls.len() > 1
+    /// Returns the members at the other endpoints, which are not connected yet.
+    fn others(&self, member: &Member) -> Vec<Arc<Member>> {
+        let urls = self.urls.lock();
+        let others = urls.iter().filter(|url| *url != member.url());
+        others.map(|url| Member::new(url, &self.access)).collect()
     }
-}
 
-fn open_channel(access: &MemberAccess, rotation: &Arc<Rotation>) -> Channel {
-    // The rotation chooses the address; the endpoint only needs a valid authority.
-    let endpoint = Endpoint::from_static("http://members.metastore")
-        .http2_keep_alive_interval(access.keepalive_time.unwrap_or(DEFAULT_KEEPALIVE_TIME))
-        .keep_alive_timeout(access.keepalive_timeout)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .keep_alive_while_idle(access.pings_while_idle);
-    let rotation = rotation.clone();
-    endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-        let rotation = rotation.clone();
-        async move { io::Result::Ok(TokioIo::new(rotation.connect().await?)) }
-    }))
+    /// Sends new requests to `member`. Calls in progress stay at the previous one while it serves.
+    fn switch_to(&self, member: Arc<Member>) {
+        tracing::info!(endpoint = member.url(), "switched to another member");
+        let previous = std::mem::replace(&mut *self.current.lock(), member);
+        tokio::spawn(previous.drain());
+    }
 }
 
 /// Returns whether the member has rejected the request because it has no leader, or is about to stop.
@@ -264,12 +218,12 @@ pub(crate) fn is_permanent(code: Code) -> bool {
     )
 }
 
+fn no_response() -> Status {
+    Status::unavailable("the member does not respond")
+}
+
 /// Returns the status for a request without a response.
 fn status_of(error: &(dyn Error + 'static)) -> Status {
-    let mut causes = std::iter::successors(Some(error), |error| (*error).source());
-    if causes.any(|cause| cause.is::<TimeoutExpired>()) {
-        return Status::new(Code::DeadlineExceeded, "context deadline exceeded");
-    }
     let mut text = error.to_string();
     for cause in std::iter::successors(error.source(), |error| (*error).source()) {
         text = format!("{text}: {cause}");
@@ -314,44 +268,12 @@ mod tests {
         assert!(invalid.to_string().contains("host:port"), "{invalid}");
     }
 
-    #[tokio::test]
-    async fn an_unreachable_member_is_skipped() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("bound");
-        let closed = {
-            let unused = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
-            unused.local_addr().expect("an address").to_string()
-        };
-        let open = listener.local_addr().expect("an address").to_string();
-        let access = MemberAccess {
-            endpoints: vec![closed, open],
-            ..MemberAccess::default()
-        };
-        let members = MemberChannel::new(access).expect("valid");
-        for _ in 0..2 {
-            assert!(members.dial().await.is_ok());
-            // The endpoint that has responded stays the first one.
-            assert_eq!(members.0.rotation.order.lock().first, 1);
-        }
-        members.switch_from(0);
-        members.switch_from(0);
-        assert_eq!(members.current().1, 1);
-        assert_eq!(members.0.rotation.order.lock().first, 0);
-    }
-
     #[tokio::test(start_paused = true)]
-    async fn members_are_not_switched_for_every_failed_request() {
-        let access = MemberAccess {
-            endpoints: ["m1:2379", "m2:2379"].map(str::to_owned).to_vec(),
-            ..MemberAccess::default()
-        };
-        let members = MemberChannel::new(access).expect("valid");
-        members.switch_from(0);
-        members.switch_from(1);
-        assert_eq!(members.current().1, 1);
-        tokio::time::advance(MIN_SWITCH_INTERVAL).await;
-        members.switch_from(1);
-        assert_eq!(members.current().1, 2);
+    async fn a_request_fails_with_the_reason_if_no_member_is_reachable() {
+        let request = http::Request::new(Body::empty());
+        let sent = MemberChannel::unreachable().send(request).await;
+        let status = sent.expect_err("no member");
+        assert_eq!(status.code(), Code::Unavailable);
+        assert!(status.message().contains("Not a directory"), "{status}");
     }
 }

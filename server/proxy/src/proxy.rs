@@ -16,7 +16,6 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::kv_server::KvServer;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::lease_server::LeaseServer;
-use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_server::WatchServer;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -31,8 +30,9 @@ use crate::caller::Caller;
 use crate::cluster::ClusterProxy;
 use crate::forward::{FORWARDED_SERVICES, forward};
 use crate::kv::KvProxy;
+use crate::leader::LeaderState;
 use crate::lease::LeaseProxy;
-use crate::member_channel::{MemberAccess, MemberChannel};
+use crate::member_channel::{MemberAccess, MemberChannel, Traffic};
 use crate::metrics::Metrics;
 use crate::namespace::Namespace;
 use crate::pages::{self, Pages};
@@ -75,10 +75,11 @@ pub struct Proxy {
     registry: Option<Arc<Registry>>,
     stopping: CancellationToken,
     tasks: Vec<AbortOnDropHandle<()>>,
+    _monitor: AbortOnDropHandle<()>,
 }
 
 impl Proxy {
-    /// Starts the proxy. To be called within a tokio runtime. It connects to the members on the first request.
+    /// Starts the proxy. To be called within a tokio runtime. It does not wait for a member.
     ///
     /// # Errors
     /// An endpoint is invalid.
@@ -86,22 +87,22 @@ impl Proxy {
         let members = MemberChannel::new(options.members)?;
         let max = options.max_receive_bytes;
         let kv_client = KvClient::new(members.clone()).max_decoding_message_size(max);
-        let watch_client = WatchClient::new(members.clone()).max_decoding_message_size(max);
+        let repeatable = members.with_traffic(Traffic::Repeatable);
         let leases = LeaseClient::new(members.clone()).max_decoding_message_size(max);
-        let cluster = ClusterClient::new(members.clone());
         let metrics = Arc::new(Metrics::new()?);
         let namespace = Namespace::new(&options.namespace);
         let stopping = CancellationToken::new();
+        let leader = LeaderState::default();
 
         let kv = KvProxy::new(
-            kv_client.clone(),
+            kv_client,
             namespace.clone(),
             metrics.clone(),
             options.max_send_bytes,
             options.orders_reads,
         );
-        let watches = Watches::new(watch_client, kv_client, namespace.clone(), metrics.clone());
-        let renewals = Arc::new(Renewals::new(leases.clone()));
+        let watches = Watches::new(&repeatable, max, namespace.clone(), metrics.clone());
+        let renewals = Arc::new(Renewals::new(LeaseClient::new(repeatable)));
         let registry = options.registration.map(|registration| {
             Arc::new(Registry {
                 registration,
@@ -115,10 +116,8 @@ impl Proxy {
             })
         });
         let mut tasks = registry.as_ref().map_or_else(Vec::new, keep_registered);
-        if let Some(interval) = options.sync_interval {
-            let synced = sync_endpoints(members.clone(), cluster.clone(), interval);
-            tasks.push(spawn(synced));
-        }
+        let sync = |interval| spawn(sync_endpoints(members.clone(), interval));
+        tasks.extend(options.sync_interval.map(sync));
         let pages = pages::router(Pages {
             members: members.clone(),
             kv: kv.clone(),
@@ -129,23 +128,25 @@ impl Proxy {
         let services = Routes::new(KvServer::new(kv))
             .add_service(WatchServer::new(WatchProxy {
                 watches,
+                leader: leader.clone(),
                 stopping: stopping.clone(),
             }))
             .add_service(LeaseServer::new(LeaseProxy {
                 members: leases,
                 namespace,
                 renewals,
+                leader: leader.clone(),
                 stopping: stopping.clone(),
             }))
             .add_service(ClusterServer::new(ClusterProxy {
-                members: cluster,
+                members: ClusterClient::new(members.clone()),
                 host_name: options.host_name,
                 address: options.address,
                 registry: registry.clone(),
             }));
-        let services = checked_services(services).merge(forwarded_services().with_state(members));
         Ok(Self {
-            router: client_routes(services, pages.clone(), &metrics),
+            router: client_routes(services, members.clone(), pages.clone(), &metrics),
+            _monitor: spawn(members.monitor(leader)),
             pages: pages.fallback(unknown),
             registry,
             stopping,
@@ -187,8 +188,14 @@ fn keep_registered(registry: &Arc<Registry>) -> Vec<AbortOnDropHandle<()>> {
 }
 
 /// Returns the routes of the port for clients, whose requests are counted.
-fn client_routes(services: Router, pages: Router, metrics: &Metrics) -> Router {
-    services
+fn client_routes(
+    services: Routes,
+    members: MemberChannel,
+    pages: Router,
+    metrics: &Metrics,
+) -> Router {
+    checked_services(services)
+        .merge(forwarded_services().with_state(members))
         .merge(pages)
         .fallback(unknown)
         .layer(from_fn_with_state(metrics.calls.clone(), count_call))
@@ -231,11 +238,8 @@ async fn unknown(request: Request) -> Response {
 }
 
 /// Replaces the endpoints by the client URLs of the members, again and again (`--endpoints-auto-sync-interval`).
-async fn sync_endpoints(
-    members: MemberChannel,
-    mut cluster: ClusterClient<MemberChannel>,
-    interval: Duration,
-) {
+async fn sync_endpoints(members: MemberChannel, interval: Duration) {
+    let mut cluster = ClusterClient::new(members.clone());
     loop {
         let request = Caller::default().request(MemberListRequest { linearizable: true });
         match cluster.member_list(request).await {

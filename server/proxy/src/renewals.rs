@@ -94,7 +94,10 @@ impl Renewals {
         let requests = tokio_stream::once(LeaseKeepAliveRequest { id });
         let mut members = self.members.clone();
         let response = members.lease_keep_alive(caller.request(requests)).await?;
-        let response = response.into_inner().message().await?;
+        let mut responses = response.into_inner();
+        let response = responses.message().await?;
+        // A stream that is dropped before its end is reset, and the member counts it as cancelled.
+        let _ = responses.message().await;
         response.ok_or_else(|| Status::unavailable("the member has closed the stream"))
     }
 }

@@ -6,6 +6,7 @@
 
 mod client_stream;
 mod client_watch;
+mod member_stream;
 mod queue;
 mod recent;
 mod resuming;
@@ -15,20 +16,21 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use metastore_proto::etcdserverpb::kv_client::KvClient;
-use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_server::Watch;
 use metastore_proto::etcdserverpb::{RangeRequest, ResponseHeader, WatchRequest};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::caller::Caller;
 use crate::key_range::KeyRange;
 use crate::kv::plain;
+use crate::leader::LeaderState;
 use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::namespace::Namespace;
 use client_stream::ClientStream;
+use member_stream::MemberStreams;
 use queue::{ResponseQueue, Responses};
 use recent::TotalBytes;
 pub(crate) use resuming::ResumingWatch;
@@ -39,7 +41,7 @@ use shared::SharedWatch;
 pub(crate) struct Watches(Arc<WatchesInner>);
 
 struct WatchesInner {
-    watch: WatchClient<MemberChannel>,
+    streams: MemberStreams,
     kv: KvClient<MemberChannel>,
     namespace: Namespace,
     metrics: Arc<Metrics>,
@@ -51,14 +53,14 @@ struct WatchesInner {
 
 impl Watches {
     pub(crate) fn new(
-        watch: WatchClient<MemberChannel>,
-        kv: KvClient<MemberChannel>,
+        members: &MemberChannel,
+        max_response_bytes: usize,
         namespace: Namespace,
         metrics: Arc<Metrics>,
     ) -> Self {
         Self(Arc::new(WatchesInner {
-            watch,
-            kv,
+            streams: MemberStreams::new(members.clone(), max_response_bytes),
+            kv: KvClient::new(members.clone()),
             namespace,
             metrics,
             shared: Mutex::default(),
@@ -77,12 +79,12 @@ impl Watches {
         caller: &Caller,
     ) -> Result<ResumingWatch, Status> {
         let WatchesInner {
-            watch, namespace, ..
+            streams, namespace, ..
         } = &*self.0;
         let range = namespace.range(range)?;
-        let (watch, namespace) = (watch.clone(), namespace.clone());
+        let (streams, namespace) = (streams.clone(), namespace.clone());
         Ok(ResumingWatch::new(
-            watch,
+            streams,
             namespace,
             range,
             revision,
@@ -129,7 +131,12 @@ impl Watches {
             limit: 1,
             ..RangeRequest::default()
         };
-        let result = self.0.kv.clone().range(caller.request(request)).await;
+        let mut kv = self.0.kv.clone();
+        let mut result = kv.range(caller.local_request(request.clone())).await;
+        if matches!(&result, Err(status) if status.code() == Code::Unavailable) {
+            // Otherwise a change of the member would end all watches of the client's stream.
+            result = kv.range(caller.local_request(request)).await;
+        }
         let response = result.map_err(plain)?.into_inner();
         Ok(response.header.unwrap_or_default())
     }
@@ -138,6 +145,7 @@ impl Watches {
 /// The service.
 pub(crate) struct WatchProxy {
     pub(crate) watches: Watches,
+    pub(crate) leader: LeaderState,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -150,6 +158,7 @@ impl Watch for WatchProxy {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let (queue, responses) = ResponseQueue::new();
+        let responses = self.leader.guard(request.metadata(), responses)?;
         let caller = Caller::new(request.metadata());
         let stream = ClientStream::new(self.watches.clone(), caller, queue);
         tokio::spawn(stream.run(request.into_inner(), self.stopping.clone()));
@@ -159,24 +168,20 @@ impl Watch for WatchProxy {
 
 #[cfg(test)]
 mod tests {
-    use tonic::metadata::{MetadataMap, MetadataValue};
-
     use super::*;
 
     #[tokio::test]
     async fn only_clients_with_the_same_token_share_a_watch() {
         let members = MemberChannel::unreachable();
         let watches = Watches::new(
-            WatchClient::new(members.clone()),
-            KvClient::new(members),
+            &members,
+            usize::MAX,
             Namespace::default(),
             Arc::new(Metrics::new().expect("distinct names")),
         );
         let range = KeyRange::single(&"a".into());
         let shared = |token| {
-            let mut metadata = MetadataMap::new();
-            metadata.insert("token", MetadataValue::from_static(token));
-            let shared = watches.shared(&range, 1, &Caller::new(&metadata));
+            let shared = watches.shared(&range, 1, &Caller::with_token(token));
             shared.expect("a valid key")
         };
         let (first, second, other) = (shared("t.1"), shared("t.1"), shared("t.2"));

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use clap::{Args, Parser};
+use clap::{ArgAction, Args, Parser};
 use tokio::net::{TcpListener, lookup_host};
 
 use super::client_discovery::ClientDiscovery;
@@ -40,7 +40,7 @@ pub(super) struct Start {
     #[arg(long, default_value = "")]
     discovery_srv_name: String,
     /// Also use the records of members without TLS, and of members that are unreachable at startup.
-    #[arg(long)]
+    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     insecure_discovery: bool,
     /// CA certificates of the discovered members. As in etcd, the file is only read: the clients verify the members.
     #[arg(long, default_value = "")]

@@ -21,7 +21,7 @@ use crate::key_range::KeyRange;
 /// A new shared watch starts at most this far in the past, so that clients that join it are not delayed.
 const MAX_REPLAYED_REVISIONS: i64 = 1000;
 /// If a client has not taken a response after this time, its own watch at the member is closed until it has. Otherwise the
-/// unread events of slow clients would fill the window of the connection that all clients share.
+/// unread events of slow clients would use up the memory for the queues of all watches.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The watch of a client.

@@ -21,7 +21,7 @@ const MAX_TOTAL_BYTES: usize = 128 << 20;
 /// After this time a response is dropped. Otherwise watches without events could use all the memory.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(10);
 /// Memory for a response besides its encoded size.
-const ENTRY_BYTES: usize = 256;
+pub(super) const ENTRY_BYTES: usize = 256;
 
 /// The size of the responses of all shared watches.
 #[derive(Default)]

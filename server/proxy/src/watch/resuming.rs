@@ -4,16 +4,14 @@
 
 use std::time::Duration;
 
-use metastore_proto::etcdserverpb::watch_client::WatchClient;
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use tokio_stream::StreamExt;
-use tonic::{Status, Streaming};
+use metastore_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use tonic::Status;
 
+use super::member_stream::{MemberStreams, MemberWatch};
 use crate::caller::Caller;
 use crate::key_range::KeyRange;
 use crate::kv::plain;
-use crate::member_channel::{MemberChannel, is_permanent};
+use crate::member_channel::is_permanent;
 use crate::namespace::Namespace;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,31 +23,31 @@ const INVALID_TOKEN_REASONS: [&str; 2] = [
 
 /// The watch.
 pub(crate) struct ResumingWatch {
-    members: WatchClient<MemberChannel>,
+    streams: MemberStreams,
     namespace: Namespace,
     /// The range with the namespace's prefix.
     range: KeyRange,
     /// The revision of the next event at the earliest.
     revision: i64,
     caller: Caller,
-    stream: Option<Streaming<WatchResponse>>,
+    watch: Option<MemberWatch>,
 }
 
 impl ResumingWatch {
     pub(super) fn new(
-        members: WatchClient<MemberChannel>,
+        streams: MemberStreams,
         namespace: Namespace,
         range: KeyRange,
         revision: i64,
         caller: Caller,
     ) -> Self {
         Self {
-            members,
+            streams,
             namespace,
             range,
             revision,
             caller,
-            stream: None,
+            watch: None,
         }
     }
 
@@ -73,7 +71,7 @@ impl ResumingWatch {
                 Ok(None) => self.pause().await,
                 Err(status) if is_permanent(status.code()) => return Err(plain(status)),
                 Err(status) => {
-                    tracing::debug!(%status, "a watch at a member has failed; it continues at the next one");
+                    tracing::debug!(%status, "a watch at a member has ended; it is created again");
                     self.pause().await;
                 }
             }
@@ -82,7 +80,7 @@ impl ResumingWatch {
 
     /// Closes the watch at the member until the next response is requested.
     pub(super) fn suspend(&mut self) {
-        self.stream = None;
+        self.watch = None;
     }
 
     /// Waits until a member has created the watch.
@@ -98,17 +96,15 @@ impl ResumingWatch {
     }
 
     async fn receive(&mut self) -> Result<Option<WatchResponse>, Status> {
-        if self.stream.is_none() {
-            self.stream = Some(self.open().await?);
-        }
-        match &mut self.stream {
-            Some(stream) => stream.message().await,
-            None => Ok(None),
-        }
+        let watch = match &mut self.watch {
+            Some(watch) => watch,
+            None => self.watch.insert(self.open().await),
+        };
+        watch.next().await
     }
 
-    async fn open(&mut self) -> Result<Streaming<WatchResponse>, Status> {
-        let create = WatchCreateRequest {
+    async fn open(&self) -> MemberWatch {
+        let request = WatchCreateRequest {
             key: self.range.key.clone(),
             range_end: self.range.end.clone(),
             start_revision: self.revision,
@@ -116,17 +112,11 @@ impl ResumingWatch {
             prev_kv: true,
             ..WatchCreateRequest::default()
         };
-        let request = WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(create)),
-        };
-        // The request stream must stay open while the watch runs.
-        let requests = tokio_stream::once(request).chain(tokio_stream::pending());
-        let response = self.members.watch(self.caller.request(requests)).await?;
-        Ok(response.into_inner())
+        self.streams.watch(request, &self.caller).await
     }
 
     async fn pause(&mut self) {
-        self.stream = None;
+        self.watch = None;
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 

@@ -35,13 +35,14 @@ fn a_gateway_uses_another_member_after_a_failure() -> Result<()> {
         let mut gateway = {
             let cluster = t.cluster().await;
             let members = cluster.members().iter();
-            let endpoints: Vec<_> = members
-                .map(|member| member.client_url().to_owned())
-                .collect();
+            let endpoints = members.map(|member| format!("--endpoints={}", member.client_url()));
             let mut command = Command::new(cluster.target().binary()?);
+            // The last value of a repeated flag counts, and a list gets all of them.
             command
-                .args(["gateway", "start", "--listen-addr", &address])
-                .arg(format!("--endpoints={}", endpoints.join(",")));
+                .args(["gateway", "start", "--listen-addr=unused"])
+                .args(["--listen-addr", &address])
+                .args(["--insecure-discovery", "--insecure-discovery=false"])
+                .args(endpoints);
             Process::spawn(
                 "gateway",
                 &mut command,

@@ -1,0 +1,150 @@
+//! Checks the current member, and replaces it when another one is better.
+//!
+//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no other is faster. Does
+//! not depend on: whether clients send requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{select_all, unfold};
+use futures::{Stream, StreamExt};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use super::member::{CHECK_INTERVAL, Health, Member};
+use super::{Members, no_response};
+use crate::leader::LeaderState;
+
+/// If the current member has not responded after this time, the others are checked, too.
+const SLOW_RESPONSE_TIME: Duration = Duration::from_secs(1);
+/// Minimum time between two checks of a member.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The leader is lost if no member has had one for this time. A member waits for three election timeouts, which is as long
+/// by default.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Minimum time between two warnings about an endpoint.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The state of the checks.
+pub(super) struct Monitor {
+    members: Arc<Members>,
+    leader: LeaderState,
+    /// The time of the first response without a leader since the last one with a leader.
+    leaderless_since: Option<Instant>,
+    /// The endpoints and times of the recent warnings.
+    warnings: Vec<(String, Instant)>,
+}
+
+impl Monitor {
+    pub(super) fn new(members: Arc<Members>, leader: LeaderState) -> Self {
+        Self {
+            members,
+            leader,
+            leaderless_since: None,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Never returns.
+    pub(super) async fn run(mut self) {
+        loop {
+            let current = self.members.current();
+            current.close_spare_connections();
+            match timeout(SLOW_RESPONSE_TIME, current.check_health()).await {
+                Ok(Health::Serving) => {
+                    self.record(&current, &Health::Serving);
+                    let failure = timeout(CHECK_INTERVAL, current.wait_failure()).await;
+                    if failure.is_ok() {
+                        self.prefer_other_member(&current).await;
+                    }
+                }
+                checked => {
+                    let health = checked.unwrap_or_else(|_| Health::Unreachable(no_response()));
+                    self.record(&current, &health);
+                    self.search(&current, &health).await;
+                }
+            }
+        }
+    }
+
+    /// Switches to another member that serves, if one responds soon. A member whose disk hangs passes health checks.
+    async fn prefer_other_member(&self, current: &Member) {
+        let mut checks = check_all(self.members.others(current));
+        let found = timeout(SLOW_RESPONSE_TIME, async {
+            while let Some((member, health)) = checks.next().await {
+                if matches!(health, Health::Serving) {
+                    return self.members.switch_to(member);
+                }
+            }
+        });
+        let _ = found.await;
+        sleep(RETRY_INTERVAL).await;
+    }
+
+    /// Checks all members until one serves, or one responds while the current one does not. Switches to that one.
+    async fn search(&mut self, current: &Arc<Member>, health: &Health) {
+        let has_responded = !matches!(health, Health::Unreachable(_));
+        let mut last_response = has_responded.then(Instant::now);
+        let mut members = vec![current.clone()];
+        members.extend(self.members.others(current));
+        let mut checks = check_all(members);
+        while let Some((member, health)) = checks.next().await {
+            self.record(&member, &health);
+            let is_current = Arc::ptr_eq(&member, current);
+            let is_current_silent = last_response
+                .is_none_or(|time| time.elapsed() > RETRY_INTERVAL + SLOW_RESPONSE_TIME);
+            match health {
+                Health::Serving if is_current => break,
+                Health::NoLeader if is_current => last_response = Some(Instant::now()),
+                Health::NoLeader if !is_current_silent => {}
+                Health::Serving | Health::NoLeader => {
+                    self.members.switch_to(member);
+                    current.close_repeatable_calls();
+                    break;
+                }
+                Health::Rejecting(_) | Health::Unreachable(_) => {}
+            }
+        }
+        drop(checks);
+        sleep(RETRY_INTERVAL).await;
+    }
+
+    /// Updates the state of the leader, and logs a failure.
+    fn record(&mut self, member: &Member, health: &Health) {
+        match health {
+            Health::Serving => {
+                self.leaderless_since = None;
+                self.leader.set_lost(false);
+            }
+            Health::NoLeader => {
+                let since = self.leaderless_since.get_or_insert_with(Instant::now);
+                self.leader.set_lost(since.elapsed() >= LEADER_TIMEOUT);
+            }
+            Health::Rejecting(status) | Health::Unreachable(status) => {
+                self.warn(member.url(), status);
+            }
+        }
+    }
+
+    fn warn(&mut self, endpoint: &str, status: &Status) {
+        let warnings = &mut self.warnings;
+        warnings.retain(|(_, time)| time.elapsed() < WARNING_INTERVAL);
+        if warnings.iter().all(|(url, _)| url != endpoint) {
+            warnings.push((endpoint.to_owned(), Instant::now()));
+            let error = status.message();
+            tracing::warn!(endpoint, error, "failed to connect to a member");
+        }
+    }
+}
+
+/// Checks each member again and again, independently of the others.
+fn check_all(members: Vec<Arc<Member>>) -> impl Stream<Item = (Arc<Member>, Health)> + Unpin {
+    select_all(members.into_iter().map(|member| {
+        let checks = unfold((member, Duration::ZERO), |(member, pause)| async move {
+            sleep(pause).await;
+            let health = member.check_health().await;
+            Some(((member.clone(), health), (member, RETRY_INTERVAL)))
+        });
+        checks.boxed()
+    }))
+}

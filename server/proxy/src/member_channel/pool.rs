@@ -1,0 +1,262 @@
+//! The connections to one member for one kind of requests.
+//!
+//! Guarantees: a request does not wait for the end of another one, up to [`MAX_CONNECTIONS`] times the member's
+//! `--max-concurrent-streams`. Does not depend on: which member is chosen.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, TE};
+use http::uri::{PathAndQuery, Scheme};
+use http::{HeaderValue, Method, Uri};
+use http_body_util::{BodyExt, Full};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper::rt::Executor;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use metastore_transport::dial::{Dialer, Timeouts};
+use metastore_transport::stream::Stream;
+use parking_lot::Mutex;
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use tonic::body::Body;
+
+use super::{MemberAccess, no_response, status_of};
+use crate::caller::REQUIRE_LEADER;
+
+/// Timeout for connecting to a member, including the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A member that has not responded to a health check after this time counts as frozen.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long sent data may stay unacknowledged before the connection counts as lost.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Without pings, a watch would never notice that its connection is broken. Go uses TCP's own ones for this.
+const DEFAULT_KEEPALIVE_TIME: Duration = Duration::from_secs(30);
+const MAX_CONNECTIONS: usize = 128;
+/// h2 ends a connection if its unread small frames count for more than half of this, at 256 bytes each.
+const CONNECTION_WINDOW: u32 = 64 << 20;
+const STREAM_WINDOW: u32 = 2 << 20;
+/// With this window and this number of streams, the unread responses of all of them stay below that limit of h2.
+const OBSERVER_WINDOW: u32 = 32 << 10;
+const MAX_OBSERVERS: usize = 100;
+/// The dialer chooses the address; requests only need a valid authority.
+const AUTHORITY: &str = "members.metastore";
+
+/// The kinds of requests that do not share a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Traffic {
+    /// Requests that the proxy cannot repeat.
+    Requests,
+    /// Requests and streams that the proxy repeats at another member. They end as soon as their member fails.
+    Repeatable,
+    /// Streams of small responses, which are read at the pace of their clients.
+    Observers,
+    /// Large responses, which are read at the pace of their clients. Each has its own connection.
+    Snapshots,
+    /// Health checks, which must not wait behind large responses.
+    HealthChecks,
+}
+
+/// The connections.
+pub(super) struct Pool {
+    url: String,
+    traffic: Traffic,
+    dialer: Dialer,
+    builder: Builder<ConnectionTasks>,
+    tasks: ConnectionTasks,
+    connections: Mutex<Vec<Arc<Connection>>>,
+    /// Locked while a connection is opened.
+    connecting: Arc<AsyncMutex<()>>,
+}
+
+/// Each reference besides that of the pool is a stream.
+struct Connection {
+    sender: SendRequest<Body>,
+    max_streams: usize,
+}
+
+/// A stream of a connection. It is free again when the response is dropped.
+pub(super) struct ReservedStream(Arc<Connection>);
+
+/// Why a request has no response.
+pub(super) enum SendError {
+    /// The connection was closed before.
+    NotSent(Box<http::Request<Body>>),
+    /// The member may have received the request.
+    Failed(Status),
+}
+
+/// Runs the tasks of the connections until the token is cancelled.
+#[derive(Clone, Default)]
+struct ConnectionTasks(CancellationToken);
+
+impl Pool {
+    pub(super) fn new(url: &str, access: &MemberAccess, traffic: Traffic) -> Arc<Self> {
+        let timeouts = Timeouts {
+            connect: CONNECT_TIMEOUT,
+            write: WRITE_TIMEOUT,
+        };
+        let stream_window = match traffic {
+            Traffic::Observers => OBSERVER_WINDOW,
+            _ => STREAM_WINDOW,
+        };
+        let tasks = ConnectionTasks::default();
+        let mut builder = Builder::new(tasks.clone());
+        builder
+            .timer(TokioTimer::new())
+            .keep_alive_interval(access.keepalive_time.unwrap_or(DEFAULT_KEEPALIVE_TIME))
+            .keep_alive_timeout(access.keepalive_timeout)
+            .keep_alive_while_idle(access.pings_while_idle)
+            .initial_stream_window_size(stream_window)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            // A late response to a call that its client has cancelled counts as such an error.
+            .max_local_error_reset_streams(None);
+        Arc::new(Self {
+            url: url.to_owned(),
+            traffic,
+            dialer: Dialer::new(access.tls.clone(), None, timeouts),
+            builder,
+            tasks,
+            connections: Mutex::default(),
+            connecting: Arc::default(),
+        })
+    }
+
+    /// Reserves a stream. Opens another connection if all have as many as the member allows.
+    ///
+    /// # Errors
+    /// The member is unreachable, or does not respond.
+    pub(super) async fn reserve(self: &Arc<Self>) -> Result<ReservedStream, Status> {
+        if let Some(stream) = self.reserve_existing() {
+            return Ok(stream);
+        }
+        let connecting = self.connecting.clone().lock_owned().await;
+        if let Some(stream) = self.reserve_existing() {
+            return Ok(stream);
+        }
+        // If this request is cancelled, the next one uses the connection.
+        let pool = self.clone();
+        let connected = tokio::spawn(async move {
+            let _connecting = connecting;
+            let connection = timeout(RESPONSE_TIMEOUT, pool.connect()).await;
+            let connection = Arc::new(connection.map_err(|_| no_response())??);
+            pool.connections.lock().push(connection.clone());
+            Ok(ReservedStream(connection))
+        });
+        connected.await.map_err(|error| status_of(&error))?
+    }
+
+    fn reserve_existing(&self) -> Option<ReservedStream> {
+        let mut connections = self.connections.lock();
+        connections.retain(|connection| !connection.sender.is_closed());
+        let has_space =
+            |connection: &&Arc<Connection>| streams(connection) < connection.max_streams;
+        let mut chosen = connections.iter().find(has_space);
+        if chosen.is_none() && connections.len() >= MAX_CONNECTIONS {
+            // The request waits in this connection until one of its streams ends.
+            chosen = connections
+                .iter()
+                .min_by_key(|connection| streams(connection));
+        }
+        chosen.cloned().map(ReservedStream)
+    }
+
+    async fn connect(&self) -> Result<Connection, Status> {
+        let stream = self.dial().await.map_err(|error| status_of(&error))?;
+        let handshake = self.builder.handshake(TokioIo::new(stream)).await;
+        let (mut sender, mut connection) = handshake.map_err(|error| status_of(&error))?;
+        // The kernel also accepts connections for a frozen process. The member's settings precede its first response.
+        let response = tokio::select! {
+            response = sender.send_request(health_check()) => response,
+            _ = &mut connection => return Err(Status::unavailable("connection closed")),
+        };
+        response.map_err(|error| status_of(&error))?;
+        let max_streams = match self.traffic {
+            Traffic::Observers => MAX_OBSERVERS,
+            Traffic::Snapshots => 1,
+            _ => usize::MAX,
+        };
+        let max_streams = max_streams.min(connection.current_max_send_streams());
+        self.tasks.execute(connection);
+        Ok(Connection {
+            sender,
+            max_streams,
+        })
+    }
+
+    /// Opens a connection that does not belong to the pool.
+    pub(super) async fn dial(&self) -> io::Result<Stream> {
+        self.dialer.connect(&self.url).await
+    }
+
+    /// Closes the connections without streams, except for the first one.
+    pub(super) fn shrink(&self) {
+        let mut is_first = true;
+        let mut connections = self.connections.lock();
+        connections.retain(|connection| std::mem::take(&mut is_first) || streams(connection) > 0);
+    }
+
+    pub(super) fn has_streams(&self) -> bool {
+        let connections = self.connections.lock();
+        connections.iter().any(|connection| streams(connection) > 0)
+    }
+
+    /// Closes all connections for good. Their calls fail.
+    pub(super) fn close(&self) {
+        self.tasks.0.cancel();
+    }
+}
+
+fn streams(connection: &Arc<Connection>) -> usize {
+    Arc::strong_count(connection) - 1
+}
+
+impl ReservedStream {
+    /// Sends a request, and returns the response as soon as its headers have arrived.
+    pub(super) async fn send(
+        self,
+        mut request: http::Request<Body>,
+    ) -> Result<http::Response<Body>, SendError> {
+        let path = request.uri().path_and_query().cloned();
+        *request.uri_mut() = member_uri(path.unwrap_or_else(|| PathAndQuery::from_static("/")));
+        let sent = self.0.sender.clone().try_send_request(request).await;
+        let response = sent.map_err(|mut error| match error.take_message() {
+            Some(request) => SendError::NotSent(Box::new(request)),
+            None => SendError::Failed(status_of(error.error())),
+        })?;
+        Ok(response.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                let _reserved = &self;
+                frame
+            }))
+        }))
+    }
+}
+
+impl<F: Future<Output: Send> + Send + 'static> Executor<F> for ConnectionTasks {
+    fn execute(&self, task: F) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
+fn member_uri(path: PathAndQuery) -> Uri {
+    let uri = Uri::builder().scheme(Scheme::HTTP).authority(AUTHORITY);
+    uri.path_and_query(path).build().expect("valid parts")
+}
+
+/// Returns a request that needs no permission, and that a member without a leader rejects. Pings cannot replace it: etcd
+/// disconnects a client that sends more than one in five seconds.
+pub(super) fn health_check() -> http::Request<Body> {
+    let empty_message = Bytes::from_static(&[0; 5]);
+    let mut request = http::Request::new(Body::new(Full::new(empty_message)));
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = member_uri(PathAndQuery::from_static("/grpc.health.v1.Health/Check"));
+    let headers = request.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert(TE, HeaderValue::from_static("trailers"));
+    headers.insert(REQUIRE_LEADER, HeaderValue::from_static("true"));
+    request
+}
