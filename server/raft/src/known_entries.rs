@@ -16,7 +16,7 @@ pub(crate) fn omit_known(
     control: FrameClient,
 ) -> impl Stream<Item = AppendRequest> + Send + Unpin {
     let shortened = async move {
-        let (mut first, rest) = requests.into_future().await;
+        let (mut first, rest) = requests.fuse().into_future().await;
         if let Some(first) = &mut first {
             shorten(first, &control).await;
         }

@@ -84,7 +84,7 @@ impl StateMachineAdapter {
                 let outcomes = self.machine.apply(position, batch, has_waiter);
                 let outcomes = outcomes.map_err(io::Error::other)?;
                 let took = since.elapsed();
-                if took > self.slow_apply {
+                if took > self.slow_apply && batch.commands.len() > 1 {
                     warn_slow_apply(took, self.slow_apply, position, batch);
                 }
                 if has_waiter {
@@ -137,7 +137,7 @@ impl StateMachineAdapter {
     }
 }
 
-/// etcd warns about each request (`WarnOfExpensiveRequest`), but an entry here contains many.
+/// An entry with many commands can be slow, although none of them gets its own warning.
 #[cold]
 fn warn_slow_apply(took: Duration, expected: Duration, position: LogPosition, entry: &Entry) {
     tracing::warn!(

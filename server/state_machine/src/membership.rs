@@ -18,6 +18,7 @@ pub struct Members {
     pub(crate) by_id: BTreeMap<u64, Member>,
     pub(crate) removed: BTreeSet<u64>,
     pub(crate) cluster_id: u64,
+    pub(crate) origin: u64,
     pub(crate) cluster_version: Option<String>,
     pub(crate) downgrade_target: Option<String>,
 }
@@ -36,6 +37,11 @@ impl Members {
     /// Returns whether there are no members yet.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
+    }
+
+    /// Returns the checksum of the restored data with which the cluster began; 0 if it began otherwise.
+    pub fn origin(&self) -> u64 {
+        self.origin
     }
 
     /// Returns the member with this id.

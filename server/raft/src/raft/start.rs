@@ -91,11 +91,8 @@ impl RaftNode {
         let times = GroupOptions::new(options.heartbeat, options.election);
         let network = NetworkFactory::new(peers.clone(), shared.clone(), times);
         let origin_check = OriginCheck::new(&log, options.identity.has_published(id));
-        let raft = (
-            start_raft(&options, times, network, &log, adapter).await?,
-            log.clone(),
-        );
-        let states = (shared.clone(), visible);
+        let raft = start_raft(&options, times, network, &log, adapter).await?;
+        let (raft, states) = ((raft, log.clone()), (shared.clone(), visible));
         let group = Group::new(raft, origin_check, peers, states, disk_space.clone(), times);
         let group = Arc::new(group);
         runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
