@@ -158,9 +158,10 @@ conformance-all:
 cluster:
 	@tests/cluster/run.sh
 
+FAULTS ?= --faults
 ## simulate: run the optimised simulation under ten seeds; SEEDS="--seed 7 --story" repeats one and describes what happened
 simulate:
-	@$(CARGO) run --quiet --profile simulation --package metastore-simulation --locked -- --faults $(SEEDS)
+	@$(CARGO) run --quiet --profile simulation --package metastore-simulation --locked -- $(FAULTS) $(SEEDS)
 
 ## apiserver: test kube-apiserver 1.34 and 1.37 on MetaStore
 apiserver:

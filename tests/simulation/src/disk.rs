@@ -20,7 +20,7 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rustix::io::Errno;
 
-use crate::trace;
+use crate::{clock, trace};
 pub(crate) use files::FileChange;
 use files::Files;
 
@@ -47,6 +47,8 @@ pub(crate) struct DiskFaults {
     pub(crate) is_full: bool,
     /// The maximum additional time of a sync.
     pub(crate) sync_delay: Duration,
+    /// The minimum time of a sync.
+    pub(crate) min_sync_time: Duration,
     /// The disk fails after so many more names were created, changed or removed, or directories were synced. With zero, all
     /// changes and syncs fail.
     pub(crate) steps_until_failure: Option<u64>,
@@ -147,6 +149,12 @@ pub(crate) fn sync(file: BorrowedFd<'_>) -> io::Result<()> {
     // Only threads can wait. A task that syncs a file blocks its runtime, so nothing else happens meanwhile.
     if generator::is_generator() {
         let (lock, never) = (Mutex::new(()), Condvar::new());
+        // The disk works while its process waits for the processor.
+        let earliest_end = clock::now() + faults.min_sync_time;
+        while clock::now() < earliest_end {
+            never.wait_for(&mut lock.lock(), MAX_SYNC_TIME);
+            check_works()?;
+        }
         let mut remaining = sync_time(faults.sync_delay);
         while !remaining.is_zero() {
             let time = remaining.min(MAX_SYNC_TIME);

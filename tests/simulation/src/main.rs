@@ -8,6 +8,7 @@ mod checks;
 mod clients;
 mod clock;
 mod cluster;
+mod conditions;
 mod disk;
 mod faults;
 mod member;
@@ -34,6 +35,7 @@ use clap::Parser;
 use tracing::Level;
 
 use clients::ClientKind;
+use conditions::Condition;
 use faults::Fault;
 use seeds::Seeds;
 use simulation::{Bug, Plan, Summary, simulate};
@@ -75,6 +77,10 @@ struct Arguments {
     /// Adds only these faults, separated by commas: kind:member:value@begin..end, with times in milliseconds
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = Fault::parse, requires = "seed")]
     fault_list: Option<Vec<Fault>>,
+    /// Adds conditions that last, separated by commas: round-trip:MS, sync:MS, bandwidth:KB_PER_SECOND, throttle:MS. The
+    /// cluster must keep its leader and execute every request
+    #[arg(long, value_delimiter = ',', value_parser = Condition::parse, conflicts_with_all = ["faults", "fault_list", "bug"])]
+    conditions: Vec<Condition>,
     /// Begins with clients and faults when the members start, instead of when all serve clients
     #[arg(long)]
     from_first_start: bool,
@@ -124,6 +130,7 @@ impl Arguments {
             seconds: self.seconds,
             clients: clients.unwrap_or_else(|| clients::select(seed)),
             faults,
+            conditions: self.conditions.clone(),
             from_first_start: self.from_first_start
                 || (are_generated && faults::is_from_first_start(seed)),
             bug: self.bug,
@@ -216,6 +223,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         time: Duration::from_secs(trial.seconds),
         clients: trial.clients.leak(),
         faults: trial.faults.leak(),
+        conditions: trial.conditions.leak(),
         from_first_start: trial.from_first_start,
         bug: trial.bug,
     };

@@ -240,6 +240,7 @@ fn options(
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],
+        peer_urls: vec![peer_url(address)],
         joins: config.joins,
         force_new: false,
         member_rules: MemberRules {

@@ -16,6 +16,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
+use crate::clients::CLIENTS;
 use crate::clock;
 use crate::story::Tap;
 use pipe::Pipe;
@@ -49,6 +50,10 @@ struct NetworkState {
     cuts: Vec<(Address, Address)>,
     /// The maximum additional delay of the messages from and to a process.
     delays: BTreeMap<Address, Duration>,
+    /// The additional time of each message between members.
+    distance: Duration,
+    /// The bytes that a connection between members carries in a second, if they are limited.
+    bandwidth: Option<u32>,
     /// Processes whose connections are reset.
     resets: BTreeSet<Address>,
     /// Processes that send nothing, not even the end of their connections.
@@ -63,6 +68,8 @@ impl Network {
             ports: BTreeMap::new(),
             cuts: Vec::new(),
             delays: BTreeMap::new(),
+            distance: Duration::ZERO,
+            bandwidth: None,
             resets: BTreeSet::new(),
             unresponsive: BTreeSet::new(),
             pipes: Vec::new(),
@@ -90,7 +97,12 @@ impl Network {
     pub(crate) async fn connect(&self, from: Address, url: &str) -> io::Result<Stream> {
         loop {
             let opened = self.try_connect(from, url);
-            sleep(MIN_DELAY * 2).await;
+            let distance = if from == CLIENTS {
+                Duration::ZERO
+            } else {
+                self.0.lock().distance
+            };
+            sleep((MIN_DELAY + distance) * 2).await;
             if let Some(opened) = opened {
                 return opened;
             }
@@ -142,6 +154,23 @@ impl Network {
             Some(delay) => delays.insert(address, delay),
             None => delays.remove(&address),
         };
+    }
+
+    /// Sets the additional time of each message between members.
+    pub(crate) fn set_distance(&self, distance: Duration) {
+        self.0.lock().distance = distance;
+    }
+
+    /// Limits the bytes that each connection between members carries in a second.
+    pub(crate) fn set_bandwidth(&self, bytes: u32) {
+        self.0.lock().bandwidth = Some(bytes);
+    }
+
+    fn bandwidth(&self, from: Address, to: Address) -> Option<u32> {
+        self.0
+            .lock()
+            .bandwidth
+            .filter(|_| from != CLIENTS && to != CLIENTS)
     }
 
     /// Sets whether the connections of a process are reset.
@@ -205,6 +234,9 @@ impl Network {
         }
         if let Some(longest) = delays.into_iter().flatten().max() {
             delay += random.random_range(Duration::ZERO..longest);
+        }
+        if from != CLIENTS && to != CLIENTS {
+            delay += state.distance;
         }
         drop(state);
         clock::now() + delay

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use crate::checks::Conditions;
 use crate::clients::{CLIENTS, ClientKind, Clients, probe};
 use crate::cluster::Cluster;
+use crate::conditions::{self, Condition};
 use crate::faults::{Fault, Faults};
 use crate::member::{ELECTION, Member};
 use crate::trace;
@@ -39,6 +40,8 @@ pub(crate) struct Plan {
     pub(crate) time: Duration,
     pub(crate) clients: &'static [ClientKind],
     pub(crate) faults: &'static [Fault],
+    /// With these, other requests and checks replace the clients and the faults.
+    pub(crate) conditions: &'static [Condition],
     /// Whether clients and faults begin before the members have formed a cluster.
     pub(crate) from_first_start: bool,
     pub(crate) bug: Option<Bug>,
@@ -58,6 +61,9 @@ pub(crate) struct Summary {
 
 /// Runs a simulation on the calling thread, which must be new.
 pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
+    if !plan.conditions.is_empty() {
+        return conditions::simulate(plan);
+    }
     let mut cluster = Cluster::start(plan.seed, plan.members)?;
     if !plan.from_first_start {
         cluster.wait_ready(RECOVERY_LIMIT)?;
@@ -130,7 +136,7 @@ fn wait_served(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Waits until all members have applied the same writes, and compares their data. Returns the revision.
-fn check_equal_data(cluster: &mut Cluster) -> Result<i64> {
+pub(crate) fn check_equal_data(cluster: &mut Cluster) -> Result<i64> {
     let members = cluster.members();
     let nodes: Vec<_> = members.iter().filter_map(Member::node).collect();
     let position = |node: &Node| (node.store().revision(), node.store().compact_revision());

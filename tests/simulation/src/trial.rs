@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use clap::ValueEnum;
 
 use crate::clients::ClientKind;
+use crate::conditions::Condition;
 use crate::faults::Fault;
 use crate::simulation::Bug;
 
@@ -21,6 +22,7 @@ pub(crate) struct Trial {
     /// At least one kind.
     pub(crate) clients: Vec<ClientKind>,
     pub(crate) faults: Vec<Fault>,
+    pub(crate) conditions: Vec<Condition>,
     pub(crate) from_first_start: bool,
     pub(crate) bug: Option<Bug>,
 }
@@ -39,6 +41,8 @@ impl Trial {
             let faults: Vec<String> = self.faults.iter().map(ToString::to_string).collect();
             arguments.push(format!("--fault-list={}", faults.join(",")));
         }
+        let conditions = self.conditions.iter();
+        arguments.extend(conditions.map(|condition| format!("--conditions={condition}")));
         if self.from_first_start {
             arguments.push("--from-first-start".to_owned());
         }

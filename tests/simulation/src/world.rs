@@ -22,12 +22,17 @@ const NAMES: [&str; 11] = [
     "member8", "member9", "member10",
 ];
 
+/// How long a throttled process runs at a time.
+const TIME_SLICE: Duration = Duration::from_millis(20);
+
 /// All processes. The first one runs the clients.
 pub(crate) struct World {
     pub(crate) network: Network,
     processes: Vec<Process>,
     begin: Instant,
     elapsed: Duration,
+    /// How long each member waits for the processor after each [`TIME_SLICE`].
+    throttle: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -50,6 +55,7 @@ impl World {
             processes: (0..=members).map(|_| Process::default()).collect(),
             begin: Instant::now(),
             elapsed: Duration::ZERO,
+            throttle: None,
         };
         for address in 1..=members {
             world.replace_disk(address)?;
@@ -76,6 +82,9 @@ impl World {
     /// Ends a process as `kill -9` does: its connections are closed, and its files stay. After a power failure, its
     /// connections stay open until the process starts again, and its files lose what was not synced.
     pub(crate) fn kill(&mut self, address: Address, has_power_failure: bool) -> Result<()> {
+        if self.throttle.is_some() {
+            self.resume(address, false);
+        }
         let process = &mut self.processes[address];
         let Some(runtime) = process.runtime.take() else {
             return Ok(());
@@ -119,6 +128,24 @@ impl World {
             trace::set_process(trace::NO_PROCESS);
         }
         self.network.wake_readers();
+    }
+
+    /// Lets each member wait so long for the processor after each [`TIME_SLICE`].
+    pub(crate) fn set_throttle(&mut self, pause: Duration) {
+        self.throttle = Some(pause);
+    }
+
+    /// Stops and resumes the members, whose time slices are spread over the period.
+    fn throttle_members(&mut self, pause: Duration) {
+        let (period, count) = ((pause + TIME_SLICE).as_micros(), self.processes.len());
+        for address in 1..count {
+            let offset = period * address as u128 / count as u128;
+            if (self.elapsed.as_micros() + offset) % period < TIME_SLICE.as_micros() {
+                self.resume(address, false);
+            } else if self.is_running(address) {
+                self.stop(address);
+            }
+        }
     }
 
     /// Returns whether a process was started, and neither killed nor stopped.
@@ -197,6 +224,9 @@ impl World {
     }
 
     fn run_turn(&mut self) {
+        if let Some(pause) = self.throttle {
+            self.throttle_members(pause);
+        }
         self.elapsed += MIN_DELAY;
         for (process, name) in self.processes.iter().zip(NAMES) {
             let is_stopped = process.stopped_since.is_some();

@@ -19,6 +19,9 @@ use crate::{clock, trace};
 /// A writer waits while more bytes are on their way.
 const MAX_BYTES: usize = 1 << 20;
 
+/// With limited bandwidth, longer messages arrive in parts.
+const MAX_PART_BYTES: usize = 4 << 10;
+
 /// The messages from one process to another on a connection.
 pub(super) struct Pipe {
     network: Network,
@@ -86,6 +89,8 @@ impl Pipe {
         trace::record(bytes);
         let is_reset = self.network.is_reset(self.from, self.to);
         let arrival = self.network.arrival(self.from, self.to);
+        let bandwidth = self.network.bandwidth(self.from, self.to);
+        let transfer_time = bandwidth.map(|rate| Duration::from_secs(bytes.len() as u64) / rate);
         let mut state = self.state.lock();
         if state.is_ended || state.reset_at.is_some() {
             return;
@@ -103,7 +108,8 @@ impl Pipe {
         let arrival = state
             .messages
             .back()
-            .map_or(arrival, |(last, _)| arrival.max(*last));
+            .map_or(arrival, |(last, _)| arrival.max(*last))
+            + transfer_time.unwrap_or_default();
         state
             .messages
             .push_back((arrival, Bytes::copy_from_slice(bytes)));
@@ -126,6 +132,12 @@ impl Pipe {
             return Poll::Pending;
         }
         drop(state);
+        let is_limited = self.network.bandwidth(self.from, self.to).is_some();
+        let bytes = if is_limited {
+            &bytes[..bytes.len().min(MAX_PART_BYTES)]
+        } else {
+            bytes
+        };
         if !bytes.is_empty() {
             self.send(bytes);
         }

@@ -1,0 +1,44 @@
+//! Clusters elect a leader, keep it and serve under conditions that etcd survives with its default flags.
+
+use std::process::Command;
+
+/// Simulates three and five members. The leader of the first is killed, and that of the second loses its power.
+fn endures(conditions: &str) {
+    for (seed, members) in [(1, 3), (2, 5)] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_metastore-simulation"));
+        command.args([format!("--seed={seed}"), format!("--members={members}")]);
+        let ended = command
+            .args(["--seconds=30", "--conditions", conditions])
+            .output();
+        let ended = ended.expect("started");
+        let error = String::from_utf8_lossy(&ended.stderr);
+        assert!(ended.status.success(), "{conditions}: {error}");
+    }
+}
+
+#[test]
+fn distance() {
+    endures("round-trip:120");
+    endures("round-trip:700");
+}
+
+#[test]
+fn slow_disks() {
+    endures("sync:600");
+    endures("sync:1300");
+}
+
+#[test]
+fn little_bandwidth() {
+    endures("bandwidth:100");
+}
+
+#[test]
+fn few_processor_cycles() {
+    endures("throttle:300");
+}
+
+#[test]
+fn all_together() {
+    endures("round-trip:200,sync:400,bandwidth:200,throttle:100");
+}
