@@ -15,6 +15,7 @@ mod files;
 pub mod fuzzing;
 #[cfg(test)]
 mod handshake_tests;
+mod hostname;
 mod names;
 mod options;
 mod path;

@@ -2,30 +2,39 @@
 //! `client/pkg/transport/listener.go`.
 
 use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::Resumption;
 use rustls::sign::SingleCertAndKey;
+use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::error::{Error, with_handshake_text};
-use super::files;
-use super::names::{self, AllowedNames};
+use super::names::AllowedNames;
 use super::options::TlsOptions;
 use super::server::{client_files, display_path, provider};
 use super::verify::{ChainRules, NoCertificateVerification, ServerVerifier};
+use super::{files, hostname};
 use crate::reload::ReloadedFiles;
 
 /// TLS for connections to other members. A clone is another handle.
 #[derive(Clone)]
 pub struct PeerClientTls {
-    config: Arc<ReloadedFiles<Arc<ClientConfig>, Error>>,
+    loaded: Arc<ReloadedFiles<Loaded, Error>>,
     server_name: Option<String>,
+}
+
+/// The result of reading the files.
+struct Loaded {
+    /// Offers `h2`.
+    config: ClientConfig,
+    /// The verifier of `config`; `None` if it accepts any certificate.
+    verifier: Option<Arc<ServerVerifier>>,
 }
 
 impl PeerClientTls {
@@ -46,10 +55,10 @@ impl PeerClientTls {
             let pair = pair
                 .as_ref()
                 .map(|(cert, key)| (cert.as_path(), key.as_path()));
-            client_config(&options, pair).map(Arc::new)
+            load_files(&options, pair)
         };
         Ok(Self {
-            config: Arc::new(ReloadedFiles::new(
+            loaded: Arc::new(ReloadedFiles::new(
                 "peer client TLS",
                 paths,
                 Box::new(load),
@@ -58,31 +67,41 @@ impl PeerClientTls {
         })
     }
 
-    /// Returns the configuration for a new handshake. It offers `h2`.
-    pub fn config(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.config.current())
-    }
-
     /// Performs the handshake with the member at `host` over an open connection. A server name in the options replaces
     /// `host`.
     ///
     /// # Errors
-    /// `host` is not a valid name, or the member's certificate is rejected.
+    /// The member's certificate is rejected.
     pub async fn connect<S>(&self, host: &str, socket: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let host = self.server_name.as_deref().unwrap_or(host);
-        let name = names::server_name(host).ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::InvalidInput,
-                format!("{host:?} is no host name"),
-            )
-        })?;
-        TlsConnector::from(self.config())
+        let name = hostname::address(host).map(ServerName::from);
+        let name = name.or_else(|| ServerName::try_from(host.to_owned()).ok());
+        // The handshake with an address contains no name.
+        let name = name.unwrap_or_else(|| IpAddr::from(Ipv4Addr::UNSPECIFIED).into());
+        TlsConnector::from(self.config_for(host))
             .connect(name, socket)
             .await
             .map_err(with_handshake_text)
+    }
+
+    /// Returns a configuration that verifies `host` as it is written. rustls removes a dot at its end, and rejects names
+    /// that Go accepts, such as `etcd.1`.
+    fn config_for(&self, host: &str) -> Arc<ClientConfig> {
+        let loaded = self.loaded.current();
+        let mut config = loaded.config.clone();
+        if let Some(verifier) = &loaded.verifier {
+            let verifier = ServerVerifier {
+                host: Some(host.to_owned()),
+                ..ServerVerifier::clone(verifier)
+            };
+            config
+                .dangerous()
+                .set_certificate_verifier(Arc::new(verifier));
+        }
+        Arc::new(config)
     }
 }
 
@@ -106,42 +125,32 @@ fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, E
         .or(server_pair))
 }
 
-fn client_config(
-    options: &TlsOptions,
-    pair: Option<(&Path, &Path)>,
-) -> Result<ClientConfig, Error> {
+fn load_files(options: &TlsOptions, pair: Option<(&Path, &Path)>) -> Result<Loaded, Error> {
     let (provider, versions) = provider(options)?;
     let identity = pair
         .map(|(cert, key)| files::read_key_pair(cert, key, &provider))
         .transpose()?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)?;
-    let builder = if options.is_self_signed() || options.trusts_anybody {
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(NoCertificateVerification { provider }))
+    let verifier = if options.is_self_signed() || options.trusts_anybody {
+        None
     } else {
         let trusted = files::read_ca_certificates(options.trusted_ca_file.as_deref())?;
-        let chain_rules = ChainRules {
-            trusted: trusted.certificates,
-            algorithms: provider.signature_verification_algorithms,
-        };
-        let chain: Option<Arc<dyn ServerCertVerifier>> = match trusted.anchors.is_empty() {
-            true => None,
-            false => {
-                let builder =
-                    WebPkiServerVerifier::builder_with_provider(trusted.anchors, provider);
-                Some(builder.build()?)
-            }
-        };
-        let verifier = ServerVerifier {
-            chain,
-            chain_rules,
+        Some(Arc::new(ServerVerifier {
+            anchors: trusted.anchors,
+            host: None,
+            chain_rules: ChainRules {
+                trusted: trusted.certificates,
+                algorithms: provider.signature_verification_algorithms,
+            },
             rule: AllowedNames::from_options(options)?,
-        };
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
+        }))
+    };
+    let builder = builder.dangerous();
+    let builder = match verifier.clone() {
+        Some(verifier) => builder.with_custom_certificate_verifier(verifier),
+        None => builder
+            .with_custom_certificate_verifier(Arc::new(NoCertificateVerification { provider })),
     };
     let mut config = match identity {
         Some(identity) => {
@@ -151,5 +160,5 @@ fn client_config(
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = Resumption::disabled();
-    Ok(config)
+    Ok(Loaded { config, verifier })
 }

@@ -81,6 +81,8 @@ pub(super) enum CertificateRejection {
     NotAllowed,
     #[error("transport: certificate serial {0} revoked")]
     Revoked(String),
+    #[error("x509: {0}")]
+    Hostname(String),
     #[error("certificate cannot be read: {0}")]
     Unreadable(String),
     #[error("x509: invalid signature: parent certificate cannot sign this kind of certificate")]

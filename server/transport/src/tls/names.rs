@@ -1,21 +1,19 @@
 //! Restricts the names in accepted certificates: `--*-cert-allowed-cn` and `--*-cert-allowed-hostname`; follows
 //! `baseConfig` in `client/pkg/transport/listener.go`.
 
-use rustls::client::verify_server_name;
-use rustls::server::ParsedCertificate;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 
 use super::error::{CertificateRejection, Error};
-use super::files;
 use super::options::TlsOptions;
+use super::{files, hostname};
 
 /// The allowed names of a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AllowedNames {
     Any,
     CommonNames(Vec<String>),
-    Hostnames(Vec<ServerName<'static>>),
+    Hostnames(Vec<String>),
 }
 
 impl AllowedNames {
@@ -24,13 +22,7 @@ impl AllowedNames {
         match (cns.is_empty(), hostnames.is_empty()) {
             (true, true) => Ok(Self::Any),
             (false, true) => Ok(Self::CommonNames(cns.clone())),
-            // An invalid host name matches no certificate.
-            (true, false) => Ok(Self::Hostnames(
-                hostnames
-                    .iter()
-                    .filter_map(|name| server_name(name))
-                    .collect(),
-            )),
+            (true, false) => Ok(Self::Hostnames(hostnames.clone())),
             (false, false) => Err(Error::ConflictingNameRules {
                 cns: cns.clone(),
                 hostnames: hostnames.clone(),
@@ -49,7 +41,9 @@ impl AllowedNames {
                 let name = name_in(&files::parse(certificate)?);
                 names.contains(&name.unwrap_or_default())
             }
-            Self::Hostnames(names) => is_valid_for(certificate, names)?,
+            Self::Hostnames(names) => names
+                .iter()
+                .any(|name| hostname::verify(certificate, name).is_ok()),
         };
         if allowed {
             Ok(())
@@ -69,25 +63,4 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
 fn name_in(parsed: &X509Certificate<'_>) -> Option<String> {
     let name = parsed.subject().iter_common_name().last()?;
     name.as_str().ok().map(str::to_owned)
-}
-
-/// Parses a host name or an address, which may be in brackets.
-pub(super) fn server_name(text: &str) -> Option<ServerName<'static>> {
-    let text = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-        .unwrap_or(text);
-    ServerName::try_from(text.to_owned()).ok()
-}
-
-/// Returns whether the certificate is valid for one of the names, as a server's must be.
-pub(super) fn is_valid_for(
-    certificate: &CertificateDer<'_>,
-    names: &[ServerName<'_>],
-) -> Result<bool, CertificateRejection> {
-    let parsed = ParsedCertificate::try_from(certificate)
-        .map_err(|error| CertificateRejection::Unreadable(error.to_string()))?;
-    Ok(names
-        .iter()
-        .any(|name| verify_server_name(&parsed, name).is_ok()))
 }

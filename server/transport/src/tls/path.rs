@@ -29,7 +29,7 @@ pub(super) enum Usage {
 }
 
 /// A trusted certificate with its encoded subject, by which issuers are found.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct TrustedCertificate {
     subject: Vec<u8>,
     certificate: CertificateDer<'static>,

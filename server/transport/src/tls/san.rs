@@ -21,8 +21,8 @@ pub(super) struct Mismatch {
 /// The addresses and host names of a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Names {
-    addresses: Vec<IpAddr>,
-    hosts: Vec<String>,
+    pub(super) addresses: Vec<IpAddr>,
+    pub(super) hosts: Vec<String>,
 }
 
 /// Accepts a certificate without names, one with the address, and one with a host name that resolves to it.

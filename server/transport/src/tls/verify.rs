@@ -3,16 +3,20 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::alert::with_alert;
 use super::error;
 use super::files::RevocationList;
+use super::hostname;
 use super::names::AllowedNames;
 use super::path::{PathRules, TrustedCertificate, Usage};
 use super::signature::{self, webpki_error};
@@ -23,7 +27,7 @@ pub(super) type ReloadedRevocations = Arc<ReloadedFiles<RevocationList, error::E
 
 /// Combines webpki's verdict on a chain with Go's rules. A chain must pass both. There are two exceptions, in which Go's
 /// rules alone decide: the certificate itself is trusted, or webpki does not support certificates of its form.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ChainRules {
     pub(super) trusted: Vec<TrustedCertificate>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
@@ -148,10 +152,11 @@ impl ClientCertVerifier for ClientVerifier {
 }
 
 /// Verifies the server of an outgoing connection: chain and host, then names.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ServerVerifier {
-    /// None without any CA, because webpki requires one.
-    pub(super) chain: Option<Arc<dyn ServerCertVerifier>>,
+    pub(super) anchors: Arc<RootCertStore>,
+    /// Replaces the name of the handshake.
+    pub(super) host: Option<String>,
     pub(super) chain_rules: ChainRules,
     pub(super) rule: AllowedNames,
 }
@@ -162,21 +167,22 @@ impl ServerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let by_webpki = match &self.chain {
-            Some(chain) => chain
-                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-                .map(|_| ()),
-            None => Err(CertificateError::UnknownIssuer.into()),
-        };
+        let by_webpki = ParsedCertificate::try_from(end_entity).and_then(|parsed| {
+            let algorithms = self.chain_rules.algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &self.anchors,
+                intermediates,
+                now,
+                algorithms,
+            )
+        });
         self.chain_rules
             .check(by_webpki, end_entity, intermediates, Usage::Server, now)?;
-        // webpki checks the name only if it accepts the chain. A certificate that it cannot parse has no names.
-        let parsed = ParsedCertificate::try_from(end_entity)
-            .map_err(|_| CertificateError::NotValidForName)?;
-        verify_server_name(&parsed, server_name)?;
+        let name = server_name.to_str();
+        hostname::verify(end_entity, self.host.as_deref().unwrap_or(&name))?;
         self.rule.check(end_entity)?;
         Ok(())
     }
@@ -188,10 +194,10 @@ impl ServerCertVerifier for ServerVerifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.check(end_entity, intermediates, server_name, ocsp_response, now)
+        self.check(end_entity, intermediates, server_name, now)
             .map_err(|error| with_alert(error, Usage::Server))?;
         Ok(ServerCertVerified::assertion())
     }

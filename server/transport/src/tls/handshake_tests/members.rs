@@ -17,9 +17,9 @@ async fn members_authenticate_with_the_same_files() {
     let error = join(&server, &dialer, "elsewhere.example")
         .await
         .expect_err("an error");
-    assert!(
-        error.contains("not valid for name \"elsewhere.example\""),
-        "{error}"
+    assert_eq!(
+        error,
+        "tls: failed to verify certificate: x509: certificate is valid for localhost, not elsewhere.example"
     );
     // The rule applies to outgoing connections as well.
     let strict = TlsOptions {
@@ -31,6 +31,59 @@ async fn members_authenticate_with_the_same_files() {
         join(&server, &strict, "localhost").await,
         Err("client certificate authentication failed".to_owned())
     );
+}
+
+/// A name in a certificate, a host, and whether Go's `VerifyHostname` accepts the pair.
+const HOSTS: &[(&str, &str, bool)] = &[
+    ("*.etcd", "etcd-0.etcd", true),
+    ("*.etcd", "etcd", false),
+    ("*.etcd", "a.b.etcd", false),
+    ("*.etcd", ".etcd", false),
+    ("*.etcd", "-a.etcd", false),
+    ("*.etcd", "*.etcd", true),
+    ("*.Etcd", "A.eTCD.", true),
+    ("*", "etcd", false),
+    ("etcd-*.svc", "etcd-0.svc", false),
+    ("a.*.svc", "a.b.svc", false),
+    ("*.*.svc", "a.b.svc", false),
+    ("etcd", "ETCD.", true),
+    ("etcd", "etcd..", false),
+    ("etcd.", "etcd", false),
+    ("etcd.", "etcd.", true),
+    ("*.etcd.", "a.etcd.", false),
+    (".", ".", false),
+    ("my_etcd", "my_etcd", true),
+    ("*.etcd-", "a-.etcd-", true),
+    ("etcd.1", "etcd.1", true),
+    ("etcd.1", "etcd.2", false),
+    ("0.0.0.0", "etcd.1", false),
+    ("a+b", "A+B", true),
+    ("a+b", "a+b.", false),
+    ("*.0.0.1", "127.0.0.1", false),
+    ("127.0.0.1", "::ffff:127.0.0.1", true),
+    ("::ffff:127.0.0.1", "127.0.0.1", true),
+    ("::1", "[::1]", true),
+    ("::1", "127.0.0.1", false),
+    // The common name does not count.
+    ("etcd", "member", false),
+];
+
+#[tokio::test]
+async fn hosts_match_certificates_as_in_go() {
+    let pki = TestPki::new();
+    let dialer = PeerClientTls::open(&pki.mutual()).expect("TLS of the client");
+    for &(name, host, is_valid) in HOSTS {
+        let pair = pki
+            .authority
+            .issue(pki.directory.path(), "member", 2, &[name]);
+        let server = pki.serve(&TlsOptions {
+            cert_file: Some(pair.cert),
+            key_file: Some(pair.key),
+            ..TlsOptions::default()
+        });
+        let result = join(&server, &dialer, host).await;
+        assert_eq!(result.is_ok(), is_valid, "{name} for {host}: {result:?}");
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,72 @@
+//! Decides whether a certificate is valid for a host, by the rules of `VerifyHostname` in Go's `crypto/x509`.
+//!
+//! Guarantees: only alternative names count, an address matches only addresses, and a wildcard stands for exactly one
+//! label. Does not depend on: whether the certificate is trusted.
+
+use std::net::IpAddr;
+
+use rustls_pki_types::CertificateDer;
+
+use super::error::CertificateRejection;
+use super::san::{self, Names};
+
+/// Returns an error with Go's text unless the certificate is valid for `host`.
+pub(super) fn verify(
+    certificate: &CertificateDer<'_>,
+    host: &str,
+) -> Result<(), CertificateRejection> {
+    let Names { addresses, hosts } = san::names_of(certificate)
+        .map_err(|mismatch| CertificateRejection::Unreadable(mismatch.reason))?;
+    let reason = match address(host) {
+        Some(address) if addresses.contains(&address) => return Ok(()),
+        Some(address) if addresses.is_empty() => {
+            format!(
+                "cannot validate certificate for {address} because it doesn't contain any IP SANs"
+            )
+        }
+        Some(address) => {
+            let valid: Vec<_> = addresses.iter().map(IpAddr::to_string).collect();
+            format!(
+                "certificate is valid for {}, not {address}",
+                valid.join(", ")
+            )
+        }
+        None if hosts.iter().any(|pattern| matches(pattern, host)) => return Ok(()),
+        None if hosts.is_empty() => {
+            format!("certificate is not valid for any names, but wanted to match {host}")
+        }
+        None => format!("certificate is valid for {}, not {host}", hosts.join(", ")),
+    };
+    Err(CertificateRejection::Hostname(reason))
+}
+
+/// Parses an address, which may be in brackets. An IPv4 address is equal to its form in IPv6.
+pub(super) fn address(host: &str) -> Option<IpAddr> {
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    let address: IpAddr = bare.unwrap_or(host).parse().ok()?;
+    Some(address.to_canonical())
+}
+
+/// Returns whether a name in a certificate matches a host name. The wildcard and a dot at the end of the host have a
+/// meaning only if both names are well-formed. Other names must be equal.
+fn matches(pattern: &str, host: &str) -> bool {
+    let relative = host.strip_suffix('.').unwrap_or(host);
+    let domain = pattern.strip_prefix("*.");
+    if !is_well_formed(relative) || !is_well_formed(domain.unwrap_or(pattern)) {
+        return !relative.is_empty() && pattern.eq_ignore_ascii_case(host);
+    }
+    match domain {
+        Some(domain) => relative
+            .split_once('.')
+            .is_some_and(|(_, parent)| parent.eq_ignore_ascii_case(domain)),
+        None => pattern.eq_ignore_ascii_case(relative),
+    }
+}
+
+fn is_well_formed(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    name.split('.')
+        .all(|label| !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_allowed))
+}
