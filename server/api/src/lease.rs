@@ -1,6 +1,11 @@
 //! The Lease service (`server/etcdserver/api/v3rpc/lease.go`).
 
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Instant;
+
 use bytes::Bytes;
+use futures::future::{join_all, try_join};
 use metastore_node::Error as NodeError;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::{
@@ -21,6 +26,12 @@ use crate::trace;
 
 /// The TTL in responses for a lease that does not exist.
 const LEASE_NOT_FOUND_TTL: i64 = -1;
+
+/// Maximum number of renewals of one stream that wait for the leader together with its first one.
+const MAX_BATCHED_RENEWALS: usize = 512;
+
+/// The same for all streams of a member. A leader handles this number of requests of a follower at the same time.
+pub(crate) const MAX_CONCURRENT_RENEWALS: usize = 1024;
 
 impl ClientApi {
     /// Lease.LeaseGrant: chooses an id if the request has none. This member's minimum TTL applies.
@@ -70,35 +81,83 @@ impl ClientApi {
         }))
     }
 
-    /// Lease.LeaseKeepAlive: handles the requests in order. The TTL of a lease that no longer exists is 0.
+    /// Lease.LeaseKeepAlive: responds in the order of the requests.
     pub(crate) async fn lease_keep_alive(
         &self,
         credentials: &Credentials,
         mut request_stream: RequestStream,
         mut sink: ResponseSink,
     ) -> Result<(), RpcError> {
-        let failed =
-            |rpc_error: &RpcError| self.metrics.stream_failed("lease-keepalive", rpc_error);
-        while let Some(message) = request_stream.next().await.inspect_err(failed)? {
-            let LeaseKeepAliveRequest { id } = decode_streamed(message).inspect_err(failed)?;
-            // Read the header first, so that the response never shows a lease as existing at a revision at which it was
-            // revoked.
-            let header = self.current_header();
-            self.authorize_renewal(credentials, id).await?;
-            let span = self.span(|| trace::lease_renewal(id));
-            let ttl = match trace::with_span(span.as_ref(), self.node.lease_renew(id)).await {
-                Ok(ttl) => ttl,
-                Err(NodeError::LeaseNotFound) => 0,
-                Err(error) => return Err(error.into()),
-            };
-            let response = LeaseKeepAliveResponse {
-                header: Some(header),
-                id,
-                ttl,
+        while let Some(message) = request_stream.next().await.transpose() {
+            let mut renewal = pin!(self.renew(credentials, message));
+            let response = if let Poll::Ready(response) = futures::poll!(renewal.as_mut()) {
+                response?
+            } else {
+                let received = request_stream.take_received(MAX_BATCHED_RENEWALS);
+                if !received.is_empty() {
+                    Box::pin(self.renew_batch(credentials, renewal, received, &mut sink)).await?;
+                    continue;
+                }
+                renewal.await?
             };
             sink.send(EncodedMessage::encode(&response)).await;
         }
         Ok(())
+    }
+
+    /// Executes the `received` requests while the `first` one waits, so that they share its round trips to the leader and
+    /// to the quorum. Responds only afterwards: a client that does not read must not keep the permits.
+    async fn renew_batch(
+        &self,
+        credentials: &Credentials,
+        first: impl Future<Output = Result<LeaseKeepAliveResponse, RpcError>>,
+        received: Vec<Result<Bytes, RpcError>>,
+        sink: &mut ResponseSink,
+    ) -> Result<(), RpcError> {
+        let first = async { Ok::<_, RpcError>((first.await?, Instant::now())) };
+        let others = async {
+            // The semaphore is never closed.
+            let _permits = self.renewals.acquire_many(received.len() as u32).await;
+            let renew =
+                async |message| Ok((self.renew(credentials, message).await?, Instant::now()));
+            Ok(join_all(received.into_iter().map(renew)).await)
+        };
+        let (first, others) = try_join(first, others).await?;
+        for result in std::iter::once(Ok::<_, RpcError>(first)).chain(others) {
+            let (mut response, renewed) = result?;
+            // The client counts the TTL from the response, which may have waited for a slow renewal.
+            let waited = renewed.elapsed().as_secs() as i64;
+            response.ttl = (response.ttl - waited).max(response.ttl.min(1));
+            sink.feed(|| EncodedMessage::encode(&response)).await;
+        }
+        sink.flush().await;
+        Ok(())
+    }
+
+    /// Executes one request of a stream of renewals. The TTL of a lease that no longer exists is 0.
+    async fn renew(
+        &self,
+        credentials: &Credentials,
+        message: Result<Bytes, RpcError>,
+    ) -> Result<LeaseKeepAliveResponse, RpcError> {
+        let LeaseKeepAliveRequest { id } = message
+            .and_then(decode_streamed)
+            .inspect_err(|rpc_error| self.metrics.stream_failed("lease-keepalive", rpc_error))?;
+        // Read the header first, so that the response never shows a lease as existing at a revision at which it was
+        // revoked.
+        let header = self.current_header();
+        self.authorize_renewal(credentials, id).await?;
+        let span = self.span(|| trace::lease_renewal(id));
+        let ttl = match trace::with_span(span.as_ref(), self.node.lease_renew(id)).await {
+            Ok(ttl) => ttl,
+            Err(NodeError::LeaseNotFound) => 0,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(LeaseKeepAliveResponse {
+            header: Some(header),
+            id,
+            ttl,
+        })
     }
 
     /// Requires write permission for all keys of a lease to renew it (etcd: `checkLeaseRenew`).

@@ -10,6 +10,7 @@ mod connection_limit;
 mod header_timeout;
 mod io;
 mod own_wakeups;
+mod request_body;
 mod requests;
 mod write_buffer;
 
@@ -31,6 +32,7 @@ use connection::ConnectionContext;
 pub use connection_limit::{ConnectionLimit, Limited};
 use io::Socket;
 pub use io::starts_with_tls;
+pub(crate) use request_body::RequestBody;
 pub(crate) use requests::cancel_when;
 
 /// Provides the current TLS configuration. It is called for each connection, so certificates can be replaced at any

@@ -17,6 +17,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use metastore_api::{ConnectionLimit, redirect_to_clean_path, starts_with_tls, version_page};
 use metastore_node::Node;
+use metastore_transport::http2::{FlowControl, ListenerSettings};
 use metastore_transport::listen::BoundListener;
 use metastore_transport::stream::Stream;
 use metastore_transport::tls::ServerTls;
@@ -27,9 +28,12 @@ use usage::Usage;
 
 /// Timeout for the headers of a later request over HTTP/1.1, as in etcd.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
-/// Interval between pings over HTTP/2, and the timeout for their responses.
-const PING_INTERVAL: Duration = Duration::from_secs(30);
-const PING_TIMEOUT: Duration = Duration::from_secs(20);
+const HTTP2_SETTINGS: ListenerSettings = ListenerSettings {
+    flow_control: FlowControl::PEER_REQUESTS,
+    max_concurrent_streams: 200,
+    keepalive_interval: Some(Duration::from_secs(30)),
+    keepalive_timeout: Duration::from_secs(20),
+};
 
 /// Returns the routes of the port.
 pub(super) fn router(node: &Node) -> Router {
@@ -173,14 +177,7 @@ where
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_READ_TIMEOUT);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
-        .initial_stream_window_size(8 << 20)
-        .initial_connection_window_size(32 << 20)
-        .max_frame_size(1 << 20);
+    HTTP2_SETTINGS.apply(&mut builder);
     let result = builder
         .serve_connection_with_upgrades(TokioIo::new(stream), service)
         .await;

@@ -1,5 +1,5 @@
-//! Connections of a member: URLs, listeners, TLS, name resolution, and clients of other clusters. The counterpart of
-//! etcd's `client/pkg/transport`.
+//! Connections of a member: URLs, listeners, TLS, settings of HTTP/2, name resolution, and clients of other clusters.
+//! The counterpart of etcd's `client/pkg/transport`.
 //!
 //! Guarantees that URLs, certificates and addresses are accepted or rejected as in etcd, with its messages. Does not
 //! depend on flags, nor on what is sent over a connection.
@@ -7,6 +7,7 @@
 pub mod dial;
 pub mod dns;
 pub mod go_errors;
+pub mod http2;
 pub mod listen;
 pub mod reload;
 pub mod remote;

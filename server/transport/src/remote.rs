@@ -20,6 +20,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Request, Streaming};
 
 use crate::dial::{Dialer, Timeouts};
+use crate::http2;
 use crate::tls::{PeerClientTls, TlsOptions};
 
 /// More than a server of etcd sends in one message.
@@ -191,10 +192,8 @@ pub fn stream_request<T>(token: &Token, message: T) -> Request<T> {
 fn channel(dialer: &Dialer, url: &str, timeouts: ClientTimeouts) -> Channel {
     let (dialer, url) = (dialer.clone(), url.to_owned());
     // The dialer chooses the address; the endpoint only needs a valid authority.
-    let mut endpoint = Endpoint::from_static("http://remote.metastore")
-        .keep_alive_timeout(timeouts.ping)
-        .initial_stream_window_size(8 << 20)
-        .initial_connection_window_size(16 << 20);
+    let endpoint = Endpoint::from_static("http://remote.metastore");
+    let mut endpoint = http2::configure_client(endpoint).keep_alive_timeout(timeouts.ping);
     if let Some(interval) = timeouts.keepalive_interval {
         endpoint = endpoint.http2_keep_alive_interval(interval);
     }

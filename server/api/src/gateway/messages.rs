@@ -8,12 +8,13 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use metastore_proto::description::Message;
 
 use super::json::{self, JsonSplitter};
 use crate::error::{self, RpcError};
 use crate::grpc::{self, Code, ConnectionBudget, PartialRequest};
+use crate::serve::RequestBody;
 
 /// Texts up to this size count towards the budget only while the client does not finish them.
 pub(super) const UNMETERED_BYTES: usize = 64 * 1024;
@@ -45,7 +46,7 @@ impl BodyText {
     }
 
     /// Reads the text from an HTTP request.
-    pub(super) fn of(body: Incoming, connection_budget: ConnectionBudget) -> Self {
+    pub(super) fn of(body: RequestBody, connection_budget: ConnectionBudget) -> Self {
         let pieces = stream::unfold(body, |mut body| async {
             loop {
                 let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await?;

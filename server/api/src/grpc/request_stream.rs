@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures::FutureExt;
 use futures::stream::{BoxStream, Stream, StreamExt};
 use hyper::body::{Body as _, Incoming};
 use metastore_proto::description::Described;
@@ -95,7 +96,7 @@ impl RequestStream {
         counters: Arc<MethodCounters>,
     ) -> Self {
         Self {
-            source: Source::Converted(messages.boxed()),
+            source: Source::Converted(messages.fuse().boxed()),
             counters: Some(counters),
         }
     }
@@ -120,6 +121,18 @@ impl RequestStream {
             counters.received(message.len());
         }
         Ok(message)
+    }
+
+    /// Returns up to `limit` messages that have already arrived. An error is the last item.
+    pub(crate) fn take_received(&mut self, limit: usize) -> Vec<Result<Bytes, RpcError>> {
+        let mut received = Vec::new();
+        while received.len() < limit
+            && received.last().is_none_or(Result::is_ok)
+            && let Some(message) = self.next().now_or_never().and_then(Result::transpose)
+        {
+            received.push(message);
+        }
+        received
     }
 
     fn is_done(&self) -> bool {

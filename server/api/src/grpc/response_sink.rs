@@ -87,6 +87,11 @@ impl ResponseSink {
     /// Sends a message. Waits until the connection has taken it.
     pub async fn send(&mut self, message: EncodedMessage) {
         self.push(message).await;
+        self.flush().await;
+    }
+
+    /// Waits until the connection has taken all messages.
+    pub async fn flush(&self) {
         self.wait_until(|queue| queue.messages.is_empty()).await;
     }
 

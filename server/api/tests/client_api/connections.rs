@@ -11,9 +11,14 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use metastore_api::{ClientApi, ConnectionOptions, serve_stream};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
+use metastore_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, WatchCreateRequest,
+    WatchRequest,
+};
+use metastore_transport::remote::{ClusterAccess, ClusterClient};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -248,4 +253,32 @@ async fn unfinished_requests_do_not_block_other_connections() {
         ..Default::default()
     };
     other.put(request).await.expect("served");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_of_another_cluster_can_read_small_responses_late() {
+    const RESPONSES: usize = 60_000;
+    let server = TestServer::start().await;
+    let access = ClusterAccess {
+        endpoints: vec![server.url()],
+        ..Default::default()
+    };
+    let mut lease = LeaseClient::new(ClusterClient::new(access).expect("a client").channel());
+    let grant = LeaseGrantRequest { id: 1, ttl: 600 };
+    lease.lease_grant(grant).await.expect("granted");
+    let requests = tokio_stream::iter(vec![LeaseKeepAliveRequest { id: 1 }; RESPONSES]);
+    let responses = lease.lease_keep_alive(requests).await;
+    let mut responses = responses.expect("a stream").into_inner();
+    // The stream ends when the member has sent everything, or has lost the connection.
+    let is_ended = |line: &str| {
+        line.starts_with("grpc_server_handled_total")
+            && line.contains("LeaseKeepAlive")
+            && line.ends_with(" 1")
+    };
+    while !get(&server, "/metrics").await.lines().any(is_ended) {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    for _ in 0..RESPONSES {
+        assert!(responses.message().await.expect("connected").is_some());
+    }
 }

@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use metastore_api::{AuthorityFilter, ConnectionLimit};
+use metastore_transport::http2::{FlowControl, ListenerSettings};
 use metastore_transport::listen::BoundListener;
 use metastore_transport::tls::ServerTls;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -27,8 +28,6 @@ use tokio_util::task::TaskTracker;
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time for finishing requests when the proxy stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-const STREAM_WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// Options of the connections of clients.
 #[derive(Clone, Copy)]
@@ -120,14 +119,13 @@ async fn serve_http<S>(
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_READ_TIMEOUT);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(options.max_concurrent_streams)
-        .keep_alive_interval(options.keepalive_interval)
-        .keep_alive_timeout(options.keepalive_timeout)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW);
+    let settings = ListenerSettings {
+        flow_control: FlowControl::CLIENT_REQUESTS,
+        max_concurrent_streams: options.max_concurrent_streams,
+        keepalive_interval: options.keepalive_interval,
+        keepalive_timeout: options.keepalive_timeout,
+    };
+    settings.apply(&mut builder);
     let stream = TokioIo::new(AuthorityFilter::new(stream));
     let mut connection = pin!(builder.serve_connection(stream, service));
     let served = tokio::select! {

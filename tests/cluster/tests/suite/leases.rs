@@ -9,8 +9,9 @@ use metastore_cluster_tests::client::{lazy_clients, put, retry};
 use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseLeasesRequest, PutRequest, RangeRequest,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, PutRequest, RangeRequest,
 };
+use tonic::transport::Endpoint;
 
 /// One in this number of leases has a key.
 const KEYED: i64 = 100;
@@ -155,5 +156,50 @@ async fn soak_timing_the_expiry_of_a_hundred_thousand_leases_does_not_delay_requ
     // The test's clients and three members share a machine of two cores.
     ensure!(expiry.longest_put < Duration::from_secs(1), "{expiry:?}");
     ensure!(expiry.delay < Duration::from_secs(20), "{expiry:?}");
+    Ok(())
+}
+
+/// Renews all leases on one stream, each in a frame of its own as Go does. Returns how long this took.
+async fn renew_all(clients: &mut Clients, total: i64) -> Result<Duration> {
+    let started = Instant::now();
+    let requests = futures::stream::iter(1..=total).then(|id| async move {
+        // tonic joins the messages that are available together.
+        tokio::task::yield_now().await;
+        LeaseKeepAliveRequest { id }
+    });
+    let mut responses = clients.lease.lease_keep_alive(requests).await?.into_inner();
+    for id in 1..=total {
+        let response = responses.message().await?.context("a response")?;
+        ensure!(response.id == id && response.ttl > 0, "{id}: {response:?}");
+    }
+    Ok(started.elapsed())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "limits real time: make soak"]
+async fn soak_timing_one_connection_keeps_a_hundred_thousand_leases_alive() -> Result<()> {
+    const TOTAL: i64 = 100_000;
+    // The first lease must outlive the granting of the others.
+    const TTL: Duration = Duration::from_secs(90);
+    for size in [1, 3] {
+        let mut cluster =
+            Cluster::start(&Spec::new(Target::MetaStore(Engine::RocksDb), size)).await?;
+        let follower = (cluster.leader().await? + 1) % size;
+        let url = cluster.members()[follower].client_url().to_owned();
+        // With this window, h2 lets the test's own client leave all responses unread.
+        let endpoint = Endpoint::from_shared(url)?.initial_connection_window_size(64 << 20);
+        let mut clients = Clients::new(endpoint.connect().await?);
+        let started = Instant::now();
+        let granted = grant(&[clients.clone()], TOTAL, TTL.as_secs() as i64).await?;
+        ensure!(granted - started < TTL, "granting took too long");
+        let mut longest = Duration::ZERO;
+        while granted.elapsed() < TTL {
+            longest = longest.max(renew_all(&mut clients, TOTAL).await?);
+        }
+        soak::report(&format!("100,000 renewals, {size} members: {longest:?}"));
+        // Go renews a lease after a third of its TTL.
+        ensure!(longest < TTL / 3, "{longest:?}");
+        ensure!(all_leases(&mut clients).await? == TOTAL as usize);
+    }
     Ok(())
 }

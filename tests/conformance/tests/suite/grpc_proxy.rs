@@ -256,3 +256,11 @@ fn the_pages_are_those_of_etcd() -> Result<()> {
         expect("status without members", response.status, 503)
     })
 }
+
+#[test]
+fn a_client_that_cancels_many_calls_stays_connected() -> Result<()> {
+    check_with(&Setup::single(), async |t| {
+        let proxy = Proxy::start(t, NO_FLAGS).await?;
+        crate::demanding_clients::cancel_many_calls(&proxy.url()).await
+    })
+}

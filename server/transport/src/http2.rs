@@ -1,0 +1,100 @@
+//! The settings of HTTP/2 for all listeners, and for clients of other clusters.
+//!
+//! Guarantees: a busy client is slowed down by flow control before it reaches a limit at which h2 closes the connection,
+//! and the memory for unread data of a connection is limited. Does not depend on: the requests, and who executes them.
+//! `docs/decisions/0004-grpc-on-hyper.md` compares each limit with grpc-go's.
+
+use std::time::Duration;
+
+use hyper_util::rt::TokioTimer;
+use hyper_util::server::conn::auto;
+use tonic::transport::Endpoint;
+
+/// Maximum size of the headers of a request or a response. Tokens can be long.
+const MAX_HEADER_LIST_BYTES: u32 = 256 << 10;
+
+/// Number of calls that a client can cancel before the listener has seen them.
+const MAX_PENDING_RESET_STREAMS: usize = 50_000;
+
+/// Number of streams that a listener refuses or resets for errors of the protocol, in the whole life of a connection.
+/// Without a limit, the resets for a client that does not read would accumulate.
+const MAX_ERROR_RESET_STREAMS: usize = 50_000;
+
+/// What h2 counts for an unread DATA frame that is smaller than this.
+const FRAME_COST_BYTES: u32 = 256;
+
+/// The flow control of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct FlowControl {
+    stream_window: u32,
+    connection_window: u32,
+    max_frame_bytes: u32,
+}
+
+impl FlowControl {
+    /// For requests of clients. Go sends each renewal of a lease in a frame of 8 to 16 bytes, and the shortest message
+    /// of gRPC has five.
+    pub const CLIENT_REQUESTS: Self = Self::for_small_frames(256 << 10, 4);
+
+    /// For requests of other members: single messages, and the large chunks of snapshots.
+    pub const PEER_REQUESTS: Self = Self {
+        stream_window: 8 << 20,
+        connection_window: 32 << 20,
+        max_frame_bytes: 1 << 20,
+    };
+
+    /// For responses of etcd's services, each of which has a header.
+    const RESPONSES: Self = Self::for_small_frames(4 << 20, 16);
+
+    /// Returns windows with which a stream can wait with a full window of frames of `frame_bytes`. h2 closes the
+    /// connection if unread frames cost more than half of its window, and hyper has no other setting for this limit.
+    const fn for_small_frames(stream_window: u32, frame_bytes: u32) -> Self {
+        Self {
+            stream_window,
+            connection_window: 2 * (stream_window / frame_bytes) * FRAME_COST_BYTES,
+            max_frame_bytes: 16 << 10,
+        }
+    }
+}
+
+/// The settings in which listeners differ.
+#[derive(Clone, Copy, Debug)]
+pub struct ListenerSettings {
+    /// The windows for the requests.
+    pub flow_control: FlowControl,
+    /// Maximum number of concurrent requests on one connection.
+    pub max_concurrent_streams: u32,
+    /// Idle time after which a client is pinged; `None` for never.
+    pub keepalive_interval: Option<Duration>,
+    /// Timeout for the response to a ping.
+    pub keepalive_timeout: Duration,
+}
+
+impl ListenerSettings {
+    /// Configures HTTP/2 for a connection of the listener.
+    pub fn apply<E>(&self, builder: &mut auto::Builder<E>) {
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .auto_date_header(false)
+            .initial_stream_window_size(self.flow_control.stream_window)
+            .initial_connection_window_size(self.flow_control.connection_window)
+            .max_frame_size(self.flow_control.max_frame_bytes)
+            .max_concurrent_streams(self.max_concurrent_streams)
+            .max_header_list_size(MAX_HEADER_LIST_BYTES)
+            .max_pending_accept_reset_streams(MAX_PENDING_RESET_STREAMS)
+            .max_local_error_reset_streams(MAX_ERROR_RESET_STREAMS)
+            .keep_alive_interval(self.keepalive_interval)
+            .keep_alive_timeout(self.keepalive_timeout);
+    }
+}
+
+/// Configures HTTP/2 for a client of etcd's services, which may read a stream slowly and cancel many calls.
+pub fn configure_client(endpoint: Endpoint) -> Endpoint {
+    endpoint
+        .initial_stream_window_size(FlowControl::RESPONSES.stream_window)
+        .initial_connection_window_size(FlowControl::RESPONSES.connection_window)
+        .http2_max_header_list_size(MAX_HEADER_LIST_BYTES)
+        // h2 counts each late response to a cancelled call as an error.
+        .http2_max_local_error_reset_streams(None)
+}
