@@ -1,5 +1,7 @@
 //! `grpc-proxy start`: the same calls through the proxies of etcd and MetaStore, each with members of the same program.
 
+mod failures;
+mod limits;
 mod registry;
 mod tls;
 mod watch;
@@ -200,7 +202,8 @@ fn serializable_reads_are_cached_until_a_write_through_the_proxy() -> Result<()>
 #[test]
 fn a_namespace_is_invisible_to_clients() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        let proxy = Proxy::start(t, &["--namespace=app/"]).await?;
+        // The last value of a repeated flag counts.
+        let proxy = Proxy::start(t, &["--namespace=other/", "--namespace=app/"]).await?;
         let p = proxy.session(t).await?;
         t.put(put("a", "outside")).await?;
         t.put(put("app0", "outside")).await?;
