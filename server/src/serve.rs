@@ -96,9 +96,22 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         return Ok(ExitReason::Signal(signal));
     }
     config.log_start(Identity::exists(&config.data.location.directory));
-    let fixtures = |port| etcd.as_ref().map_or_else(|| data.fixtures(port), |etcd| etcd.fixtures(port));
-    let peer_tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &fixtures("peer"))?;
-    let client_tls = server_tls("client", &config.client_tls, &client_urls(&config), &fixtures("client"))?;
+    let fixtures = |port| {
+        etcd.as_ref()
+            .map_or_else(|| data.fixtures(port), |etcd| etcd.fixtures(port))
+    };
+    let peer_tls = server_tls(
+        "peer",
+        &config.peer_tls,
+        &config.listen.peer,
+        &fixtures("peer"),
+    )?;
+    let client_tls = server_tls(
+        "client",
+        &config.client_tls,
+        &client_urls(&config),
+        &fixtures("client"),
+    )?;
     let tokens = tokens(&config)?;
     let node = start_node(&config, &data, &files).await?;
     let router = peer_port::router(&node);
@@ -225,9 +238,6 @@ fn server_tls(
         return Ok(None);
     }
     Ok(Some(Arc::new(ServerTls::open(
-        port,
-        options,
-        urls,
-        fixtures,
+        port, options, urls, fixtures,
     )?)))
 }

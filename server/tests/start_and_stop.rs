@@ -208,8 +208,7 @@ fn a_member_that_waits_for_the_others_passes_the_liveness_check() -> Result<()> 
             .arg(format!("--listen-metrics-urls={}", url(&metrics)));
         let mut member = Process::spawn("bare", &mut command, &directory.path().join("log"))?;
         let address = url(&metrics);
-        let serves =
-            |line: &str| line.contains("serving metrics") && line.contains(&address);
+        let serves = |line: &str| line.contains("serving metrics") && line.contains(&address);
         member.wait_for_line(serves, TIMEOUT).await?;
         let response = metastore_harness::get(&address, "/livez").await?;
         ensure!(response.status == 200, "/livez: {response:?}");

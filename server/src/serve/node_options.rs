@@ -36,7 +36,12 @@ pub(super) async fn node_options(
             .iter()
             .map(|url| url.as_str().to_owned())
             .collect(),
-        peer_urls: config.advertise.peer.iter().map(|url| url.as_str().to_owned()).collect(),
+        peer_urls: config
+            .advertise
+            .peer
+            .iter()
+            .map(|url| url.as_str().to_owned())
+            .collect(),
         initial_members: identity.members,
         joins: identity.joins,
         force_new: config.cluster.force_new,

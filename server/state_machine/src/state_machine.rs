@@ -250,7 +250,8 @@ impl StateMachine {
             removed: system_rows::read_removed(&self.store)?
                 .into_iter()
                 .collect(),
-            cluster_id: system_rows::read_number(&self.store, system_rows::CLUSTER_ID)?.unwrap_or(0),
+            cluster_id: system_rows::read_number(&self.store, system_rows::CLUSTER_ID)?
+                .unwrap_or(0),
             origin: system_rows::read_number(&self.store, system_rows::ORIGIN)?.unwrap_or(0),
             cluster_version: system_rows::read_version(&self.store, system_rows::CLUSTER_VERSION)?,
             downgrade_target: system_rows::read_version(&self.store, system_rows::DOWNGRADE)?,

@@ -135,7 +135,10 @@ pub(crate) fn read_removed(store: &dyn ReadSystemRows) -> Result<Vec<u64>, Fatal
 }
 
 /// Reads a number: [`CLUSTER_ID`] or [`ORIGIN`].
-pub(crate) fn read_number(store: &dyn ReadSystemRows, name: &[u8]) -> Result<Option<u64>, FatalError> {
+pub(crate) fn read_number(
+    store: &dyn ReadSystemRows,
+    name: &[u8],
+) -> Result<Option<u64>, FatalError> {
     let Some(row) = store.read_system(name)? else {
         return Ok(None);
     };
