@@ -96,22 +96,13 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         return Ok(ExitReason::Signal(signal));
     }
     config.log_start(Identity::exists(&config.data.location.directory));
-    let fixtures = |port| {
-        etcd.as_ref()
-            .map_or_else(|| data.fixtures(port), |etcd| etcd.fixtures(port))
+    let tls = |port, options: &TlsOptions, urls: &[Url]| {
+        let of_import = etcd.as_ref().map(|etcd| etcd.fixtures(port));
+        let fixtures = of_import.unwrap_or_else(|| data.fixtures(port));
+        server_tls(port, options, urls, &fixtures)
     };
-    let peer_tls = server_tls(
-        "peer",
-        &config.peer_tls,
-        &config.listen.peer,
-        &fixtures("peer"),
-    )?;
-    let client_tls = server_tls(
-        "client",
-        &config.client_tls,
-        &client_urls(&config),
-        &fixtures("client"),
-    )?;
+    let peer_tls = tls("peer", &config.peer_tls, &config.listen.peer)?;
+    let client_tls = tls("client", &config.client_tls, &client_urls(&config))?;
     let tokens = tokens(&config)?;
     let node = start_node(&config, &data, &files).await?;
     let router = peer_port::router(&node);
@@ -157,18 +148,18 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
     if matches!(reason, ExitReason::Signal(_)) {
         node.wait_safe_to_stop().await;
     }
-    tracing::info!(name, "closing etcd server");
-    stop_member(&node, &stop, serving).await;
-    tracing::info!(name, "closed etcd server");
+    stop_member(&node, &name, &stop, serving).await;
     Ok(reason)
 }
 
 /// Transfers leadership first, while clients can still be notified. Then closes the client ports, and then stops raft.
 async fn stop_member(
     node: &Node,
+    name: &str,
     stop: &CancellationToken,
     mut serving: JoinHandle<anyhow::Result<()>>,
 ) {
+    tracing::info!(name, "closing etcd server");
     node.transfer_leadership().await;
     stop.cancel();
     if tokio::time::timeout(STOP_TIMEOUT, &mut serving)
@@ -178,6 +169,7 @@ async fn stop_member(
         serving.abort();
     }
     node.stop().await;
+    tracing::info!(name, "closed etcd server");
 }
 
 /// Lets a member without data discover the others. Returns the signal if one arrives first.

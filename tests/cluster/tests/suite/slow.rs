@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use metastore_cluster_tests::client::{get, lazy_clients, put};
 use metastore_cluster_tests::distance::Distance;
+use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::{urls, wait_settled};
 use metastore_harness::{Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::StatusRequest;
@@ -57,10 +58,10 @@ async fn check_service(cluster: &mut Cluster, condition: &str) -> Result<()> {
         terms.iter().all(|term| *term == terms[0]),
         "{target}, {condition}: terms {terms:?}"
     );
-    println!(
-        "soak: {target}, {condition}: {} writes and reads under one leader",
+    soak::report(&format!(
+        "{target}, {condition}: {} writes and reads under one leader",
         terms.len()
-    );
+    ));
     Ok(())
 }
 
