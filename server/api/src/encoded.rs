@@ -166,13 +166,48 @@ impl Field<'_> {
         match *self {
             Self::Varint(tag, value) => {
                 encode_key(tag, WireType::Varint, bytes);
-                encode_varint(value, bytes);
+                push_varint(value, bytes);
             }
             Self::Bytes(tag, value) => {
                 encode_key(tag, WireType::LengthDelimited, bytes);
                 encode_varint(value.len() as u64, bytes);
                 bytes.extend_from_slice(value);
             }
+        }
+    }
+}
+
+/// Is cheaper than prost's function for the long ids that each header has.
+fn push_varint(mut value: u64, bytes: &mut Vec<u8>) {
+    while value >= 0x80 {
+        bytes.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value.to_le_bytes()[0]);
+}
+
+/// Writes `header` as field 1.
+fn write_header(header: &ResponseHeader, bytes: &mut Vec<u8>) {
+    let ResponseHeader {
+        cluster_id,
+        member_id,
+        revision,
+        raft_term,
+        leader_id,
+    } = *header;
+    encode_key(1, WireType::LengthDelimited, bytes);
+    push_varint(header.encoded_len() as u64, bytes);
+    let values = [
+        cluster_id,
+        member_id,
+        revision.cast_unsigned(),
+        raft_term,
+        leader_id,
+    ];
+    for (tag, value) in (1..).zip(values) {
+        if value != 0 {
+            bytes.push(tag << 3);
+            push_varint(value, bytes);
         }
     }
 }
@@ -295,7 +330,7 @@ impl<'a> ResponseWriter<'a> {
         let fields_length = header + fields().map(Field::len).sum::<usize>();
         let mut bytes = start(fields_length + body, fields_length + body_capacity);
         if let Some(header) = self.header {
-            message::encode(1, header, &mut bytes);
+            write_header(header, &mut bytes);
         }
         for field in fields() {
             field.write(&mut bytes);
