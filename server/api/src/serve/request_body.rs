@@ -17,9 +17,9 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 /// Maximum time for discarding the rest of a body.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum pause of the client during this time.
-const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A body whose rest is discarded when it is dropped.
 pub(crate) struct RequestBody {

@@ -167,8 +167,8 @@ fn a_client_that_reads_after_an_oversized_body_gets_the_response() -> Result<()>
             format!("Transfer-Encoding: chunked\r\n\r\n{length:x}\r\n{json}\r\n0\r\n\r\n"),
             format!("Connection: close\r\nContent-Length: {length}\r\n\r\n{json}"),
         ] {
-            let mut connection = connect(t.url()).await?;
             let request = format!("POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n{rest}");
+            let mut connection = connect(t.url()).await?;
             connection.write_all(request.as_bytes()).await?;
             let mut status = [0; 12];
             connection.read_exact(&mut status).await?;
