@@ -73,6 +73,16 @@ for chart in "$operator" "$cluster"; do
   [ "$(render "$older")" = "$(render "$chart")" ] || complain "$chart needs values that an older release does not have"
 done
 
+# Flux appends the digest of a chart to its version. Each value must still be a valid label.
+for chart in "$operator" "$cluster"; do
+  # One of the long values is cut after a dot.
+  for build in 0a1b2c3d4e5f {a,ab}"$(printf '.a%.0s' {1..40})"; do
+    "$helm" package "$chart" --version "$version+$build" --destination "$scratch/flux" >/dev/null
+    labels="$(render "$scratch/flux/$(basename "$chart")-$version+$build.tgz" | sed -n 's|^ *helm.sh/chart: ||p')"
+    ! grep -vE '^[a-z][A-Za-z0-9_.-]{0,61}[A-Za-z0-9]$' <<<"$labels" >&2 || complain "$chart: the version $version+$build makes an invalid label"
+  done
+done
+
 # A chart that has both as dependencies renders the same objects, and can disable each.
 umbrella="$scratch/umbrella"
 mkdir -p "$umbrella/charts"

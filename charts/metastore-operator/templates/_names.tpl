@@ -15,7 +15,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ include "metastore-operator.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "metastore-operator.chart" . }}
 {{- end }}
 
 {{- define "metastore-operator.image" -}}
@@ -30,4 +30,9 @@ runAsUser: 65532
 runAsGroup: 65532
 {{- end }}
 seccompProfile: { type: RuntimeDefault }
+{{- end }}
+
+{{- /* Flux appends `+<digest>` to the version. A label cannot contain `+`, and has at most 63 characters. */}}
+{{- define "metastore-operator.chart" -}}
+{{ regexReplaceAll "[^A-Za-z0-9]+$" (printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63) "" }}
 {{- end }}

@@ -6,5 +6,5 @@ metadata:
   labels:
     app.kubernetes.io/instance: {{ .Release.Name }}
     app.kubernetes.io/managed-by: {{ .Release.Service }}
-    helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+    helm.sh/chart: {{ include "metastore.chart" . }}
 spec: {{- merge (dict) .Values.spec (dict "version" .Chart.AppVersion) | toYaml | nindent 2 }}

@@ -15,7 +15,7 @@ metadata:
     app.kubernetes.io/name: metastore-probe
     app.kubernetes.io/instance: {{ .Release.Name }}
     app.kubernetes.io/managed-by: {{ .Release.Service }}
-    helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+    helm.sh/chart: {{ include "metastore.chart" . }}
     {{- /* Policies can require that all pods have the labels and annotations that the members have. */}}
     {{- with omit (dig "pod" "labels" dict $spec) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/managed-by" "helm.sh/chart" }}
     {{- toYaml . | nindent 4 }}
