@@ -1,8 +1,9 @@
 //! Events about clusters.
 
+use k8s_openapi::api::core::v1::ObjectReference;
 use kube::runtime::events::{Event, Recorder, Reporter};
 use kube::{Client, Resource as _};
-use metastore_crd::MetaStoreCluster;
+use metastore_crd::{BETA_VERSION, MetaStoreCluster};
 
 use crate::arguments::Arguments;
 use crate::runtime::FIELD_MANAGER;
@@ -29,8 +30,17 @@ pub(crate) async fn publish(recorder: &Recorder, object: &MetaStoreCluster, even
         action: event.action.clone(),
         secondary: event.secondary.clone(),
     };
-    if let Err(error) = recorder.publish(&event, &object.object_ref(&())).await {
+    if let Err(error) = recorder.publish(&event, &reference(object)).await {
         tracing::warn!(%error, "failed to publish an event");
+    }
+}
+
+/// Refers to a cluster in the version that the API server prefers, because `kubectl events --for` selects events by it.
+fn reference(object: &MetaStoreCluster) -> ObjectReference {
+    let group = MetaStoreCluster::group(&());
+    ObjectReference {
+        api_version: Some(format!("{group}/{BETA_VERSION}")),
+        ..object.object_ref(&())
     }
 }
 

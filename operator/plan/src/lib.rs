@@ -44,6 +44,7 @@ pub mod rollout;
 pub mod safety_rules;
 pub mod stage;
 mod step;
+mod step_description;
 pub mod task;
 mod terminating_volumes;
 pub mod tls_rollout;

@@ -327,7 +327,7 @@ step_names! {
     SwitchOver => "SwitchOver",
 }
 
-/// Prints the step's name and values, for events and logs.
+/// Prints the step's name and values, for logs. Users read [`Step::description`].
 impl fmt::Display for Step {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let variant = format!("{self:?}");

@@ -32,9 +32,13 @@ pub(super) async fn publish_step(
         plan.reason.name(),
     );
     let step = plan.step.to_string();
+    let description = plan.step.description(&observation.observed);
     let (type_, note) = match result {
-        Ok(()) => (EventType::Normal, step.clone()),
-        Err(error) => (EventType::Warning, format!("{step}: {error}")),
+        Ok(()) => (EventType::Normal, description),
+        Err(error) => (
+            EventType::Warning,
+            format!("failed while {description}: {error}"),
+        ),
     };
     tracing::info!(
         namespace,

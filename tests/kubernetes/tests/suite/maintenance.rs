@@ -63,11 +63,9 @@ fn members_with_reclaimable_space_are_defragmented_the_leader_last() -> Result<(
     // one was the leader.
     let latest = times.values().max().context("no member was defragmented")?;
     let last = times.iter().filter(|(_, time)| *time == latest);
-    let members = cluster.members()?;
-    let transfers = last
-        .map(|(name, _)| Ok(u64::from_str_radix(&members[name], 16)?))
-        .map(|id| id.map(|id| format!("MoveLeader {{ from: {id},")))
-        .collect::<Result<Vec<_>>>()?;
+    let transfers: Vec<_> = last
+        .map(|(name, _)| format!("transferring leadership from {name} to "))
+        .collect();
     let events = get("events")?;
     let mut events = events["items"].as_array().into_iter().flatten();
     ensure!(
