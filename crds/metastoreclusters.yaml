@@ -1662,6 +1662,18 @@ spec:
                   operator:
                     description: Version of the operator that last reconciled the cluster, and its default image for members.
                     type: string
+                  restart:
+                    description: The last restart that was requested with `kubectl rollout restart` or `kubectl metastore restart`.
+                    properties:
+                      pods:
+                        description: UIDs of the pods that still have to restart.
+                        items:
+                          type: string
+                        type: array
+                      request:
+                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the StatefulSet.
+                        type: string
+                    type: object
                   template:
                     description: |-
                       Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
@@ -3426,6 +3438,18 @@ spec:
                   operator:
                     description: Version of the operator that last reconciled the cluster, and its default image for members.
                     type: string
+                  restart:
+                    description: The last restart that was requested with `kubectl rollout restart` or `kubectl metastore restart`.
+                    properties:
+                      pods:
+                        description: UIDs of the pods that still have to restart.
+                        items:
+                          type: string
+                        type: array
+                      request:
+                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the StatefulSet.
+                        type: string
+                    type: object
                   template:
                     description: |-
                       Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the

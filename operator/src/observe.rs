@@ -23,6 +23,7 @@ mod operator_user;
 mod pods;
 mod reader;
 mod refused_pods;
+mod restart;
 mod restore;
 mod secrets;
 mod tasks;
@@ -178,7 +179,7 @@ pub(crate) async fn observe(
         conflicts,
         cluster,
     };
-    let mut observed = rollout::defer_operator_change(observed, VERSION, is_same_spec(object));
+    let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
     let objects = observe_objects(reader, object, &mut observed, &tls).await?;
     Ok(Observation {
         observed,
@@ -195,6 +196,17 @@ pub(crate) async fn observe(
         certificates: None,
         backups,
     })
+}
+
+/// Updates the record of rollouts: deferred changes and requested restarts.
+fn with_rollout_record(
+    mut observed: ObservedCluster,
+    object: &MetaStoreCluster,
+    set: Option<&StatefulSet>,
+    pods: &BTreeMap<Ordinal, Pod>,
+) -> ObservedCluster {
+    restart::observe_restart(&mut observed, set, pods);
+    rollout::defer_operator_change(observed, VERSION, is_same_spec(object))
 }
 
 /// Returns the state of the objects that every pass maintains, and adds conflicts to `observed`.

@@ -53,7 +53,7 @@ pub use destination::{
 };
 pub use pod::{PodOverrides, Scheduling, Spread};
 pub use reference::reference;
-pub use rollout::{FailedTemplate, Rollout, RolloutStatus};
+pub use rollout::{FailedTemplate, RestartStatus, Rollout, RolloutStatus};
 pub use schedule::{
     BackupRetention, Copies, MetaStoreBackupSchedule, MetaStoreBackupScheduleSpec, ScheduleStatus,
 };

@@ -51,6 +51,21 @@ pub struct RolloutStatus {
     /// one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_approvals: Vec<String>,
+    /// The last restart that was requested with `kubectl rollout restart` or `kubectl metastore restart`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart: Option<RestartStatus>,
+}
+
+/// A requested restart of all members.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct RestartStatus {
+    /// Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the StatefulSet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+    /// UIDs of the pods that still have to restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pods: Vec<String>,
 }
 
 /// A template with which a member failed.

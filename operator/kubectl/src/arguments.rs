@@ -58,6 +58,8 @@ pub(crate) enum PluginCommand {
     /// Approve a supervised rollout for the last member.
     #[command(name = "approve", alias = "proceed")]
     Proceed(ClusterArgs),
+    /// Restart all members, one after another and the leader last.
+    Restart(ClusterArgs),
     #[command(flatten)]
     Task(TaskCommand),
 }

@@ -59,17 +59,22 @@ pub(crate) async fn follow<K: TrackedObject>(
     kubernetes: &KubeClient,
     name: &str,
 ) -> anyhow::Result<()> {
+    follow_with(kubernetes, name, K::progress).await
+}
+
+/// Like [`follow`], for another operation that the object reports.
+pub(crate) async fn follow_with<K: TrackedObject>(
+    kubernetes: &KubeClient,
+    name: &str,
+    progress: impl Fn(&K) -> Progress,
+) -> anyhow::Result<()> {
     let (objects, started) = (kubernetes.api::<K>(), Instant::now());
     let (mut printed, mut has_warned) = (Vec::new(), false);
     loop {
         let Progress {
             succeeded,
             messages,
-        } = objects
-            .get(name)
-            .await
-            .map_err(api_error_message)?
-            .progress();
+        } = progress(&objects.get(name).await.map_err(api_error_message)?);
         ensure!(succeeded != Some(false), "{}", messages.join("; "));
         for message in messages {
             if !printed.contains(&message) {

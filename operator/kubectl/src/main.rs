@@ -10,6 +10,7 @@ mod destination;
 mod follow;
 mod kubernetes;
 mod proceed;
+mod restart;
 mod status;
 mod task;
 
@@ -44,6 +45,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
         }
         PluginCommand::Backup(args) => backup::create_backup(&kubernetes, args).await,
         PluginCommand::Proceed(cluster_args) => proceed::proceed(&kubernetes, cluster_args).await,
+        PluginCommand::Restart(cluster_args) => restart::restart(&kubernetes, cluster_args).await,
         PluginCommand::Task(task) => task::run_task(&kubernetes, task).await,
     }
 }

@@ -40,6 +40,7 @@ mod operation;
 mod preconditions;
 pub mod readiness;
 pub mod recovery;
+pub mod restart;
 pub mod rollout;
 pub mod safety_rules;
 pub mod stage;

@@ -9,6 +9,7 @@ use crate::alarm::{active_alarms, removal_keeps_consistent_majority};
 use crate::approval::approval;
 use crate::build::backup_jobs::restore_name;
 use crate::build::token_secret;
+use crate::restart::restart_message;
 use crate::rollout::{outdated_pods, proceed_value, rejected_change};
 use crate::safety_rules::Rule;
 use crate::task::{REPLACE_MEMBER_PRIORITY, priority};
@@ -120,6 +121,7 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
         Reason::QuotaTooSmall => quota_below_data_size(observed),
         Reason::NodeUnreachable => unreachable_node_message(observed),
         Reason::RolloutFailed => failed_change(observed),
+        Reason::Updating => restart_message(observed),
         Reason::WaitingForProceed => proceed_prompt(observed),
         Reason::DataKept => leftover_claims_message(observed),
         Reason::Migrating => migration::migration_message(observed),

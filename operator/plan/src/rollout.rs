@@ -6,6 +6,7 @@ use metastore_crd::{FailedTemplate, IssuerPhase, RolloutStatus};
 use crate::approval::approval;
 use crate::issuer_change::starts_with_new_certificates;
 use crate::object_conflict::{MAX_MESSAGE_CHARS, refused_pods};
+use crate::restart::needs_restart;
 use crate::safety_rules::is_stable_member;
 use crate::{ObservedCluster, Ordinal, Pod, StatefulSetState, Step, VolumeContent};
 
@@ -13,13 +14,14 @@ use crate::{ObservedCluster, Ordinal, Pod, StatefulSetState, Step, VolumeContent
 /// an unchanged spec. Then clusters keep their template, even if the version of the operator remains the same.
 const TEMPLATE_REVISION: u32 = 1;
 
-/// Returns the pods that were created from another template than the StatefulSet has now.
+/// Returns the pods that were created from another template than the StatefulSet has now, or before a request to restart them.
 pub(crate) fn outdated_pods<'a>(
     observed: &'a ObservedCluster,
     set: &'a StatefulSetState,
 ) -> impl Iterator<Item = (Ordinal, &'a Pod)> {
     let pods = observed.pods.iter().map(|(ordinal, pod)| (*ordinal, pod));
-    pods.filter(move |(_, pod)| pod.template != set.template && !pod.is_terminating)
+    let is_outdated = move |pod: &Pod| pod.template != set.template || needs_restart(observed, pod);
+    pods.filter(move |(_, pod)| is_outdated(pod) && !pod.is_terminating)
 }
 
 /// Returns the template to revert to and the failure that requires it; `None` without a failure or a recorded template.

@@ -10,6 +10,7 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{FailedTemplate, MetaStoreCluster};
 use metastore_plan::ClusterObject;
 use metastore_plan::build::{object_meta, stateful_set};
+use metastore_plan::restart::{RESTART_ANNOTATION, is_request};
 use metastore_plan::rollout::TemplateSource;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -171,9 +172,18 @@ async fn load_template(
     let revision = revisions(client, cluster)
         .get_opt(&name(cluster, template))
         .await?;
-    Ok(revision
-        .and_then(|revision| revision.data)
-        .map(|data| data.0))
+    let data = revision.and_then(|revision| revision.data);
+    Ok(data.map(|data| without_restart_request(cluster, data.0)))
+}
+
+/// Removes the request for a restart that a template had when it was stored. It would replace a later one, and count as new.
+fn without_restart_request(cluster: &ClusterObject, mut template: Value) -> Value {
+    if let Some(annotations) = template["metadata"]["annotations"].as_object_mut() {
+        annotations.retain(|name, value| {
+            name != RESTART_ANNOTATION || !is_request(cluster, value.as_str().unwrap_or_default())
+        });
+    }
+    template
 }
 
 fn revisions(client: Client, cluster: &ClusterObject) -> Api<ControllerRevision> {
@@ -183,4 +193,22 @@ fn revisions(client: Client, cluster: &ClusterObject) -> Api<ControllerRevision>
 /// The StatefulSet's own revisions have shorter hashes.
 fn name(cluster: &ClusterObject, template: &str) -> String {
     format!("{}-{template}", cluster.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observe::default_cluster;
+
+    #[test]
+    fn a_stored_template_requests_no_restart() {
+        let template = |annotations: Value| json!({ "metadata": { "annotations": annotations } });
+        let stored = template(json!({ RESTART_ANNOTATION: "monday", "team": "shop" }));
+        let mut cluster = default_cluster();
+        let loaded = without_restart_request(&cluster, stored.clone());
+        assert_eq!(loaded, template(json!({ "team": "shop" })));
+        let from_spec = &mut cluster.spec.pod.annotations;
+        from_spec.insert(RESTART_ANNOTATION.into(), "monday".into());
+        assert_eq!(without_restart_request(&cluster, stored.clone()), stored);
+    }
 }

@@ -31,6 +31,7 @@ mod readiness;
 mod recovery;
 mod recreated_cluster;
 mod repeated;
+mod restart;
 mod restore;
 mod rolling_update;
 mod rollout_steps;

@@ -21,6 +21,7 @@ mod migration_from_etcd;
 mod network_partition;
 mod pod_security;
 mod quorum_recovery;
+mod restart;
 mod rolling_update;
 mod scaling;
 mod serial;
