@@ -1,4 +1,4 @@
-# Generated from charts/metastore-operator by `make manifests`, for the namespace `default`.
+# Generated from charts/metastore-operator by `make manifests`. It can be applied in any namespace.
 ---
 # Source: metastore-operator/templates/deployment.yaml
 # At least one of several operators remains while nodes are drained. A single operator does not block the drain.
@@ -4045,6 +4045,20 @@ spec:
                     description: Version of the operator that last reconciled the
                       cluster, and its default image for members.
                     type: string
+                  restart:
+                    description: The last restart that was requested with `kubectl
+                      rollout restart` or `kubectl metastore restart`.
+                    properties:
+                      pods:
+                        description: UIDs of the pods that still have to restart.
+                        items:
+                          type: string
+                        type: array
+                      request:
+                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt`
+                          in the pod template of the StatefulSet.
+                        type: string
+                    type: object
                   template:
                     description: |-
                       Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
@@ -6236,6 +6250,20 @@ spec:
                     description: Version of the operator that last reconciled the
                       cluster, and its default image for members.
                     type: string
+                  restart:
+                    description: The last restart that was requested with `kubectl
+                      rollout restart` or `kubectl metastore restart`.
+                    properties:
+                      pods:
+                        description: UIDs of the pods that still have to restart.
+                        items:
+                          type: string
+                        type: array
+                      request:
+                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt`
+                          in the pod template of the StatefulSet.
+                        type: string
+                    type: object
                   template:
                     description: |-
                       Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
@@ -8191,7 +8219,6 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: metastore-operator
-    namespace: default
 
 ---
 # Source: metastore-operator/templates/rights.yaml
@@ -8212,7 +8239,6 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: metastore-operator
-    namespace: default
 
 ---
 # Source: metastore-operator/templates/deployment.yaml

@@ -13,6 +13,6 @@ rendered="$("$helm" template metastore-operator "$root/charts/metastore-operator
 rendered="$(awk '$0 == "---" && previous != "" { print "" } { print; previous = $0 }' <<<"$rendered")"
 mkdir -p "$folder"
 cat >"$folder/metastore-operator.yaml" <<EOF
-# Generated from charts/metastore-operator by \`make manifests\`, for the namespace \`default\`.
+# Generated from charts/metastore-operator by \`make manifests\`. It can be applied in any namespace.
 $rendered
 EOF

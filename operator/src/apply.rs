@@ -4,6 +4,7 @@
 mod certificates;
 mod claims;
 mod conflicts;
+mod crds;
 mod maintenance;
 mod membership;
 mod objects;
@@ -20,6 +21,7 @@ use metastore_crd::MetaStoreCluster;
 use metastore_plan::Step;
 
 pub(crate) use certificates::renew_operator_certificate;
+pub(crate) use crds::adopt_crds;
 pub(crate) use objects::{apply, ignore_not_found, precondition_uid};
 pub(crate) use status::write_status;
 pub(crate) use writes::{KnownObjects, execute_writes};

@@ -56,6 +56,10 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(crate) check: bool,
 
+    /// Only upgrade the existing CRDs, and hand them to this Helm release in the namespace of the lease.
+    #[arg(long, value_name = "RELEASE", conflicts_with = "check")]
+    pub(crate) adopt_crds: Option<String>,
+
     /// Log filter, such as `info` or `metastore_operator=debug`.
     #[arg(long, env = "METASTORE_LOG", default_value = "info")]
     pub(crate) log: String,

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use futures::future::join_all;
 use kube::Client;
 
+use crate::apply::adopt_crds;
 use crate::arguments::Arguments;
 use crate::check::check_installation;
 use crate::lease::Election;
@@ -24,6 +25,9 @@ const LEASE_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) async fn run_operator(arguments: Arguments) -> anyhow::Result<()> {
     raise_file_limit();
     let client = connect().await?;
+    if let Some(release) = &arguments.adopt_crds {
+        return adopt_crds(client, &arguments.lease_namespace, release).await;
+    }
     let election = Election::new(
         client.clone(),
         &arguments.lease_namespace,

@@ -64,6 +64,14 @@ rejects /image/digest "$operator" --set image.digest=latest
 rejects /fullnameOverride "$operator" --set fullnameOverride=Keeper
 rejects /fullnameOverride "$cluster" --set fullnameOverride=0rders
 
+# Rendered objects work wherever they are applied: either none names the release's namespace, or all that have a namespace do.
+! render "$operator" --api-versions security.openshift.io/v1 | grep -E '^ +namespace: "?trade' >&2 || complain "objects name their namespace"
+for values in allNamespaces=true 'watchNamespaces={shop}'; do
+  render "$operator" --set "$values,monitoring.enabled=true" --skip-tests |
+    awk -v RS='\n---\n' '!/\nkind: (Cluster|Custom)/ && !/\n  namespace: / { print; failed = 1 } END { exit failed }' >&2 ||
+    complain "$values: an object lacks its namespace"
+done
+
 # `helm upgrade --reuse-values` renders a new chart with the default values of the installed one, which lack newer values.
 for chart in "$operator" "$cluster"; do
   older="$scratch/older/$(basename "$chart")"

@@ -36,3 +36,18 @@ seccompProfile: { type: RuntimeDefault }
 {{- define "metastore-operator.chart" -}}
 {{ regexReplaceAll "[^A-Za-z0-9]+$" (printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63) "" }}
 {{- end }}
+
+{{- /* The service account of the operator, in a binding. In a RoleBinding of its own namespace it needs no namespace, so rendered objects
+work wherever they are applied. */}}
+{{- define "metastore-operator.subject" -}}
+- kind: ServiceAccount
+  name: {{ include "metastore-operator.name" . }}
+  {{- include "metastore-operator.namespace" . }}
+{{- end }}
+
+{{- /* If bindings outside of the release's namespace name that namespace, so does every object in it. */}}
+{{- define "metastore-operator.namespace" -}}
+{{- if or .Values.allNamespaces .Values.watchNamespaces }}
+  namespace: {{ .Release.Namespace | quote }}
+{{- end }}
+{{- end }}

@@ -2,6 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "metastore-operator.name" . }}
+  {{- include "metastore-operator.namespace" . }}
   labels: {{- include "metastore-operator.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
@@ -76,6 +77,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "metastore-operator.name" . }}
+  {{- include "metastore-operator.namespace" . }}
   labels: {{- include "metastore-operator.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1

@@ -4,6 +4,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ include "metastore-operator.name" . }}
+  {{- include "metastore-operator.namespace" . }}
   labels:
     {{- include "metastore-operator.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
@@ -18,6 +19,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "metastore-operator.name" . }}
+  {{- include "metastore-operator.namespace" . }}
   labels:
     {{- include "metastore-operator.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}

@@ -33,9 +33,6 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: {{ $scope }}Role
   name: {{ include "metastore-operator.name" $ }}-openshift
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "metastore-operator.name" $ }}
-    namespace: {{ $.Release.Namespace }}
+subjects: {{- include "metastore-operator.subject" $ | nindent 2 }}
 {{- end }}
 {{- end }}

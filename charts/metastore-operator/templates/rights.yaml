@@ -6,6 +6,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "metastore-operator.name" . }}
+  {{- include "metastore-operator.namespace" . }}
   labels: {{- include "metastore-operator.labels" . | nindent 4 }}
   {{- with (.Values.serviceAccount).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -116,10 +117,7 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: {{ if $.Values.allNamespaces }}ClusterRole{{ else }}Role{{ end }}
   name: {{ include "metastore-operator.name" $ }}
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "metastore-operator.name" $ }}
-    namespace: {{ $.Release.Namespace }}
+subjects: {{- include "metastore-operator.subject" $ | nindent 2 }}
 {{- end }}
 ---
 # The lease that selects the active operator.
@@ -127,6 +125,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ include "metastore-operator.name" . }}-lease
+  {{- include "metastore-operator.namespace" . }}
   labels: {{- include "metastore-operator.labels" . | nindent 4 }}
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -137,12 +136,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ include "metastore-operator.name" . }}-lease
+  {{- include "metastore-operator.namespace" . }}
   labels: {{- include "metastore-operator.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
   name: {{ include "metastore-operator.name" . }}-lease
-subjects:
-  - kind: ServiceAccount
-    name: {{ include "metastore-operator.name" . }}
-    namespace: {{ .Release.Namespace }}
+subjects: {{- include "metastore-operator.subject" . | nindent 2 }}
