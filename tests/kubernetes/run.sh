@@ -21,7 +21,7 @@ set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 . "$root/scripts/packages.sh"
-namespaces=(e2e e2e-abandoned e2e-application e2e-passing e2e-published e2e-restricted e2e-several e2e-several-more e2e-upgraded)
+namespaces=(e2e e2e-abandoned e2e-application e2e-applied e2e-moved e2e-passing e2e-published e2e-restricted e2e-several e2e-several-more e2e-upgraded)
 scratch="$(mktemp -d)"
 
 main() {
@@ -82,12 +82,11 @@ build() {
   if [ -z "$foreign" ] && is_chosen gitops::flux_; then more+=(flux); fi
   if [ -z "$foreign" ] && is_chosen serial::kubeadm::; then more+=(kubeadm); fi
   programs="$("$here/lab/build.sh" "${more[@]}")"
-  released=""
-  if is_chosen release_upgrade::; then
-    # The case needs a release that serves only v1alpha1.
-    released="$("$root/tests/released/build.sh" operator 3026a6d)"
-    export E2E_RELEASED_CHART="$released/charts/metastore-operator"
-  fi
+  # These cases name their release, except the one that needs a release that serves only v1alpha1.
+  releases=()
+  if is_chosen release_upgrade::an_upgrade; then releases+=(3026a6d); fi
+  if is_chosen 1f7b0e9; then releases+=(1f7b0e9); fi
+  [ ${#releases[@]} -eq 0 ] || "$root/tests/released/build.sh" operator "${releases[@]}" >/dev/null
   reference="$("$root/tests/reference/build.sh")"
   # kubectl searches this directory for plugins.
   mkdir "$scratch/plugins"
@@ -127,7 +126,7 @@ pack_images() {
       *) pack "$program" "lab/$program:1" "$programs/$program" ;;
     esac
   done
-  [ -z "$released" ] || pack_released "$version"
+  pack_releases "$version"
 }
 
 # next_version VERSION: prints the next minor version. It must have the same length, because lab/members.sh writes it into the program:
@@ -140,13 +139,17 @@ next_version() {
   echo "$next"
 }
 
-# pack_released VERSION: packs the previous release under a patch version of this one. Both can have the same number, and the release
+# pack_releases VERSION: packs earlier releases under the next patch versions of this one. They can have the same number, and a release
 # before 1.0.0 has another major version, from which no cluster can be upgraded.
-pack_released() {
-  E2E_RELEASED_VERSION="${1%.*}.$((${1##*.} + 1))"
-  export E2E_RELEASED_VERSION
-  pack released-members "metastore:$E2E_RELEASED_VERSION" "$released"/metastore{,-volume,-archive}
-  pack released-operator "metastore-operator:$E2E_RELEASED_VERSION" "$released/metastore-operator"
+pack_releases() {
+  local version="$1" release released
+  for release in "${releases[@]}"; do
+    version="${version%.*}.$((${version##*.} + 1))"
+    released="$("$root/tests/released/build.sh" operator "$release")"
+    export "E2E_VERSION_$release=$version" "E2E_CHART_$release=$released/charts/metastore-operator"
+    pack "$release-members" "metastore:$version" "$released"/metastore{,-volume,-archive}
+    pack "$release-operator" "metastore-operator:$version" "$released/metastore-operator"
+  done
 }
 
 # Lets `make release` pack the programs of these tests, without a compiler and without a network.

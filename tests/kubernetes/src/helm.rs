@@ -7,7 +7,6 @@ use serde_json::{Deserializer, Value};
 
 use crate::kubectl::{NAMESPACE, kubeconfig, kubectl};
 use crate::node::lab;
-use crate::rollout::previous_version;
 
 /// The operator's chart.
 const CHART: &str = concat!(
@@ -53,6 +52,11 @@ pub fn run_in_node(commands: &str, namespace: &str) -> Result<()> {
     lab("node.sh", &shell).map(drop)
 }
 
+/// Runs the commands of the operator's pages, and fails if one of them does.
+pub fn run_pages() -> Result<()> {
+    lab("pages.sh", &[]).map(drop)
+}
+
 /// Returns the objects in a template of the operator's chart, such as `rights.yaml`.
 pub fn render(template: &str, extra_flags: &[&str]) -> Result<Vec<Value>> {
     let directory = tempfile::tempdir()?;
@@ -80,20 +84,12 @@ pub fn install_operator(extra_flags: &[&str]) -> Result<()> {
     install_or_upgrade("install", CHART, extra_flags)
 }
 
-/// Installs the operator and the CRDs of the previous release, and waits until the operator runs.
-pub fn install_previous_operator() -> Result<()> {
-    let chart = std::env::var("E2E_RELEASED_CHART")
-        .context("E2E_RELEASED_CHART names no chart: start this case by run.sh")?;
-    let tag = format!("--set=image.tag={}", previous_version()?);
-    install_or_upgrade("install", &chart, &[&tag])
-}
-
 /// Changes values of the operator's release, and waits until the operator runs with them.
 pub fn upgrade_operator(extra_flags: &[&str]) -> Result<()> {
     install_or_upgrade("upgrade", CHART, extra_flags)
 }
 
-fn install_or_upgrade(verb: &str, chart: &str, extra_flags: &[&str]) -> Result<()> {
+pub(crate) fn install_or_upgrade(verb: &str, chart: &str, extra_flags: &[&str]) -> Result<()> {
     let command = [verb, OPERATOR, chart, "--wait", "--timeout=5m"];
     helm(&[&command[..], extra_flags].concat()).map(drop)
 }

@@ -18,6 +18,7 @@ mod kubectl;
 mod node;
 mod operator_control;
 mod prometheus;
+mod release;
 mod rollout;
 mod s3;
 mod service_account;
@@ -36,8 +37,7 @@ pub use cluster::Cluster;
 pub use etcd::Etcd;
 pub use flux::Flux;
 pub use helm::{
-    OPERATOR, helm, install_operator, install_previous_operator, render, run_in_node,
-    upgrade_operator,
+    OPERATOR, helm, install_operator, render, run_in_node, run_pages, upgrade_operator,
 };
 pub use kubeadm::ControlPlane;
 pub use kubectl::{
@@ -47,7 +47,8 @@ pub use kubectl::{
 pub use node::{NetworkPartition, PausedKubelet};
 pub use operator_control::{Failpoints, StoppedOperator, TwoOperators, UninstalledChart};
 pub use prometheus::Prometheus;
-pub use rollout::{next_version, previous_version};
+pub use release::Release;
+pub use rollout::next_version;
 pub use s3::S3;
 pub use task::TaskResult;
 pub use writer::Writer;

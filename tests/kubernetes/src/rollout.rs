@@ -12,17 +12,8 @@ use crate::wait_until;
 
 /// Returns the next minor version. `run.sh` packs members that report it.
 pub fn next_version() -> Result<String> {
-    packed_version("E2E_NEXT_VERSION")
-}
-
-/// Returns the version under which `run.sh` packs the previous release.
-pub fn previous_version() -> Result<String> {
-    packed_version("E2E_RELEASED_VERSION")
-}
-
-fn packed_version(variable: &str) -> Result<String> {
-    let version = std::env::var(variable);
-    version.with_context(|| format!("{variable} names no version: start this case by run.sh"))
+    let version = std::env::var("E2E_NEXT_VERSION");
+    version.context("E2E_NEXT_VERSION names no version: start this case by run.sh")
 }
 
 impl Cluster {

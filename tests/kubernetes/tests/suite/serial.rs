@@ -1,11 +1,13 @@
 //! Cases that stop the operator or the kubelet for a while, use fixed ports of the node, or measure it. They would
 //! disturb other cases, so `run.sh` runs them last, one after another.
 
+mod installation;
 mod kubeadm;
 mod many_clusters;
 mod member_crash;
 mod operator_crashes;
 mod operator_failover;
+mod pages;
 mod release_upgrade;
 mod unreachable_node;
 mod volume_loss;

@@ -1,15 +1,15 @@
-//! The operator, its CRDs and the members are upgraded from the previous release and rolled back to it while clients write.
+//! The operator, its CRDs and the members are upgraded from earlier releases and rolled back to them while clients write.
 
 use anyhow::{Context as _, Result, ensure};
 use metastore_kubernetes_tests::{
-    Cluster, OPERATOR, UninstalledChart, apply, apply_server_side, claim, get, helm,
-    install_previous_operator, kubectl, previous_version, upgrade_operator, wait_until,
+    Cluster, OPERATOR, Release, UninstalledChart, apply, apply_server_side, claim, get, helm,
+    kubectl, upgrade_operator, wait_until,
 };
 use serde_json::{Value, json};
 
 use crate::TIMEOUT;
 
-/// The newest version of the custom resources that the previous release has.
+/// The newest version of the custom resources that 3026a6d has.
 const FORMER_API: &str = "v1alpha1";
 /// The newest version of the custom resources.
 const PRESENT_API: &str = "v1beta1";
@@ -34,13 +34,27 @@ fn last_operator(cluster: &Cluster) -> Result<Value> {
     Ok(cluster.object()?["status"]["rollout"]["operator"].clone())
 }
 
-/// Replaces the operator and the CRDs. No member may restart for that, and backups must continue with members of the other
-/// release.
+/// Returns the pod template of a cluster's StatefulSet.
+fn template(cluster: &Cluster) -> Result<Value> {
+    Ok(get(&format!("statefulset/{}", cluster.name()))?["spec"]["template"].take())
+}
+
+fn upgrade() -> Result<()> {
+    upgrade_operator(&["--reset-values"])
+}
+
+fn roll_back() -> Result<()> {
+    helm(&["rollback", OPERATOR, "--wait", "--timeout=5m"]).map(drop)
+}
+
+/// Replaces the operator and the CRDs, and runs `use_operator`. No member may restart for that, and the pod template must stay.
 fn replace_operator(
     cluster: &Cluster,
     api_version: &str,
-    replace: impl FnOnce() -> Result<()>,
+    replace: fn() -> Result<()>,
+    use_operator: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
+    let before = template(cluster)?;
     let (runs, former) = (cluster.runs(3)?, last_operator(cluster)?);
     replace()?;
     discover(api_version)?;
@@ -48,7 +62,9 @@ fn replace_operator(
         Ok((last_operator(cluster)? != former).then_some(()))
     })?;
     cluster.wait_until_settled(3, TIMEOUT)?;
-    wait_for_backup()?;
+    use_operator()?;
+    let after = template(cluster)?;
+    ensure!(after == before, "the template was {before}, and is {after}");
     let now = cluster.runs(3)?;
     ensure!(now == runs, "members were {runs:?}, and are {now:?}");
     Ok(())
@@ -90,7 +106,7 @@ fn expect_version(cluster: &Cluster, version: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes the record of which client has set which field. It refers to a version that the previous release does not have, so
+/// Removes the record of which client has set which field. It refers to a version that 3026a6d does not have, so
 /// the API server would reject server-side apply (docs/en/compatibility.md).
 fn reset_managed_fields(object: &str) -> Result<()> {
     let patch = json!({ "metadata": { "managedFields": [{}] } }).to_string();
@@ -100,9 +116,10 @@ fn reset_managed_fields(object: &str) -> Result<()> {
 #[test]
 fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Result<()> {
     let _uninstalled_chart = UninstalledChart::uninstall()?;
-    install_previous_operator()?;
+    let release = Release("3026a6d");
+    release.install_operator()?;
     discover(FORMER_API)?;
-    let former = previous_version()?;
+    let former = release.version()?;
     let manifest = Cluster::manifest(FORMER_API, NAME, &json!({ "version": former }))?;
     apply(&manifest)?;
     let cluster = Cluster::applied(NAME);
@@ -122,16 +139,13 @@ fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Resu
     let members = cluster.members()?;
     let writer = cluster.write()?;
 
-    replace_operator(&cluster, PRESENT_API, || {
-        upgrade_operator(&["--reset-values"])
-    })?;
+    // Backups must continue with members of the other release.
+    replace_operator(&cluster, PRESENT_API, upgrade, wait_for_backup)?;
     let present = env!("CARGO_PKG_VERSION");
     cluster.change(&json!({ "version": present }))?;
     expect_version(&cluster, present)?;
 
-    replace_operator(&cluster, FORMER_API, || {
-        helm(&["rollback", OPERATOR, "--wait", "--timeout=5m"]).map(drop)
-    })?;
+    replace_operator(&cluster, FORMER_API, roll_back, wait_for_backup)?;
     reset_managed_fields(&format!("metastorecluster/{NAME}"))?;
     apply_server_side(&manifest)?;
     cluster.wait_until_observed()?;
@@ -142,4 +156,43 @@ fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Resu
     ensure!(now == members, "members were {members:?}, and are {now:?}");
     let schedule = format!("metastorebackupschedule/{NAME}");
     kubectl(&["delete", &schedule, "--wait=false"]).map(drop)
+}
+
+#[test]
+fn members_keep_the_template_of_1f7b0e9_until_their_spec_changes() -> Result<()> {
+    let _uninstalled_chart = UninstalledChart::uninstall()?;
+    let release = Release("1f7b0e9");
+    release.install_operator()?;
+    let resources = |memory: &str| json!({ "requests": { "cpu": "20m", "memory": "64Mi" }, "limits": { "memory": memory } });
+    let spec = json!({ "version": release.version()?, "resources": resources("512Mi") });
+    let cluster = Cluster::create("kept", spec)?;
+    cluster.wait_until_settled(3, TIMEOUT)?;
+    let members = cluster.members()?;
+    let writer = cluster.write()?;
+    // That operator ignores the request, and ours must not catch up on it.
+    kubectl(&["rollout", "restart", "statefulset/kept"])?;
+
+    // The operator also reconciles a change that does not concern the pods.
+    let replace = |name: &str, replace| {
+        replace_operator(&cluster, PRESENT_API, replace, || {
+            cluster.change(&json!({ "clientService": { "annotations": { "step": name } } }))?;
+            cluster.wait_until_settled(3, TIMEOUT)
+        })
+    };
+    replace("upgraded", upgrade)?;
+    replace("rolled back", roll_back)?;
+    replace("upgraded again", upgrade)?;
+
+    let before = cluster.pods()?;
+    cluster.change(&json!({ "resources": resources("640Mi") }))?;
+    cluster.wait_until_settled(3, TIMEOUT)?;
+    let after = cluster.pods()?;
+    let has_restarted = |(name, uid)| after.get(name) != Some(uid);
+    ensure!(before.iter().all(has_restarted), "{before:?}, {after:?}");
+    replace("rolled back with our template", roll_back)?;
+
+    writer.finish()?;
+    let now = cluster.members()?;
+    ensure!(now == members, "members were {members:?}, and are {now:?}");
+    Ok(())
 }
