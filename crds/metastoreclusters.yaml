@@ -385,6 +385,12 @@ spec:
                     x-kubernetes-validations:
                     - message: a key is not a name such as team or example.com/team
                       rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                  externalTrafficPolicy:
+                    description: Which members a node routes external clients to; `Cluster` if absent.
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
                   ipFamilyPolicy:
                     description: Whether the service gets an IPv4 and an IPv6 address; a new service gets one address if absent.
                     enum:
@@ -405,6 +411,18 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  nodePort:
+                    description: Port of the nodes for port 2379; Kubernetes chooses one if absent.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  passwordNodePort:
+                    description: Port of the nodes for `tls.client.passwordPort`; Kubernetes chooses one if absent.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
                   trafficDistribution:
                     description: Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others need 1.34.
                     enum:
@@ -424,6 +442,8 @@ spec:
                 x-kubernetes-validations:
                 - message: loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer
                   rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && (!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0)
+                - message: nodePort, passwordNodePort and externalTrafficPolicy need the type NodePort or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.nodePort) && !has(self.passwordNodePort) && !has(self.externalTrafficPolicy)
                 - message: 'Kubernetes cannot change the class of a load balancer: set another type first'
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
               clusterDomain:
@@ -476,6 +496,100 @@ spec:
                 x-kubernetes-validations:
                 - message: name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields
                   rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-backend-bytes', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+              extraMetadata:
+                description: Additional labels and annotations of the cluster's objects. A change restarts no member.
+                properties:
+                  claims:
+                    description: Those of the members' PersistentVolumeClaims.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  secrets:
+                    description: Those of the Secrets that the operator creates.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  services:
+                    description: Those of both Services.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                type: object
               haltedMember:
                 description: |-
                   Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
@@ -769,8 +883,14 @@ spec:
                       rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                     - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
                       rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
-                    - message: labels under metastore.io/ and app.kubernetes.io/ are the operator's
-                      rule: self.all(label, !label.startsWith('metastore.io/') && !label.startsWith('app.kubernetes.io/'))
+                    - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                      rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                  template:
+                    description: |-
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
+                      command, its data volume and the pod's address cannot be changed.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
                     default: 30
                     description: Time in seconds for a member to exit before it is killed.
@@ -1156,6 +1276,9 @@ spec:
                       plaintext: false
                     description: The client port.
                     properties:
+                      passwordPort:
+                        description: Whether port 2377 accepts TLS clients without a certificate, which authenticate with a password. It needs `auth.enabled`.
+                        type: boolean
                       plaintext:
                         default: false
                         description: |-
@@ -1230,6 +1353,8 @@ spec:
               rule: has(oldSelf.bootstrap) || !has(self.bootstrap)
             - message: 'auth needs tls: passwords would pass in the clear'
               rule: '!self.auth.enabled || self.tls.enabled'
+            - message: 'tls.client.passwordPort needs auth.enabled: any client could read and change all data'
+              rule: self.auth.enabled || !has(self.tls.client.passwordPort) || !self.tls.client.passwordPort
             - message: 'auth.jwt says which tokens members give: take auth-token out of extraArgs'
               rule: '!has(self.auth.jwt) || !has(self.extraArgs) || !(''auth-token'' in self.extraArgs)'
           status:
@@ -2161,6 +2286,12 @@ spec:
                     x-kubernetes-validations:
                     - message: a key is not a name such as team or example.com/team
                       rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                  externalTrafficPolicy:
+                    description: Which members a node routes external clients to; `Cluster` if absent.
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
                   ipFamilyPolicy:
                     description: Whether the service gets an IPv4 and an IPv6 address; a new service gets one address if absent.
                     enum:
@@ -2181,6 +2312,18 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  nodePort:
+                    description: Port of the nodes for port 2379; Kubernetes chooses one if absent.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  passwordNodePort:
+                    description: Port of the nodes for `tls.client.passwordPort`; Kubernetes chooses one if absent.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
                   trafficDistribution:
                     description: Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others need 1.34.
                     enum:
@@ -2200,6 +2343,8 @@ spec:
                 x-kubernetes-validations:
                 - message: loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer
                   rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && (!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0)
+                - message: nodePort, passwordNodePort and externalTrafficPolicy need the type NodePort or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.nodePort) && !has(self.passwordNodePort) && !has(self.externalTrafficPolicy)
                 - message: 'Kubernetes cannot change the class of a load balancer: set another type first'
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
               clusterDomain:
@@ -2252,6 +2397,100 @@ spec:
                 x-kubernetes-validations:
                 - message: name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields
                   rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-backend-bytes', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+              extraMetadata:
+                description: Additional labels and annotations of the cluster's objects. A change restarts no member.
+                properties:
+                  claims:
+                    description: Those of the members' PersistentVolumeClaims.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  secrets:
+                    description: Those of the Secrets that the operator creates.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  services:
+                    description: Those of both Services.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                type: object
               haltedMember:
                 description: |-
                   Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
@@ -2545,8 +2784,14 @@ spec:
                       rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
                     - message: a value of a label has letters and digits, and only between them also '-', '_' and '.'
                       rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
-                    - message: labels under metastore.io/ and app.kubernetes.io/ are the operator's
-                      rule: self.all(label, !label.startsWith('metastore.io/') && !label.startsWith('app.kubernetes.io/'))
+                    - message: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's
+                      rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                  template:
+                    description: |-
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
+                      command, its data volume and the pod's address cannot be changed.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
                     default: 30
                     description: Time in seconds for a member to exit before it is killed.
@@ -2932,6 +3177,9 @@ spec:
                       plaintext: false
                     description: The client port.
                     properties:
+                      passwordPort:
+                        description: Whether port 2377 accepts TLS clients without a certificate, which authenticate with a password. It needs `auth.enabled`.
+                        type: boolean
                       plaintext:
                         default: false
                         description: |-
@@ -3006,6 +3254,8 @@ spec:
               rule: has(oldSelf.bootstrap) || !has(self.bootstrap)
             - message: 'auth needs tls: passwords would pass in the clear'
               rule: '!self.auth.enabled || self.tls.enabled'
+            - message: 'tls.client.passwordPort needs auth.enabled: any client could read and change all data'
+              rule: self.auth.enabled || !has(self.tls.client.passwordPort) || !self.tls.client.passwordPort
             - message: 'auth.jwt says which tokens members give: take auth-token out of extraArgs'
               rule: '!has(self.auth.jwt) || !has(self.extraArgs) || !(''auth-token'' in self.extraArgs)'
           status:

@@ -43,7 +43,8 @@ use crate::events::{publish, recorder};
 use crate::members::MemberClient;
 use crate::metrics::Metrics;
 use crate::observe::{
-    Caches, ClusterEvents, Reader, operator_identity, operator_user, reachable_cluster,
+    Caches, ClusterEvents, Reader, is_password_port_open, operator_identity, operator_user,
+    reachable_cluster,
 };
 use crate::reconcile_cache::{AccessInputs, RESYNC_INTERVAL, ReconcileCache, Trigger};
 use crate::runtime::namespaced_api;
@@ -190,6 +191,11 @@ async fn reconcile_access(
     }
     if spec.auth.enabled {
         return sync_access(context, object, &cluster, &objects, (members, store)).await;
+    }
+    if store.enabled && is_password_port_open(&reader, &cluster).await? {
+        // Any client could use that port. The cluster controller is removing it.
+        objects.update_new_conditions(client).await?;
+        return Ok(None);
     }
     if store.enabled {
         store.disable().await?;

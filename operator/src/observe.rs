@@ -10,6 +10,7 @@ mod certificates;
 mod cluster;
 mod compact_cache;
 mod conflicts;
+mod extra_metadata;
 mod issuer_change;
 mod jobs;
 mod kinds;
@@ -20,6 +21,7 @@ mod members;
 mod migration;
 mod named_clusters;
 mod operator_user;
+mod password_port;
 mod pods;
 mod reader;
 mod refused_pods;
@@ -46,7 +48,8 @@ use metastore_plan::object_conflict::blocking_reason;
 use metastore_plan::task::recover_quorum;
 use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{
-    ClusterObject, ConditionUpdate, LastLogId, ObservedCluster, Ordinal, StatefulSetState, rollout,
+    ClusterObject, ConditionUpdate, LastLogId, ObservedCluster, Ordinal, RecordedState,
+    StatefulSetState, rollout,
 };
 use metastore_proto::etcdserverpb::StatusResponse;
 
@@ -69,6 +72,7 @@ pub(crate) use jobs::job_state;
 pub(crate) use maintenance::revision_status;
 pub(crate) use members::lag;
 pub(crate) use operator_user::{missing_secret, operator_user};
+pub(crate) use password_port::is_password_port_open;
 pub(crate) use reader::{Reader, api_and_name};
 pub(crate) use restore::{completed_backup_file, initial_data_objects, restore_task};
 pub(crate) use tasks::{active_task, finished_at, history_of, rejection, task_state};
@@ -136,19 +140,16 @@ pub(crate) async fn observe(
         backup_schedules::backups_of(reader, &cluster),
         restore::restore_progress(reader, &cluster, &record)
     )?;
-    let Workload {
-        set,
-        isolation_pod,
-        pods,
-        terminating,
-        claims,
-    } = workload;
+    let (set, pods, terminating) = (workload.set, workload.pods, workload.terminating);
+    let (isolation_pod, claims) = (workload.isolation_pod, workload.claims);
     let in_place_restore = restore::in_place_restore(reader, &cluster, &record, &tasks).await?;
     cluster.tls_rollout = tls_rollout::tls_state_from_pods(object, set.as_ref(), &pods);
     cluster.has_assigned_ids = has_assigned_ids(cluster.has_assigned_ids, set.as_ref(), &pods);
     let ordinals = member_ordinals(&pods, &terminating, &record);
     let responses = query_members(reader, &mut cluster, ordinals.clone(), (&record, &tls)).await;
     let has_quorum = responses.list.is_some();
+    let quorum = has_quorum.then_some(&responses.members);
+    observe_template(&mut cluster, (set.as_ref(), &pods), &record, quorum).await;
     let responding = (&responses.members, &responses.statuses);
     let maintenance =
         maintenance::observe_maintenance(object, &cluster, responding, has_quorum).await;
@@ -180,7 +181,8 @@ pub(crate) async fn observe(
         cluster,
     };
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
-    let objects = observe_objects(reader, object, &mut observed, &tls).await?;
+    let mut objects = observe_objects(reader, object, &mut observed, &tls).await?;
+    objects.claim_metadata = volumes::claim_metadata(&observed.cluster, claims);
     Ok(Observation {
         observed,
         set,
@@ -207,6 +209,19 @@ fn with_rollout_record(
 ) -> ObservedCluster {
     restart::observe_restart(&mut observed, set, pods);
     rollout::defer_operator_change(observed, VERSION, is_same_spec(object))
+}
+
+/// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is `None` if none responds.
+async fn observe_template(
+    cluster: &mut ClusterObject,
+    (set, pods): (Option<&StatefulSet>, &BTreeMap<Ordinal, Pod>),
+    record: &RecordedState,
+    quorum: Option<&MemberClient>,
+) {
+    cluster.has_enabled_auth = password_port::has_enabled_auth(cluster, set, pods, quorum).await;
+    let present = set.map(|set| stateful_set_state(set).template);
+    cluster.has_fixed_init_resources =
+        rollout::has_fixed_init_resources(cluster, present.as_deref(), &record.rollout);
 }
 
 /// Returns the state of the objects that every pass maintains, and adds conflicts to `observed`.
@@ -237,6 +252,10 @@ async fn observe_objects(
         may_have_obsolete: !is_same_spec(object) || had_conflicts(object),
         ..ObservedObjects::default()
     };
+    if objects.may_have_obsolete || !observed.cluster.spec.extra_metadata.secrets.is_empty() {
+        objects.secret_metadata =
+            extra_metadata::secret_metadata(reader, &observed.cluster).await?;
+    }
     issuer_change::observe_issuer_change(reader, observed, &mut objects, tls).await;
     Ok(objects)
 }
@@ -276,6 +295,7 @@ fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
         storage,
         class,
         records_class: volumes::records_class(set),
+        claim_metadata: volumes::template_metadata(set),
         halted: annotations
             .get(HALTED_ANNOTATION)
             .and_then(|name| ordinal(name, &set.name_any())),

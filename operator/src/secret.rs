@@ -3,7 +3,7 @@
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::ClusterObject;
-use metastore_plan::build::object_meta;
+use metastore_plan::build::{add_extra_metadata, object_meta};
 
 /// Returns a value of a Secret; `None` if it is missing or not UTF-8.
 pub(crate) fn text_value(secret: &Secret, part: &str) -> Option<String> {
@@ -25,8 +25,10 @@ pub(crate) fn new_secret<const PARTS: usize>(
     parts: [(&str, String); PARTS],
 ) -> Secret {
     let data = parts.map(|(part, text)| (part.to_owned(), ByteString(text.into_bytes())));
+    let mut metadata = object_meta(cluster, name);
+    add_extra_metadata(&mut metadata, &cluster.spec.extra_metadata.secrets);
     Secret {
-        metadata: object_meta(cluster, name),
+        metadata,
         type_: Some(kind.to_owned()),
         data: Some(data.into()),
         ..Secret::default()

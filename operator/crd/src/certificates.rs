@@ -60,6 +60,9 @@ pub struct ClientTls {
     /// others, and on port 2378.
     #[serde(default)]
     pub plaintext: bool,
+    /// Whether port 2377 accepts TLS clients without a certificate, which authenticate with a password. It needs `auth.enabled`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub password_port: bool,
 }
 
 /// Issuers of cert-manager.

@@ -9,7 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BackupSource, MetaStoreClusterStatus, PodOverrides, Rollout, Scheduling, Tls, name_rules,
+    BackupSource, ExtraMetadata, MetaStoreClusterStatus, PodOverrides, Rollout, Scheduling, Tls,
+    name_rules,
 };
 
 /// A cluster of MetaStore: its members, their storage, and how clients reach them.
@@ -46,6 +47,8 @@ use crate::{
         .message("bootstrap belongs to the beginning of a cluster: neither add nor remove it; restore a backup into a new one"),
     validation = Rule::new("!self.auth.enabled || self.tls.enabled")
         .message("auth needs tls: passwords would pass in the clear"),
+    validation = Rule::new("self.auth.enabled || !has(self.tls.client.passwordPort) || !self.tls.client.passwordPort")
+        .message("tls.client.passwordPort needs auth.enabled: any client could read and change all data"),
     validation = Rule::new("!has(self.auth.jwt) || !has(self.extraArgs) || !('auth-token' in self.extraArgs)")
         .message("auth.jwt says which tokens members give: take auth-token out of extraArgs"),
 )]
@@ -170,6 +173,10 @@ pub struct MetaStoreClusterSpec {
     /// Additional settings of the members' pods.
     #[serde(default)]
     pub pod: PodOverrides,
+
+    /// Additional labels and annotations of the cluster's objects. A change restarts no member.
+    #[serde(default, skip_serializing_if = "ExtraMetadata::is_empty")]
+    pub extra_metadata: ExtraMetadata,
 }
 
 /// Without the record of the present source, members would lose the certificates that the others trust. An operator that does not
@@ -370,6 +377,9 @@ pub struct Defragment {
         || !has(self.loadBalancerClass) \
         && (!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0)")
         .message("loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer"),
+    validation = Rule::new("self.type != 'ClusterIP' \
+        || !has(self.nodePort) && !has(self.passwordNodePort) && !has(self.externalTrafficPolicy)")
+        .message("nodePort, passwordNodePort and externalTrafficPolicy need the type NodePort or LoadBalancer"),
     validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' \
         || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) \
         && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)")
@@ -385,6 +395,17 @@ pub struct ClientService {
     #[schemars(extend("maxProperties" = 64))]
     #[x_kube(validation = name_rules::label_keys())]
     pub annotations: BTreeMap<String, String>,
+    /// Port of the nodes for port 2379; Kubernetes chooses one if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+    /// Port of the nodes for `tls.client.passwordPort`; Kubernetes chooses one if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub password_node_port: Option<i32>,
+    /// Which members a node routes external clients to; `Cluster` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<ExternalTrafficPolicy>,
     /// Class of the load balancer, which selects its controller; the default one if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
@@ -424,6 +445,15 @@ pub enum TrafficDistribution {
     PreferSameZone,
     /// That on the client's node, then those in its zone.
     PreferSameNode,
+}
+
+/// Which members a node routes external clients to; `Cluster` if absent.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExternalTrafficPolicy {
+    /// All members.
+    Cluster,
+    /// Only those on the node, which then see the client's address.
+    Local,
 }
 
 /// Where a service is reachable from.

@@ -22,6 +22,7 @@ mod cluster;
 mod conditions;
 mod definition;
 mod destination;
+mod extra_metadata;
 mod name_rules;
 mod pod;
 mod reference;
@@ -42,8 +43,8 @@ pub use certificates::{
 pub use chart_schema::chart_values;
 pub use cluster::{
     Auth, AutoCompaction, Bootstrap, ClientService, CompactionMode, Defragment, Engine,
-    IpFamilyPolicy, Jwt, MetaStoreCluster, MetaStoreClusterSpec, Migrate, Monitoring,
-    NetworkPolicy, ServiceType, Storage, TrafficDistribution, VolumeRetention,
+    ExternalTrafficPolicy, IpFamilyPolicy, Jwt, MetaStoreCluster, MetaStoreClusterSpec, Migrate,
+    Monitoring, NetworkPolicy, ServiceType, Storage, TrafficDistribution, VolumeRetention,
 };
 pub use conditions::{ConditionType, ObjectStatus};
 pub use definition::{definitions, to_yaml};
@@ -51,6 +52,8 @@ pub use destination::{
     AzureContainer, BackupSource, ClaimDirectory, Destination, GoogleBucket, NewestBackup,
     ObjectStore, RecoveryTarget, ServerSideEncryption,
 };
+pub use extra_metadata::{ExtraMetadata, Metadata};
+pub use name_rules::{RESERVED_LABELS, RESERVED_PREFIX};
 pub use pod::{PodOverrides, Scheduling, Spread};
 pub use reference::reference;
 pub use rollout::{FailedTemplate, RestartStatus, Rollout, RolloutStatus};

@@ -5,6 +5,15 @@
 
 use kube::core::Rule;
 
+/// Prefix of the operator's own labels and annotations.
+pub const RESERVED_PREFIX: &str = "metastore.io/";
+/// The recommended labels of Kubernetes that the operator sets.
+pub const RESERVED_LABELS: [&str; 4] = [
+    "app.kubernetes.io/instance",
+    "app.kubernetes.io/managed-by",
+    "app.kubernetes.io/name",
+    "app.kubernetes.io/version",
+];
 /// A DNS name. An IPv4 address has the same form.
 const DNS_NAME: &str = "[a-zA-Z0-9]+(([.]|-+)[a-zA-Z0-9]+)*";
 
@@ -47,6 +56,23 @@ pub(crate) fn label_keys() -> Rule {
          '^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))",
     )
     .message("a key is not a name such as team or example.com/team")
+}
+
+/// Returns the rule for a map of labels that a user adds to the operator's.
+pub(crate) fn unreserved_labels() -> Rule {
+    let labels = RESERVED_LABELS.join("', '");
+    Rule::new(format!(
+        "self.all(label, !label.startsWith('{RESERVED_PREFIX}') && !(label in ['{labels}']))"
+    ))
+    .message("labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's")
+}
+
+/// Returns the rule for a map of annotations that a user adds to the operator's.
+pub(crate) fn unreserved_annotations() -> Rule {
+    Rule::new(format!(
+        "self.all(name, !name.startsWith('{RESERVED_PREFIX}'))"
+    ))
+    .message("annotations under metastore.io/ are the operator's")
 }
 
 /// Returns the rule for a map whose values are values of labels. Their length must be bounded.

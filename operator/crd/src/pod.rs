@@ -1,12 +1,12 @@
-//! Scheduling of members, and additional settings of their pods. Only settings that do not weaken a pod's isolation are
-//! available.
+//! Scheduling of members, and additional settings of their pods.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{EnvVar, LocalObjectReference, NodeAffinity, Toleration};
 use kube::KubeSchema;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::name_rules;
 
@@ -67,9 +67,7 @@ pub struct PodOverrides {
     #[x_kube(
         validation = name_rules::label_keys(),
         validation = name_rules::label_values(),
-        validation = Rule::new(
-            "self.all(label, !label.startsWith('metastore.io/') && !label.startsWith('app.kubernetes.io/'))"
-        ).message("labels under metastore.io/ and app.kubernetes.io/ are the operator's"),
+        validation = name_rules::unreserved_labels(),
     )]
     pub labels: BTreeMap<String, String>,
     /// Additional annotations, also of the pods of Jobs for backups.
@@ -77,8 +75,7 @@ pub struct PodOverrides {
     #[schemars(extend("maxProperties" = 64))]
     #[x_kube(
         validation = name_rules::label_keys(),
-        validation = Rule::new("self.all(name, !name.startsWith('metastore.io/'))")
-            .message("annotations under metastore.io/ are the operator's"),
+        validation = name_rules::unreserved_annotations(),
     )]
     pub annotations: BTreeMap<String, String>,
     /// Environment variables of the members. Flags are set in `extraArgs`, not by variables such as `ETCD_LOG_LEVEL`.
@@ -98,6 +95,11 @@ pub struct PodOverrides {
     #[serde(default = "default_grace_period_seconds")]
     #[schemars(range(min = 10, max = 3600))]
     pub termination_grace_period_seconds: i64,
+    /// Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
+    /// command, its data volume and the pod's address cannot be changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "any_object")]
+    pub template: Option<Map<String, Value>>,
 }
 
 impl Default for PodOverrides {
@@ -108,8 +110,15 @@ impl Default for PodOverrides {
             env: Vec::new(),
             image_pull_secrets: Vec::new(),
             termination_grace_period_seconds: default_grace_period_seconds(),
+            template: None,
         }
     }
+}
+
+/// The schema of a pod template would make the definition too large for `kubectl apply`, and would reject a patch that leaves out
+/// required fields. The operator checks the patch.
+fn any_object(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }
 
 fn default_grace_period_seconds() -> i64 {

@@ -9,10 +9,13 @@ mod cert_manager;
 mod certificate;
 mod claim_annotations;
 mod dashboard;
+mod extra_metadata;
 mod isolation;
 mod monitoring;
 mod ownership;
+mod password_port;
 mod pod;
+mod pod_patch;
 mod security_context;
 mod service;
 mod stateful_set;
@@ -31,14 +34,18 @@ pub use certificate::{
     client_secret_source, secrets, trust_secret,
 };
 pub use claim_annotations::{KEPT_ANNOTATION, USED_BY_ANNOTATION, claim_annotation_patches};
+pub(crate) use extra_metadata::metadata_patch;
+pub use extra_metadata::{EXTRA_METADATA_ANNOTATION, add_extra_metadata, recorded_metadata};
 pub use isolation::{isolation_pod, isolation_pod_name};
 pub use monitoring::monitoring_objects;
 pub use ownership::{expected_objects, is_owned_by, is_same_object, ownership_conflict};
+pub use password_port::PASSWORD_PORT_LABEL;
 pub use pod::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INCARNATION_ANNOTATION,
-    INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, TEMPLATE_ANNOTATION, VERSION_LABEL,
-    ZONE_LABEL, initial_cluster,
+    INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, MEMBER_CONTAINER, TEMPLATE_ANNOTATION,
+    VERSION_LABEL, ZONE_LABEL, initial_cluster,
 };
+pub use pod_patch::patch_error;
 pub use security_context::USER_ID;
 pub use stateful_set::{STORAGE_CLASS_ANNOTATION, set_halted_pod, set_incarnation, stateful_set};
 

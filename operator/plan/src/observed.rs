@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_crd::{MetaStoreClusterSpec, RolloutStatus, TaskRecord};
+use metastore_crd::{MetaStoreClusterSpec, Metadata, RolloutStatus, TaskRecord};
 
 use crate::backup::BackupFile;
 use crate::migration::MigrationPod;
@@ -71,6 +71,11 @@ pub struct ClusterObject {
     pub default_image: String,
     /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does. Otherwise they have fixed ones.
     pub has_assigned_ids: bool,
+    /// Whether the init containers keep the fixed resources that earlier operators gave them
+    /// ([`crate::rollout::has_fixed_init_resources`]).
+    pub has_fixed_init_resources: bool,
+    /// Whether the members require passwords. It is observed only if the spec requests `tls.client.passwordPort`.
+    pub has_enabled_auth: bool,
     /// Value of the annotation [`crate::user_annotations::APPROVE_ROLLOUT`].
     pub proceed: Option<String>,
     /// Whether the annotation [`crate::user_annotations::FINISH_MIGRATION`] declares that the source's clients are stopped.
@@ -164,6 +169,8 @@ pub struct StatefulSetState {
     pub class: Option<String>,
     /// Whether its claims record the requested storage class. Those of older operators do not.
     pub records_class: bool,
+    /// Labels and annotations of `extraMetadata` in its claim template.
+    pub claim_metadata: Metadata,
     /// Ordinal of the pod that must not start its member.
     pub halted: Option<Ordinal>,
 }

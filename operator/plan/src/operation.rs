@@ -63,6 +63,7 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::GrowingVolumes
         | Reason::ReplacingVolumes
         | Reason::ChangingIssuer
+        | Reason::EnablingAuth
         | Reason::IntroducingTls => true,
         // The next step waits for members.
         Reason::FormerEnding

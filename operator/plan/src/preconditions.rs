@@ -8,7 +8,7 @@ use metastore_crd::FailedTemplate;
 use crate::alarm::{active_alarms, removal_keeps_consistent_majority};
 use crate::approval::approval;
 use crate::build::backup_jobs::restore_name;
-use crate::build::token_secret;
+use crate::build::{patch_error, token_secret};
 use crate::restart::restart_message;
 use crate::rollout::{outdated_pods, proceed_value, rejected_change};
 use crate::safety_rules::Rule;
@@ -28,6 +28,13 @@ const MEMBER_RETURN_SECONDS: i64 = 120;
 /// Rules that the simulation does not remove one by one, because most do not protect the quorum. Each has a scenario
 /// test instead.
 pub(crate) const PRECONDITIONS: &[Rule] = &[
+    Rule {
+        name: "no pod is created from a spec whose patch of the template is invalid",
+        reason: Reason::PodTemplateInvalid,
+        allows: |observed, step| {
+            !uses_spec_template(observed, step) || patch_error(&observed.cluster).is_none()
+        },
+    },
     Rule {
         name: "a template changes during a NOSPACE alarm only to raise the quota",
         reason: Reason::AlarmRaised,
@@ -117,6 +124,7 @@ pub(crate) const PRECONDITIONS: &[Rule] = &[
 pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<String> {
     match reason {
         Reason::AlarmRaised => quota_exceeded(observed),
+        Reason::PodTemplateInvalid => patch_error(&observed.cluster),
         Reason::VersionSkipped => unsupported_version_step(observed),
         Reason::QuotaTooSmall => quota_below_data_size(observed),
         Reason::NodeUnreachable => unreachable_node_message(observed),
@@ -154,6 +162,15 @@ fn failed_restore_message(observed: &ObservedCluster) -> Option<String> {
         "the data could not be restored: {error}. To try again: `kubectl delete job {}`",
         restore_name(&observed.cluster),
     ))
+}
+
+/// Returns whether pods that write to a member's volume follow from the spec, and not from the recorded template.
+fn uses_spec_template(observed: &ObservedCluster, step: &Step) -> bool {
+    match step {
+        Step::CreateStatefulSet { .. } => observed.record.rollout.template.is_none(),
+        Step::TryRestore { .. } | Step::PrepareRestore { .. } => true,
+        _ => changes_template(step),
+    }
 }
 
 fn changes_template(step: &Step) -> bool {

@@ -4,15 +4,16 @@
 use metastore_crd::{FailedTemplate, IssuerPhase, RolloutStatus};
 
 use crate::approval::approval;
+use crate::build::template_hash;
 use crate::issuer_change::starts_with_new_certificates;
 use crate::object_conflict::{MAX_MESSAGE_CHARS, refused_pods};
 use crate::restart::needs_restart;
 use crate::safety_rules::is_stable_member;
-use crate::{ObservedCluster, Ordinal, Pod, StatefulSetState, Step, VolumeContent};
+use crate::{ClusterObject, ObservedCluster, Ordinal, Pod, StatefulSetState, Step, VolumeContent};
 
 /// Revision of the code that creates the pod template from a spec. Increase it when that code creates another template for
 /// an unchanged spec. Then clusters keep their template, even if the version of the operator remains the same.
-const TEMPLATE_REVISION: u32 = 1;
+const TEMPLATE_REVISION: u32 = 2;
 
 /// Returns the pods that were created from another template than the StatefulSet has now, or before a request to restart them.
 pub(crate) fn outdated_pods<'a>(
@@ -122,6 +123,23 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
         failed: failed.filter(|failed| failed.template == desired),
         ..rollout.clone()
     }
+}
+
+/// Returns whether an earlier operator has created the template for the present spec, with fixed resources for the init containers.
+/// Such a cluster keeps that template until its spec requests another one. A deferred change would not wait that long: it is applied as
+/// soon as any member fails, and after a change that was taken back. `present` is the hash of the StatefulSet's template.
+pub fn has_fixed_init_resources(
+    cluster: &ClusterObject,
+    present: Option<&str>,
+    rollout: &RolloutStatus,
+) -> bool {
+    let former = template_hash(&ClusterObject {
+        has_fixed_init_resources: true,
+        ..cluster.clone()
+    });
+    let failed = rollout.failed.as_ref().map(|failed| &failed.template);
+    let recorded = [rollout.template.as_ref(), failed];
+    present == Some(&former) || recorded.contains(&Some(&former))
 }
 
 /// Defers a template change that has no other cause than a new operator version. Otherwise an upgrade of the operator

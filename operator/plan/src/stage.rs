@@ -3,12 +3,14 @@
 mod alarm;
 mod bootstrap;
 mod change_issuer;
+mod claim_metadata;
 mod defragment;
 mod enable_tls;
 mod expand_volumes;
 mod force_delete;
 mod halt;
 mod leader_zone;
+mod pod_settings;
 mod recover;
 mod replace;
 mod restore;
@@ -30,6 +32,7 @@ pub type Stage = fn(&ObservedCluster) -> Vec<Plan>;
 pub const STAGES: &[Stage] = &[
     bootstrap::wait_for_conflicts,
     bootstrap::respect_pause,
+    pod_settings::wait_for_valid_patch,
     recover::recover_quorum,
     restored_data::restart_on_restored_data,
     // Must run before stages that would restart the members that it stops.
@@ -60,6 +63,7 @@ pub const STAGES: &[Stage] = &[
     // Must run before expansion: a volume that is about to be replaced need not grow.
     storage_class::change_storage_class,
     expand_volumes::expand_volumes,
+    claim_metadata::update_claim_template,
     leader_zone::move_leader_to_preferred_zone,
     // The remaining stages only report what the cluster waits for.
     rolling_update::explain_held_rollout,
@@ -68,5 +72,6 @@ pub const STAGES: &[Stage] = &[
     storage_class::explain_storage_class_change,
     expand_volumes::explain_expansion,
     enable_tls::explain_missing_certificates,
+    pod_settings::explain_pod_settings,
     bootstrap::explain_bootstrap_wait,
 ];

@@ -465,6 +465,10 @@ reasons! {
         "Changes since a backup can no longer be archived. A new backup is needed.";
     RolloutFailed => "RolloutFailed",
         "A member failed with the changed spec, so the change was reverted.";
+    PodTemplateInvalid => "PodTemplateInvalid",
+        "`pod.template` is invalid, or changes what it must not.";
+    EnablingAuth => "EnablingAuth",
+        "The port for passwords is opened as soon as authentication is enabled.";
     WaitingForProceed => "WaitingForProceed",
         "The last member is updated after your approval.";
     InterruptionForbidden => "InterruptionForbidden",

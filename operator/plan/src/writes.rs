@@ -10,12 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
 use crate::build::{
     Certificate, ca_secret, certificate_objects, certificates, claim_annotation_patches,
-    claim_owner_patches, competing_certificate_objects, desired_objects, monitoring_objects,
-    obsolete_objects, secrets, token_secret,
+    claim_owner_patches, competing_certificate_objects, desired_objects, metadata_patch,
+    monitoring_objects, obsolete_objects, secrets, token_secret,
 };
 use crate::ca_rotation::{self, CaState, RotationPhase};
 use crate::certificates_condition::{CaRotation, issues_certificates};
@@ -65,6 +66,13 @@ pub enum Write {
         /// Its ordinal.
         ordinal: Ordinal,
         /// The merge patch. It contains the claim's UID.
+        patch: Value,
+    },
+    /// Change the labels and annotations of a Secret.
+    PatchSecret {
+        /// Its name.
+        secret: String,
+        /// The merge patch. It contains the Secret's UID.
         patch: Value,
     },
     /// Check with a dry run whether a claim can be expanded. Nothing is stored.
@@ -123,6 +131,10 @@ pub struct ObservedObjects {
     pub lacks_token_key: bool,
     /// Whether objects may exist that only an earlier spec requested.
     pub may_have_obsolete: bool,
+    /// The metadata of the claims, by ordinal.
+    pub claim_metadata: BTreeMap<Ordinal, ObjectMeta>,
+    /// The metadata of the Secrets that the operator has created; none if `extraMetadata` cannot concern them.
+    pub secret_metadata: Vec<ObjectMeta>,
     /// Whether the StatefulSet is known to be as the operator has written it.
     pub is_template_verified: bool,
     /// Objects that are still as the operator has applied them, by kind and name.
@@ -290,6 +302,7 @@ fn propose_objects(
     let patches = claim_owner_patches(observed).into_iter();
     let patches = patches.chain(claim_annotation_patches(observed));
     writes.extend(patches.map(|(ordinal, patch)| Write::PatchClaim { ordinal, patch }));
+    writes.extend(propose_extra_metadata(observed, objects));
     let monitoring = monitoring_objects(cluster, runbooks).into_iter();
     writes.extend(monitoring.filter(is_outdated).map(Write::ApplyIfKnown));
     if !objects.is_template_verified {
@@ -300,6 +313,24 @@ fn propose_objects(
         Write::CheckExpansion { ordinal, claim }
     }));
     writes
+}
+
+/// Returns the writes that give existing claims and Secrets the labels and annotations of the spec.
+fn propose_extra_metadata(observed: &ObservedCluster, objects: &ObservedObjects) -> Vec<Write> {
+    let extra = &observed.cluster.spec.extra_metadata;
+    let claims = objects
+        .claim_metadata
+        .iter()
+        .filter_map(|(ordinal, claim)| {
+            let (ordinal, patch) = (*ordinal, metadata_patch(&extra.claims, claim)?);
+            Some(Write::PatchClaim { ordinal, patch })
+        });
+    let secrets = objects.secret_metadata.iter().filter_map(|metadata| {
+        let patch = metadata_patch(&extra.secrets, metadata)?;
+        let secret = metadata.name.clone()?;
+        Some(Write::PatchSecret { secret, patch })
+    });
+    claims.chain(secrets).collect()
 }
 
 /// Members would reject each other after their certificates have expired, so these are renewed during a pause, too. Such
@@ -343,6 +374,7 @@ fn waits_for_conflicts(observed: &ObservedCluster, _: &ObservedObjects, write: &
         | Write::ApplyIfKnown(_)
         | Write::CreateTokenKey { .. }
         | Write::PatchClaim { .. }
+        | Write::PatchSecret { .. }
         | Write::RestoreTemplate(_) => blocking_reason(observed).is_none(),
     }
 }

@@ -8,7 +8,9 @@ use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use metastore_crd::MetaStoreUser;
 use metastore_plan::access::{inactive_condition, not_ready_condition, secret_missing_condition};
-use metastore_plan::build::{Certificate, ca_secret, certificate_issuer, user_certificate_object};
+use metastore_plan::build::{
+    Certificate, add_extra_metadata, ca_secret, certificate_issuer, user_certificate_object,
+};
 use metastore_plan::{ClusterObject, ConditionUpdate, Reason};
 use serde_json::{Value, json};
 
@@ -192,6 +194,8 @@ impl Issuance<'_> {
                 annotations: secret.metadata.annotations.take(),
                 ..self.metadata(self.secret_name())
             };
+            let extra = &self.issuer.cluster.spec.extra_metadata.secrets;
+            add_extra_metadata(&mut secret.metadata, extra);
             apply(self.issuer.client.clone(), &json!(secret)).await?;
         }
         tracing::info!(

@@ -73,7 +73,7 @@ pub(super) async fn create_ca(
         ("tls.key", first.signer.key.clone()),
     ];
     let mut secret = new_secret(cluster, &name, TLS_SECRET_TYPE, data);
-    secret.metadata.annotations = Some(first.annotations());
+    secret.annotations_mut().extend(first.annotations());
     let api: Api<Secret> = Api::namespaced(client, &cluster.namespace);
     // This fails if the name is taken, or if another operator created the CA meanwhile, which the next pass then finds.
     let secret = api.create(&PostParams::default(), &secret).await?;

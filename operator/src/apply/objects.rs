@@ -1,8 +1,9 @@
 //! Server-side apply of objects, and their deletion.
 
-use kube::Client;
+use k8s_openapi::api::core::v1::Secret;
 use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, Preconditions};
 use kube::core::Status;
+use kube::{Api, Client};
 use metastore_plan::ClusterObject;
 use metastore_plan::build::is_same_object;
 use serde_json::{Value, json};
@@ -75,6 +76,18 @@ pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result
     }
     let stored = api.patch(name, &parameters, &Patch::Apply(desired)).await?;
     Ok(stored.metadata)
+}
+
+/// Changes the metadata of a Secret.
+pub(super) async fn patch_secret(
+    client: Client,
+    namespace: &str,
+    name: &str,
+    patch: &Value,
+) -> kube::Result<()> {
+    let secrets: Api<Secret> = Api::namespaced(client, namespace);
+    let (parameters, patch) = (PatchParams::default(), Patch::Merge(patch));
+    secrets.patch(name, &parameters, &patch).await.map(drop)
 }
 
 /// Returns a precondition: delete only the object with this UID, not a later one of the same name.

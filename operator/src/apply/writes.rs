@@ -19,7 +19,7 @@ use super::certificates::{
     copy_client_certificate, create_ca, issue_certificate, rotate_ca, store_trust,
 };
 use super::conflicts::conflict_from_error;
-use super::objects::{apply_if_known, apply_object, remove};
+use super::objects::{apply_if_known, apply_object, patch_secret, remove};
 use super::templates::VerifiedStatefulSets;
 use super::{Error, claims};
 use crate::observe::{AppliedObjects, Certificates, Observation, TOKEN_KEY, identity};
@@ -108,6 +108,9 @@ async fn execute_write(
         Write::CreateTokenKey { secret } => Ok(create_token_key(client, cluster, secret).await?),
         Write::PatchClaim { ordinal, patch } => {
             Ok(claims::patch(client, cluster, *ordinal, patch).await?)
+        }
+        Write::PatchSecret { secret, patch } => {
+            Ok(patch_secret(client, &cluster.namespace, secret, patch).await?)
         }
         Write::CheckExpansion { ordinal, claim } => {
             Ok(claims::check_expansion(client, cluster, *ordinal, claim).await?)
@@ -204,6 +207,7 @@ fn subject(cluster: &ClusterObject, write: &Write) -> (String, String) {
             Some(other) => subject(&other, write),
             None => subject(cluster, write),
         },
+        Write::PatchSecret { secret: name, .. } => secret(name.clone()),
         Write::StoreTrust => secret(trust_secret(cluster).unwrap_or_default()),
         Write::CopyClientCertificate => secret(client_secret(cluster)),
         Write::CreateTokenKey { secret: name } => secret(name.clone()),

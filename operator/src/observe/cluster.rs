@@ -26,6 +26,8 @@ pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> Cluster
         generation: object.metadata.generation.unwrap_or_default(),
         default_image: default_image.to_owned(),
         has_assigned_ids: false,
+        has_fixed_init_resources: false,
+        has_enabled_auth: false,
         proceed: APPROVE_ROLLOUT.value(object.annotations()).cloned(),
         switch_over: is_switch_over_requested(object),
         spec,

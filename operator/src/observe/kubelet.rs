@@ -3,6 +3,7 @@
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
+use metastore_plan::build::MEMBER_CONTAINER;
 
 /// Seconds for which a pod must be ready before it counts as stable: some programs crash shortly after they become
 /// ready.
@@ -140,7 +141,9 @@ fn waits_for(container: &ContainerStatus) -> &str {
 fn startup_seconds(pod: &Pod) -> Option<i64> {
     let ready = readiness(pod).filter(|_| is_ready(pod))?;
     let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
-    let running = containers.first()?.state.as_ref()?.running.as_ref()?;
+    let mut containers = containers.iter();
+    let member = containers.find(|container| container.name == MEMBER_CONTAINER)?;
+    let running = member.state.as_ref()?.running.as_ref()?;
     let (started, ready) = (
         running.started_at.as_ref()?,
         ready.last_transition_time.as_ref()?,
@@ -254,7 +257,14 @@ mod tests {
         assert_eq!(reason("False", running, 0, 101), None);
 
         let started = json!({ "running": { "startedAt": "2025-12-31T23:57:00Z" } });
-        let (slow, now) = pod("True", container(started, 0));
+        let (mut slow, now) = pod("True", container(started, 0));
+        // The kubelet sorts containers by their names.
+        let sidecar = ContainerStatus {
+            name: "exporter".into(),
+            ..ContainerStatus::default()
+        };
+        let statuses = &mut slow.status.as_mut().unwrap().container_statuses;
+        statuses.as_mut().unwrap().insert(0, sidecar);
         assert_eq!(deadline([&slow].into_iter(), 600), 720);
         assert_eq!(deadline([&slow].into_iter(), 900), 900);
         assert!(is_available(&slow, now));

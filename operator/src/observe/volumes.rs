@@ -6,8 +6,10 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
+use kube::api::ObjectMeta;
+use metastore_crd::Metadata;
 use metastore_plan::build::{
-    CLUSTER_KIND, KEPT_ANNOTATION, STORAGE_CLASS_ANNOTATION, USED_BY_ANNOTATION,
+    CLUSTER_KIND, KEPT_ANNOTATION, STORAGE_CLASS_ANNOTATION, USED_BY_ANNOTATION, recorded_metadata,
 };
 use metastore_plan::{Claim, ClusterObject, Ordinal, volumes};
 
@@ -47,6 +49,17 @@ pub(crate) fn claim_states(
         ordinal(&claim.name_any(), &prefix).zip(state)
     };
     claims.iter().filter_map(state).collect()
+}
+
+/// Returns the metadata of a cluster's claims, by ordinal.
+pub(super) fn claim_metadata(
+    cluster: &ClusterObject,
+    claims: Vec<PersistentVolumeClaim>,
+) -> BTreeMap<Ordinal, ObjectMeta> {
+    let prefix = format!("data-{}", cluster.name);
+    let numbered =
+        |claim: PersistentVolumeClaim| Some((ordinal(&claim.name_any(), &prefix)?, claim.metadata));
+    claims.into_iter().filter_map(numbered).collect()
 }
 
 /// Returns the state of a claim; `cluster` is the cluster's UID.
@@ -92,6 +105,12 @@ pub(crate) fn template_size_and_class(set: &StatefulSet) -> (i64, Option<String>
     template(set).map_or((0, None), |claim| {
         (requested_size(claim), requested_class(claim))
     })
+}
+
+/// Returns the labels and annotations of `extraMetadata` that a StatefulSet gives to new claims.
+pub(super) fn template_metadata(set: &StatefulSet) -> Metadata {
+    let recorded = template(set).map(|claim| recorded_metadata(&claim.metadata));
+    recorded.unwrap_or_default()
 }
 
 /// Returns whether the claims of a StatefulSet record the requested storage class.

@@ -1,6 +1,5 @@
 //! Certificates of members and clients, in the Secrets that store them.
 
-use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -38,7 +37,7 @@ pub(crate) fn new_certificate(
     ];
     let mut secret = new_secret(cluster, &desired.secret, TLS_SECRET_TYPE, data);
     let names = (NAMES_ANNOTATION.to_owned(), desired.names.join(","));
-    secret.metadata.annotations = Some(BTreeMap::from([names]));
+    secret.annotations_mut().extend([names]);
     Ok(secret)
 }
 

@@ -50,11 +50,16 @@ pub(crate) fn run_etcdctl(
     [ca, certificate, key]: [&Path; 3],
     arguments: &[&str],
 ) -> Result<String> {
+    let certificate = format!("--cert={}", certificate.display());
+    let key = format!("--key={}", key.display());
+    run_trusting(endpoint, ca, &[&[&*certificate, &*key], arguments].concat())
+}
+
+/// Returns the output of etcdctl, which trusts the CA in this file.
+fn run_trusting(endpoint: &str, ca: &Path, arguments: &[&str]) -> Result<String> {
     let output = Command::new("etcdctl")
         .arg(format!("--endpoints={endpoint}"))
         .arg(format!("--cacert={}", ca.display()))
-        .arg(format!("--cert={}", certificate.display()))
-        .arg(format!("--key={}", key.display()))
         .args(timeout_flags())
         .args(arguments)
         .output()
@@ -109,6 +114,14 @@ impl Cluster {
             ..self.credentials()?
         };
         self.etcdctl_with(&credentials, arguments)
+    }
+
+    /// Returns the output of etcdctl at a port of the node, without a client certificate.
+    pub fn etcdctl_without_certificate(&self, port: u16, arguments: &[&str]) -> Result<String> {
+        let ca = tempfile::NamedTempFile::new()?;
+        std::fs::write(&ca, self.authority()?)?;
+        let endpoint = format!("https://{}:{port}", url_host(&node_address()?));
+        run_trusting(&endpoint, ca.path(), arguments)
     }
 
     fn etcdctl_with(&self, credentials: &Credentials, arguments: &[&str]) -> Result<String> {

@@ -61,9 +61,8 @@ spec:
             secretKeyRef: { name: {{ dig "auth" "rootSecretName" (printf "%s-root" $name) $spec }}, key: password }
         - { name: METASTORE_SOURCE_USER, value: root:$(PASSWORD) }
       {{- end }}
-      resources:
-        requests: { cpu: 10m, memory: 32Mi }
-        limits: { memory: 128Mi }
+      {{- /* A quota or a LimitRange that admits the members also admits these. */}}
+      resources: {{ pick (dig "resources" dict $spec) "requests" "limits" | toJson }}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -508,7 +508,7 @@ fn labels_of_the_operator_cannot_be_set() {
         "MetaStoreCluster",
         "{version: 1.4.2, pod: {labels: {metastore.io/cluster: other}}}",
         expect![
-            "spec.pod.labels: labels under metastore.io/ and app.kubernetes.io/ are the operator's"
+            "spec.pod.labels: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's"
         ],
     );
 }
@@ -633,5 +633,61 @@ fn a_permission_has_either_a_key_or_a_prefix() {
         "MetaStoreRole",
         "{clusterName: orders, permissions: [{grant: Read, prefix: a, rangeEnd: b}]}",
         expect!["spec.permissions[0]: rangeEnd belongs to a key"],
+    );
+}
+
+#[test]
+fn extra_metadata_may_have_recommended_labels_that_the_operator_does_not_set() {
+    let is_accepted = |metadata: &str| {
+        let specs = [
+            format!("pod: {metadata}"),
+            format!("extraMetadata: {{claims: {metadata}}}"),
+        ];
+        specs.map(|spec| {
+            let spec = format!("{{version: 1.4.2, {spec}}}");
+            validate("orders", "MetaStoreCluster", &spec) == "accepted"
+        })
+    };
+    assert_eq!(
+        is_accepted("{labels: {app.kubernetes.io/part-of: shop}}"),
+        [true; 2]
+    );
+    assert_eq!(
+        is_accepted("{labels: {app.kubernetes.io/name: shop}}"),
+        [false; 2]
+    );
+    assert_eq!(
+        is_accepted("{annotations: {metastore.io/kept: 'true'}}"),
+        [false; 2]
+    );
+}
+
+#[test]
+fn clients_without_certificates_need_passwords() {
+    let port = "version: 1.4.2, tls: {client: {passwordPort: true}}";
+    let with_auth = format!("{{{port}, auth: {{enabled: true}}}}");
+    check("MetaStoreCluster", &with_auth, expect!["accepted"]);
+    check(
+        "MetaStoreCluster",
+        &format!("{{{port}}}"),
+        expect![
+            "spec: tls.client.passwordPort needs auth.enabled: any client could read and change all data"
+        ],
+    );
+}
+
+#[test]
+fn ports_of_nodes_need_a_service_that_has_them() {
+    check(
+        "MetaStoreCluster",
+        "{version: 1.4.2, clientService: {type: NodePort, nodePort: 30079, externalTrafficPolicy: Local}}",
+        expect!["accepted"],
+    );
+    check(
+        "MetaStoreCluster",
+        "{version: 1.4.2, clientService: {nodePort: 30079}}",
+        expect![
+            "spec.clientService: nodePort, passwordNodePort and externalTrafficPolicy need the type NodePort or LoadBalancer"
+        ],
     );
 }

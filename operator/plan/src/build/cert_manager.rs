@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::IssuerReference;
 use serde_json::{Value, json};
 
-use super::{Certificate, certificates, cluster_object, selector};
+use super::{CLUSTER_LABEL, Certificate, certificates, cluster_object};
 use crate::ClusterObject;
 
 const API_VERSION: &str = "cert-manager.io/v1";
@@ -17,7 +17,9 @@ const KIND: &str = "Certificate";
 pub fn certificate_objects(cluster: &ClusterObject) -> Vec<Value> {
     let object = |certificate: Certificate| {
         let mut spec = certificate_spec(certificate_issuer(cluster, &certificate)?, &certificate);
-        spec["secretTemplate"] = json!({ "labels": selector(cluster) });
+        let extra = &cluster.spec.extra_metadata.secrets;
+        spec["secretTemplate"] = json!(extra);
+        spec["secretTemplate"]["labels"][CLUSTER_LABEL] = json!(cluster.name);
         let body = json!({ "spec": spec });
         let object = cluster_object(cluster, API_VERSION, KIND, &certificate.secret, body);
         Some(object)

@@ -4,6 +4,7 @@
 
 use serde_json::{Value, json};
 
+use super::password_port::PROXY_CONTAINER;
 use super::{cluster_object, pod};
 use crate::{ClusterObject, Ordinal};
 
@@ -20,7 +21,11 @@ pub fn isolation_pod(cluster: &ClusterObject, survivor: Ordinal, last: Option<Va
     let mut spec = template["spec"].take();
     spec["schedulingGates"] = json!([{ "name": "metastore.io/alone" }]);
     // The volume is known to contain a member's data.
-    spec["initContainers"] = json!([]);
+    remove_containers(&mut spec["initContainers"], &pod::INIT_CONTAINERS);
+    remove_containers(&mut spec["containers"], &[PROXY_CONTAINER]);
+    // Controllers that set such conditions select the members' labels.
+    spec["readinessGates"] = json!([]);
+    // A patch appends containers and variables, so these are always the first.
     let container = &mut spec["containers"][0];
     container["env"][0] = json!({ "name": "POD_NAME", "value": member });
     push(&mut container["args"], json!("--force-new-cluster"));
@@ -35,6 +40,12 @@ pub fn isolation_pod(cluster: &ClusterObject, survivor: Ordinal, last: Option<Va
     let mut object = cluster_object(cluster, "v1", "Pod", &name, json!({ "spec": spec }));
     object["metadata"]["labels"] = json!({ "app.kubernetes.io/name": name });
     object
+}
+
+fn remove_containers(list: &mut Value, names: &[&str]) {
+    if let Value::Array(containers) = list {
+        containers.retain(|container| !names.iter().any(|name| container["name"] == *name));
+    }
 }
 
 fn push(list: &mut Value, item: Value) {

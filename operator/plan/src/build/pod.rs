@@ -9,6 +9,8 @@ use metastore_crd::{CompactionMode, Jwt, Spread};
 use serde_json::{Value, json};
 
 use super::certificate::{secrets, trust_secret};
+use super::password_port::{LOOPBACK_URL, PASSWORD_PORT_LABEL, proxy_container};
+use super::pod_patch::patched;
 use super::security_context::{pod_security_context, restricted_security_context};
 use super::{
     CLIENT_PORT, ClusterObject, METRICS_PORT, PEER_PORT, PLAINTEXT_PORT, client_url, engine,
@@ -32,6 +34,11 @@ pub const TEMPLATE_ANNOTATION: &str = "metastore.io/template";
 pub const VERSION_LABEL: &str = "app.kubernetes.io/version";
 /// Label of a node with its zone. Kubernetes copies it to the pods of the node.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+/// Name of the container that runs the member.
+pub const MEMBER_CONTAINER: &str = "metastore";
+/// Names of the operator's init containers.
+pub(super) const INIT_CONTAINERS: [&str; 2] = ["volume", "identity"];
 
 pub(super) const VOLUME_MOUNT: &str = "/var/lib/metastore";
 const DATA_DIR: &str = "/var/lib/metastore/data";
@@ -69,12 +76,26 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
     template
 }
 
+/// Returns the template with the user's patch. An invalid patch is left out, and no step applies the result
+/// ([`super::patch_error`]).
 pub(super) fn template(cluster: &ClusterObject) -> Value {
+    let (base, patch) = (base_template(cluster), cluster.spec.pod.template.as_ref());
+    let patched = patch.and_then(|patch| patched(cluster, &base, patch).ok());
+    patched.unwrap_or(base)
+}
+
+/// Returns the template without the user's patch.
+pub(super) fn base_template(cluster: &ClusterObject) -> Value {
     let (spec, overrides) = (&cluster.spec, &cluster.spec.pod);
     let mut labels = labels(cluster);
     labels[VERSION_LABEL] = json!(spec.version);
     for (name, value) in &overrides.labels {
         labels[name] = json!(value);
+    }
+    let mut containers = vec![member_container(cluster)];
+    if cluster.has_password_port() {
+        labels[PASSWORD_PORT_LABEL] = json!("true");
+        containers.push(proxy_container(cluster));
     }
     let mut pod = json!({
         "serviceAccountName": cluster.name,
@@ -85,7 +106,7 @@ pub(super) fn template(cluster: &ClusterObject) -> Value {
         "affinity": affinity(cluster),
         "topologySpreadConstraints": [zones(cluster)],
         "initContainers": [inspect_volume_container(cluster), wait_for_volume_container(cluster)],
-        "containers": [member_container(cluster)],
+        "containers": containers,
         "volumes": volumes(cluster),
     });
     let mut add = |name: &str, value: Value| pod[name] = value;
@@ -169,15 +190,31 @@ pub(super) fn volume_container(
         "image": image(cluster),
         "command": ["metastore-volume", verb, VOLUME_MOUNT, file],
         "securityContext": restricted_security_context(),
-        "resources": {
-            "requests": { "cpu": "10m", "memory": "16Mi" },
-            "limits": { "memory": "32Mi" },
-        },
+        "resources": init_resources(cluster),
         "volumeMounts": [
             { "name": "data", "mountPath": VOLUME_MOUNT },
             { "name": "identity", "mountPath": IDENTITY_MOUNT, "readOnly": true },
         ],
     })
+}
+
+/// Returns the resources of a container.
+pub(super) fn resources(cluster: &ClusterObject) -> Value {
+    json!(cluster.spec.resources.clone().unwrap_or_default())
+}
+
+/// An init container has the member's resources, so that every quota and LimitRange that admits the member admits it, too. That costs
+/// nothing: Kubernetes counts the larger of both, not their sum.
+fn init_resources(cluster: &ClusterObject) -> Value {
+    if cluster.has_fixed_init_resources {
+        json!({ "requests": { "cpu": "10m", "memory": "16Mi" }, "limits": { "memory": "32Mi" } })
+    } else {
+        resources(cluster)
+    }
+}
+
+pub(super) fn pre_stop_delay() -> Value {
+    json!({ "preStop": { "sleep": { "seconds": PRE_STOP_DELAY_SECONDS } } })
 }
 
 fn member_container(cluster: &ClusterObject) -> Value {
@@ -213,7 +250,7 @@ fn member_container(cluster: &ClusterObject) -> Value {
     ];
     env.extend(spec.pod.env.iter().map(|variable| json!(variable)));
     json!({
-        "name": "metastore",
+        "name": MEMBER_CONTAINER,
         "image": image(cluster),
         "command": ["metastore"],
         "args": arguments(cluster),
@@ -224,10 +261,10 @@ fn member_container(cluster: &ClusterObject) -> Value {
         // A member without a quorum is alive but not ready.
         "livenessProbe": probe("/livez", 10, 6),
         "readinessProbe": probe("/readyz", 5, 2),
-        "lifecycle": { "preStop": { "sleep": { "seconds": PRE_STOP_DELAY_SECONDS } } },
+        "lifecycle": pre_stop_delay(),
         // The operator reports a member's last log lines if a rollout fails.
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "resources": spec.resources.clone().unwrap_or_default(),
+        "resources": resources(cluster),
         "securityContext": restricted_security_context(),
         "volumeMounts": mounts,
     })
@@ -247,7 +284,7 @@ pub(super) fn image(cluster: &ClusterObject) -> String {
     }
 }
 
-fn port(name: &str, port: u16) -> Value {
+pub(super) fn port(name: &str, port: u16) -> Value {
     json!({ "name": name, "containerPort": port, "protocol": "TCP" })
 }
 
@@ -279,6 +316,9 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
     let mut clients = listen(cluster, CLIENT_PORT, accepts_plaintext || plaintext);
     if cluster.accepts_tls() && plaintext {
         clients += &format!(",http://0.0.0.0:{PLAINTEXT_PORT}");
+    }
+    if cluster.has_password_port() {
+        clients += &format!(",{LOOPBACK_URL}");
     }
     let mut flags = vec![
         ("name", "$(POD_NAME)".to_owned()),

@@ -7,6 +7,7 @@ use metastore_crd::ServiceType;
 use serde_json::{Value, json};
 
 use super::backup_jobs::ARCHIVE_NAME;
+use super::password_port::PASSWORD_PORT;
 use super::{
     CLIENT_PORT, METRICS_PORT, NAME_LABEL, PEER_PORT, PLAINTEXT_PORT, cluster_object, peer_service,
     selector,
@@ -37,15 +38,32 @@ pub(super) fn headless_service(cluster: &ClusterObject) -> Value {
         "selector": selector(cluster),
         "ports": [port("client", CLIENT_PORT), port("peer", PEER_PORT)],
     }});
-    cluster_object(cluster, "v1", "Service", &peer_service(cluster), body)
+    service(cluster, &peer_service(cluster), body)
+}
+
+/// Returns a service with the labels and annotations of `extraMetadata`.
+fn service(cluster: &ClusterObject, name: &str, body: Value) -> Value {
+    let mut service = cluster_object(cluster, "v1", "Service", name, body);
+    let extra = &cluster.spec.extra_metadata.services;
+    for (key, value) in &extra.labels {
+        service["metadata"]["labels"][key] = json!(value);
+    }
+    for (key, value) in &extra.annotations {
+        service["metadata"]["annotations"][key] = json!(value);
+    }
+    service
 }
 
 /// Returns the service through which clients reach ready members.
 pub(super) fn client_service(cluster: &ClusterObject) -> Value {
-    let spec = &cluster.spec;
-    let mut ports = vec![port("client", CLIENT_PORT)];
+    let (spec, settings) = (&cluster.spec, &cluster.spec.client_service);
+    let mut ports = vec![external_port("client", CLIENT_PORT, settings.node_port)];
     if spec.tls.enabled && spec.tls.client.plaintext {
         ports.push(port("plaintext", PLAINTEXT_PORT));
+    }
+    if spec.tls.client.password_port {
+        let node_port = settings.password_node_port;
+        ports.push(external_port("password", PASSWORD_PORT, node_port));
     }
     let service_type = match spec.client_service.type_ {
         ServiceType::ClusterIP => "ClusterIP",
@@ -58,10 +76,12 @@ pub(super) fn client_service(cluster: &ClusterObject) -> Value {
         "selector": selector(cluster),
         "ports": ports,
     }});
-    let mut service = cluster_object(cluster, "v1", "Service", &cluster.name, body);
-    let settings = &spec.client_service;
-    if !settings.annotations.is_empty() {
-        service["metadata"]["annotations"] = json!(settings.annotations);
+    let mut service = service(cluster, &cluster.name, body);
+    for (key, value) in &settings.annotations {
+        service["metadata"]["annotations"][key] = json!(value);
+    }
+    if let Some(policy) = settings.external_traffic_policy {
+        service["spec"]["externalTrafficPolicy"] = json!(policy);
     }
     if let Some(class) = &settings.load_balancer_class {
         service["spec"]["loadBalancerClass"] = json!(class);
@@ -80,6 +100,14 @@ pub(super) fn client_service(cluster: &ClusterObject) -> Value {
 
 fn port(name: &str, port: u16) -> Value {
     json!({ "name": name, "port": port, "targetPort": name, "protocol": "TCP" })
+}
+
+fn external_port(name: &str, number: u16, node_port: Option<i32>) -> Value {
+    let mut port = port(name, number);
+    if let Some(node_port) = node_port {
+        port["nodePort"] = json!(node_port);
+    }
+    port
 }
 
 /// Returns the disruption budget that keeps the quorum, also after this member is `removed`.
@@ -109,7 +137,11 @@ pub(super) fn network_policy(cluster: &ClusterObject) -> Value {
         "namespaceSelector": {},
         "podSelector": { "matchLabels": { NAME_LABEL: "metastore-operator" } },
     });
-    let mut clients = json!({ "ports": [allowed(CLIENT_PORT), allowed(PLAINTEXT_PORT)] });
+    let mut ports = vec![allowed(CLIENT_PORT), allowed(PLAINTEXT_PORT)];
+    if cluster.spec.tls.client.password_port {
+        ports.push(allowed(PASSWORD_PORT));
+    }
+    let mut clients = json!({ "ports": ports });
     let peers = &cluster.spec.network_policy.clients;
     if !peers.is_empty() {
         let internal = json!({ "key": NAME_LABEL, "operator": "In", "values": [ARCHIVE_NAME, HELM_TEST_NAME] });

@@ -1,10 +1,12 @@
 //! The StatefulSet. It keeps pods and their volumes together and decides nothing else: pods are updated only when the
 //! operator deletes them (`OnDelete`), and all may start at the same time (`Parallel`).
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::{
-    HALTED_ANNOTATION, INCARNATION_ANNOTATION, cluster_object, peer_service, pod, selector,
+    CLUSTER_LABEL, HALTED_ANNOTATION, INCARNATION_ANNOTATION, add_extra_metadata, cluster_object,
+    peer_service, pod, selector,
 };
 use crate::ClusterObject;
 
@@ -37,17 +39,23 @@ pub fn set_halted_pod(set: &mut Value, pod: Option<String>) {
 /// Returns the StatefulSet with this number of pods.
 pub fn stateful_set(cluster: &ClusterObject, replicas: i32) -> Value {
     let storage = &cluster.spec.storage;
+    let mut metadata = ObjectMeta {
+        name: Some("data".into()),
+        labels: Some([(CLUSTER_LABEL.to_owned(), cluster.name.clone())].into()),
+        ..ObjectMeta::default()
+    };
+    add_extra_metadata(&mut metadata, &cluster.spec.extra_metadata.claims);
     let mut claim = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": { "name": "data", "labels": selector(cluster) },
+        "metadata": metadata,
         "spec": {
             "accessModes": ["ReadWriteOnce"],
             "resources": { "requests": { "storage": storage.size } },
         },
     });
     if let Some(class) = &storage.class_name {
-        claim["metadata"]["annotations"] = json!({ STORAGE_CLASS_ANNOTATION: class });
+        claim["metadata"]["annotations"][STORAGE_CLASS_ANNOTATION] = json!(class);
         claim["spec"]["storageClassName"] = json!(class);
     }
     let body = json!({ "spec": {

@@ -4,6 +4,7 @@ use metastore_crd::ConditionType;
 
 use super::{ConditionUpdate, new_condition};
 use crate::alarm::{CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption};
+use crate::build::patch_error;
 use crate::{AlarmKind, ObservedCluster, Reason, cron, object_conflict, tls_rollout, volumes};
 
 /// While an alarm is active the cluster rejects writes, even if all members are reachable.
@@ -61,10 +62,16 @@ pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<C
             message,
         ))
     };
+    if let Some(message) = patch_error(&observed.cluster) {
+        return unmet(Reason::PodTemplateInvalid, message);
+    }
     if let Some((reason, message)) = object_conflict::conflict_message(observed)
         .or_else(|| tls_rollout::remaining_work(observed))
     {
         return unmet(reason, message);
+    }
+    if observed.cluster.awaits_auth() && observed.members.is_some() {
+        return unmet(Reason::EnablingAuth, Reason::EnablingAuth.sentence().into());
     }
     if let Some(message) = storage_class_message(observed) {
         return unmet(Reason::ReplacingVolumes, message);

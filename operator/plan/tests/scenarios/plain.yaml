@@ -130,7 +130,7 @@ spec:
     metadata:
       annotations:
         metastore.io/initial-cluster-state: existing
-        metastore.io/template: e4282a0c32b72a60
+        metastore.io/template: 043b05711cf1d9f0
       labels:
         app.kubernetes.io/instance: orders
         app.kubernetes.io/managed-by: metastore-operator
@@ -251,12 +251,7 @@ spec:
               fieldPath: metadata.annotations['metastore.io/incarnation']
         image: registry.example/metastore:1.0.0
         name: volume
-        resources:
-          limits:
-            memory: 32Mi
-          requests:
-            cpu: 10m
-            memory: 16Mi
+        resources: {}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -285,12 +280,7 @@ spec:
               fieldPath: metadata.annotations['metastore.io/halted']
         image: registry.example/metastore:1.0.0
         name: identity
-        resources:
-          limits:
-            memory: 32Mi
-          requests:
-            cpu: 10m
-            memory: 16Mi
+        resources: {}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

@@ -21,7 +21,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_crd::{FailedTemplate, MetaStoreClusterSpec};
+use metastore_crd::{FailedTemplate, MetaStoreClusterSpec, Metadata};
 use metastore_plan::backup::BackupFile;
 use metastore_plan::{
     Claim, ClusterObject, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
@@ -42,6 +42,8 @@ pub(crate) fn cluster(spec: &str) -> ClusterObject {
         generation: 1,
         default_image: "registry.example/metastore".into(),
         has_assigned_ids: false,
+        has_fixed_init_resources: false,
+        has_enabled_auth: false,
         proceed: None,
         switch_over: false,
         spec,
@@ -137,6 +139,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
         storage: STORAGE,
         class: None,
         records_class: true,
+        claim_metadata: Metadata::default(),
         halted: number("halted="),
     });
     set_rollout_record(&mut observed, &flags);

@@ -1,9 +1,9 @@
 //! An upgrade of the operator restarts no member: pods restart when the hash of their template changes.
 
 use expect_test::expect;
-use metastore_crd::RolloutStatus;
+use metastore_crd::{FailedTemplate, RolloutStatus};
 use metastore_plan::build::template_hash;
-use metastore_plan::rollout::defer_operator_change;
+use metastore_plan::rollout::{defer_operator_change, has_fixed_init_resources};
 use metastore_plan::{ClusterObject, TlsRollout};
 
 use crate::observed;
@@ -46,8 +46,16 @@ const SPECS: [(&str, &str); 10] = [
     ),
 ];
 
+/// Returns the hash of a cluster that the released operator has created.
+fn released_hash(cluster: ClusterObject) -> String {
+    template_hash(&ClusterObject {
+        has_fixed_init_resources: true,
+        ..cluster
+    })
+}
+
 fn hash(spec: &str) -> String {
-    template_hash(&cluster(&format!("{{version: 1.0.0, {spec}}}")))
+    released_hash(cluster(&format!("{{version: 1.0.0, {spec}}}")))
 }
 
 #[test]
@@ -63,7 +71,7 @@ fn template_hashes_equal_those_of_the_released_operator() {
             tls_rollout,
             ..cluster("{version: 1.0.0}")
         };
-        lines.push(format!("{} {name}", template_hash(&cluster)));
+        lines.push(format!("{} {name}", released_hash(cluster)));
     }
     expect![[r#"
         e4282a0c32b72a60 defaults
@@ -81,7 +89,46 @@ fn template_hashes_equal_those_of_the_released_operator() {
     .assert_eq(&lines.join("\n"));
 }
 
-/// `zones: Required` is the only spec for which the released operator creates another template.
+/// The hashes are those of commit 1f7b0e9, for the specs "defaults" and "memory engine".
+#[test]
+fn init_containers_keep_their_resources_until_the_spec_requests_another_template() {
+    let desired = |spec: &str, present: Option<&str>, rollout: &RolloutStatus| {
+        let mut cluster = cluster(&format!("{{version: 1.0.0, {spec}}}"));
+        cluster.has_fixed_init_resources = has_fixed_init_resources(&cluster, present, rollout);
+        template_hash(&cluster)
+    };
+    let none = RolloutStatus::default();
+    for (spec, released) in [("", "e4282a0c32b72a60"), (SPECS[5].1, "cae6992d7a7791f8")] {
+        // A backup tool may have restored the cluster without its status.
+        assert_eq!(desired(spec, Some(released), &none), released);
+        let scaled = format!("replicas: 5, {spec}");
+        assert_eq!(desired(&scaled, Some(released), &none), released);
+        let recorded = RolloutStatus {
+            template: Some(released.into()),
+            ..none.clone()
+        };
+        // The StatefulSet is being recreated, or a change is taken back.
+        assert_eq!(desired(spec, None, &recorded), released);
+        assert_eq!(desired(spec, Some("changed"), &recorded), released);
+        // A change that has failed is not tried again.
+        let failed = RolloutStatus {
+            failed: Some(FailedTemplate {
+                template: released.into(),
+                member: "orders-2".into(),
+                message: String::new(),
+            }),
+            ..none.clone()
+        };
+        assert_eq!(desired(spec, Some("former"), &failed), released);
+
+        assert_ne!(desired(spec, None, &none), released);
+        let changed = format!("image: other, {spec}");
+        let of_new_cluster = desired(&changed, None, &none);
+        assert_eq!(desired(&changed, Some(released), &recorded), of_new_cluster);
+    }
+}
+
+/// Commit 3026a6d creates another template for `zones: Required`.
 #[test]
 fn clusters_of_the_released_operator_keep_their_template_until_their_spec_changes() {
     let released = "790d2d56a3bf1b60";

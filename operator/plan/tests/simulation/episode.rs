@@ -108,6 +108,8 @@ fn initial_observation() -> ObservedCluster {
         generation: 1,
         default_image: "metastore".into(),
         has_assigned_ids: false,
+        has_fixed_init_resources: false,
+        has_enabled_auth: false,
         proceed: None,
         switch_over: false,
         spec,

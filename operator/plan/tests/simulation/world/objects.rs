@@ -1,5 +1,6 @@
 //! Steps that change objects in Kubernetes, or the operator's record.
 
+use metastore_crd::Metadata;
 use metastore_plan::{StatefulSetState, Step};
 
 use super::{Violation, World};
@@ -19,6 +20,7 @@ impl World {
                     storage: self.storage,
                     class: self.class.clone(),
                     records_class: true,
+                    claim_metadata: Metadata::default(),
                     halted: None,
                 });
                 self.set_version += 1;

@@ -1,0 +1,48 @@
+//! Whether authentication protects the port for clients without a certificate.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+use metastore_plan::build::{CLUSTER_LABEL, PASSWORD_PORT_LABEL};
+use metastore_plan::{ClusterObject, Ordinal};
+
+use super::reader::Reader;
+use crate::members::MemberClient;
+
+/// Returns whether authentication is enabled; false for a cluster that does not request the port. Members are asked only until their pods
+/// have the port, so that it remains while they do not respond. `members` is `None` without a quorum.
+pub(super) async fn has_enabled_auth(
+    cluster: &ClusterObject,
+    set: Option<&StatefulSet>,
+    pods: &BTreeMap<Ordinal, Pod>,
+    members: Option<&MemberClient>,
+) -> bool {
+    if !cluster.spec.tls.client.password_port {
+        return false;
+    }
+    match members {
+        _ if has_port(set, pods.values()) => true,
+        Some(members) => members.auth().await.is_ok_and(|(_, auth)| auth.enabled),
+        None => false,
+    }
+}
+
+/// Returns whether a pod has the port, or would have it after a restart.
+pub(crate) async fn is_password_port_open(
+    reader: &Reader,
+    cluster: &ClusterObject,
+) -> kube::Result<bool> {
+    let (reader, namespace) = (reader.without_caches(), &cluster.namespace);
+    let set = reader.get::<StatefulSet>(namespace, &cluster.name).await?;
+    let label = format!("{CLUSTER_LABEL}={}", cluster.name);
+    let pods = reader.list::<Pod>(namespace, &label).await?;
+    Ok(has_port(set.as_ref(), pods.iter()))
+}
+
+fn has_port<'a>(set: Option<&'a StatefulSet>, pods: impl Iterator<Item = &'a Pod>) -> bool {
+    let template = set.and_then(|set| set.spec.as_ref()?.template.metadata.as_ref());
+    let metadata = template.into_iter().chain(pods.map(|pod| &pod.metadata));
+    let mut labels = metadata.filter_map(|metadata| metadata.labels.as_ref());
+    labels.any(|labels| labels.contains_key(PASSWORD_PORT_LABEL))
+}

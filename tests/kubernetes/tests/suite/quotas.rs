@@ -1,0 +1,64 @@
+//! In a namespace with a LimitRange and a ResourceQuota, the members and the test of their chart are admitted.
+
+use anyhow::{Context as _, Result, ensure};
+use metastore_kubernetes_tests::{apply, helm, install_operator, kubectl};
+use serde_json::{Value, json};
+
+const NAMESPACE: &str = "e2e-quota";
+const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/metastore");
+
+fn create(kind: &str, spec: &Value) -> Result<()> {
+    let metadata = json!({ "name": "platform", "namespace": NAMESPACE });
+    apply(&json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec }))
+}
+
+/// Installs a cluster of one member, and runs the test of its chart. An event reports a rejected pod.
+fn install_and_test(name: &str, resources: &Value) -> Result<()> {
+    let namespace = format!("--namespace={NAMESPACE}");
+    let spec = json!({ "replicas": 1, "storage": { "size": "1Gi" }, "resources": resources });
+    let values = format!("--set-json=spec={spec}");
+    helm(&[
+        "install",
+        name,
+        CHART,
+        &values,
+        &namespace,
+        "--wait",
+        "--timeout=300s",
+    ])
+    .and_then(|_| helm(&["test", name, &namespace, "--timeout=300s"]))
+    .map(drop)
+    .with_context(|| {
+        kubectl(&["get", "events", &namespace]).unwrap_or_else(|error| error.to_string())
+    })
+}
+
+#[test]
+fn members_are_admitted_under_minimums_and_quotas_and_can_be_guaranteed() -> Result<()> {
+    let namespace = format!("--namespace={NAMESPACE}");
+    kubectl(&["create", "namespace", NAMESPACE])?;
+    // The CRDs belong to the other operator's chart.
+    install_operator(&["--set=crds.create=false", &namespace])?;
+    let minimum = json!({ "type": "Container", "min": { "cpu": "50m", "memory": "64Mi" } });
+    create("LimitRange", &json!({ "limits": [minimum] }))?;
+    install_and_test("defaults", &json!({}))?;
+
+    create(
+        "ResourceQuota",
+        &json!({ "hard": { "limits.cpu": "1", "limits.memory": "2Gi" } }),
+    )?;
+    let amounts = json!({ "cpu": "300m", "memory": "384Mi" });
+    install_and_test(
+        "guaranteed",
+        &json!({ "requests": amounts, "limits": amounts }),
+    )?;
+    let class = kubectl(&[
+        "get",
+        "pod/guaranteed-0",
+        &namespace,
+        "--output=jsonpath={.status.qosClass}",
+    ])?;
+    ensure!(class == "Guaranteed", "the member is {class}");
+    // Nothing delays its deletion, so the test does not wait for it.
+    kubectl(&["delete", "namespace", NAMESPACE, "--wait=false"]).map(drop)
+}
