@@ -2389,6 +2389,13 @@ spec:
                     x-kubernetes-validations:
                     - message: a key is not a name such as team or example.com/team
                       rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                  externalTrafficPolicy:
+                    description: Which members a node routes external clients to;
+                      `Cluster` if absent.
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
                   ipFamilyPolicy:
                     description: Whether the service gets an IPv4 and an IPv6 address;
                       a new service gets one address if absent.
@@ -2412,6 +2419,20 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  nodePort:
+                    description: Port of the nodes for port 2379; Kubernetes chooses
+                      one if absent.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  passwordNodePort:
+                    description: Port of the nodes for `tls.client.passwordPort`;
+                      Kubernetes chooses one if absent.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
                   trafficDistribution:
                     description: Which members Kubernetes prefers for a client. `PreferClose`
                       needs Kubernetes 1.31, the others need 1.34.
@@ -2435,6 +2456,10 @@ spec:
                   rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass)
                     && (!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size()
                     == 0)
+                - message: nodePort, passwordNodePort and externalTrafficPolicy need
+                    the type NodePort or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.nodePort) && !has(self.passwordNodePort)
+                    && !has(self.externalTrafficPolicy)
                 - message: 'Kubernetes cannot change the class of a load balancer:
                     set another type first'
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer'
@@ -2501,6 +2526,116 @@ spec:
                     'storage-engine', 'quota-backend-bytes', 'auto-compaction-', 'cert-file',
                     'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls',
                     'unsafe-', '-'].exists(own, flag.startsWith(own)))
+              extraMetadata:
+                description: Additional labels and annotations of the cluster's objects.
+                  A change restarts no member.
+                properties:
+                  claims:
+                    description: Those of the members' PersistentVolumeClaims.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and
+                            only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance,
+                            version and managed-by under app.kubernetes.io/, are the
+                            operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/')
+                            && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                            'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  secrets:
+                    description: Those of the Secrets that the operator creates.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and
+                            only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance,
+                            version and managed-by under app.kubernetes.io/, are the
+                            operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/')
+                            && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                            'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  services:
+                    description: Those of both Services.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and
+                            only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance,
+                            version and managed-by under app.kubernetes.io/, are the
+                            operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/')
+                            && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                            'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                type: object
               haltedMember:
                 description: |-
                   Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
@@ -2891,10 +3026,17 @@ spec:
                     - message: a value of a label has letters and digits, and only
                         between them also '-', '_' and '.'
                       rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
-                    - message: labels under metastore.io/ and app.kubernetes.io/ are
-                        the operator's
+                    - message: labels under metastore.io/, and name, instance, version
+                        and managed-by under app.kubernetes.io/, are the operator's
                       rule: self.all(label, !label.startsWith('metastore.io/') &&
-                        !label.startsWith('app.kubernetes.io/'))
+                        !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                        'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                  template:
+                    description: |-
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
+                      command, its data volume and the pod's address cannot be changed.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
                     default: 30
                     description: Time in seconds for a member to exit before it is
@@ -3480,6 +3622,11 @@ spec:
                       plaintext: false
                     description: The client port.
                     properties:
+                      passwordPort:
+                        description: Whether port 2377 accepts TLS clients without
+                          a certificate, which authenticate with a password. It needs
+                          `auth.enabled`.
+                        type: boolean
                       plaintext:
                         default: false
                         description: |-
@@ -3565,6 +3712,9 @@ spec:
               rule: has(oldSelf.bootstrap) || !has(self.bootstrap)
             - message: 'auth needs tls: passwords would pass in the clear'
               rule: '!self.auth.enabled || self.tls.enabled'
+            - message: 'tls.client.passwordPort needs auth.enabled: any client could
+                read and change all data'
+              rule: self.auth.enabled || !has(self.tls.client.passwordPort) || !self.tls.client.passwordPort
             - message: 'auth.jwt says which tokens members give: take auth-token out
                 of extraArgs'
               rule: '!has(self.auth.jwt) || !has(self.extraArgs) || !(''auth-token''
@@ -4594,6 +4744,13 @@ spec:
                     x-kubernetes-validations:
                     - message: a key is not a name such as team or example.com/team
                       rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                  externalTrafficPolicy:
+                    description: Which members a node routes external clients to;
+                      `Cluster` if absent.
+                    enum:
+                    - Cluster
+                    - Local
+                    type: string
                   ipFamilyPolicy:
                     description: Whether the service gets an IPv4 and an IPv6 address;
                       a new service gets one address if absent.
@@ -4617,6 +4774,20 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  nodePort:
+                    description: Port of the nodes for port 2379; Kubernetes chooses
+                      one if absent.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  passwordNodePort:
+                    description: Port of the nodes for `tls.client.passwordPort`;
+                      Kubernetes chooses one if absent.
+                    format: int32
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
                   trafficDistribution:
                     description: Which members Kubernetes prefers for a client. `PreferClose`
                       needs Kubernetes 1.31, the others need 1.34.
@@ -4640,6 +4811,10 @@ spec:
                   rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass)
                     && (!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size()
                     == 0)
+                - message: nodePort, passwordNodePort and externalTrafficPolicy need
+                    the type NodePort or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.nodePort) && !has(self.passwordNodePort)
+                    && !has(self.externalTrafficPolicy)
                 - message: 'Kubernetes cannot change the class of a load balancer:
                     set another type first'
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer'
@@ -4706,6 +4881,116 @@ spec:
                     'storage-engine', 'quota-backend-bytes', 'auto-compaction-', 'cert-file',
                     'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls',
                     'unsafe-', '-'].exists(own, flag.startsWith(own)))
+              extraMetadata:
+                description: Additional labels and annotations of the cluster's objects.
+                  A change restarts no member.
+                properties:
+                  claims:
+                    description: Those of the members' PersistentVolumeClaims.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and
+                            only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance,
+                            version and managed-by under app.kubernetes.io/, are the
+                            operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/')
+                            && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                            'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  secrets:
+                    description: Those of the Secrets that the operator creates.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and
+                            only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance,
+                            version and managed-by under app.kubernetes.io/, are the
+                            operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/')
+                            && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                            'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                  services:
+                    description: Those of both Services.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 2048
+                          type: string
+                        description: Additional annotations.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: annotations under metastore.io/ are the operator's
+                          rule: self.all(name, !name.startsWith('metastore.io/'))
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a key is not a name such as team or example.com/team
+                          rule: self.all(key, key.matches('^([a-z0-9]+(([.]|-+)[a-z0-9]+)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$'))
+                        - message: a value of a label has letters and digits, and
+                            only between them also '-', '_' and '.'
+                          rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
+                        - message: labels under metastore.io/, and name, instance,
+                            version and managed-by under app.kubernetes.io/, are the
+                            operator's
+                          rule: self.all(label, !label.startsWith('metastore.io/')
+                            && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                            'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                    type: object
+                type: object
               haltedMember:
                 description: |-
                   Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
@@ -5096,10 +5381,17 @@ spec:
                     - message: a value of a label has letters and digits, and only
                         between them also '-', '_' and '.'
                       rule: self.all(key, self[key].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$'))
-                    - message: labels under metastore.io/ and app.kubernetes.io/ are
-                        the operator's
+                    - message: labels under metastore.io/, and name, instance, version
+                        and managed-by under app.kubernetes.io/, are the operator's
                       rule: self.all(label, !label.startsWith('metastore.io/') &&
-                        !label.startsWith('app.kubernetes.io/'))
+                        !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by',
+                        'app.kubernetes.io/name', 'app.kubernetes.io/version']))
+                  template:
+                    description: |-
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
+                      command, its data volume and the pod's address cannot be changed.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
                     default: 30
                     description: Time in seconds for a member to exit before it is
@@ -5685,6 +5977,11 @@ spec:
                       plaintext: false
                     description: The client port.
                     properties:
+                      passwordPort:
+                        description: Whether port 2377 accepts TLS clients without
+                          a certificate, which authenticate with a password. It needs
+                          `auth.enabled`.
+                        type: boolean
                       plaintext:
                         default: false
                         description: |-
@@ -5770,6 +6067,9 @@ spec:
               rule: has(oldSelf.bootstrap) || !has(self.bootstrap)
             - message: 'auth needs tls: passwords would pass in the clear'
               rule: '!self.auth.enabled || self.tls.enabled'
+            - message: 'tls.client.passwordPort needs auth.enabled: any client could
+                read and change all data'
+              rule: self.auth.enabled || !has(self.tls.client.passwordPort) || !self.tls.client.passwordPort
             - message: 'auth.jwt says which tokens members give: take auth-token out
                 of extraArgs'
               rule: '!has(self.auth.jwt) || !has(self.extraArgs) || !(''auth-token''
