@@ -35,6 +35,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Progressing')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -111,6 +115,9 @@ spec:
                     maxLength: 32
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: not a number or a duration such as 1h30m; the largest unit is h, so a day is 24h
+                      rule: self.matches('^[+]?[0-9]{1,18}$') || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$') && duration(self) <= duration('2562047h')
                 required:
                 - mode
                 - retention
@@ -448,15 +455,13 @@ spec:
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
               clusterDomain:
                 default: cluster.local
-                description: DNS domain of the Kubernetes cluster. It cannot be changed later.
+                description: DNS domain of the Kubernetes cluster. It cannot be changed after the members have started.
                 maxLength: 253
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: not a domain such as cluster.local
                   rule: self.matches('^[a-zA-Z0-9]+(([.]|-+)[a-zA-Z0-9]+)*$')
-                - message: 'the cluster domain cannot be changed: members know each other by names in it'
-                  rule: self == oldSelf
               defragment:
                 default: {}
                 description: When members are defragmented.
@@ -1190,19 +1195,16 @@ spec:
                     type: string
                   size:
                     default: 8Gi
-                    description: Size of a volume, such as `8Gi`. It can only grow, and only if the storage class supports it.
+                    description: |-
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
+                      new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: not a size such as 8Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
-                    - message: volumes only grow
-                      rule: '!isQuantity(self) || !isQuantity(oldSelf) || !quantity(self).isLessThan(quantity(oldSelf))'
                 type: object
-                x-kubernetes-validations:
-                - message: name another storage class instead, since the default one may be any
-                  rule: has(self.className) || !has(oldSelf.className)
               tls:
                 default:
                   client:
@@ -1292,9 +1294,6 @@ spec:
                       Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
                       together with `client.plaintext`, but not disabled again.
                     type: boolean
-                    x-kubernetes-validations:
-                    - message: 'TLS cannot be turned off again: restore a backup into a new cluster'
-                      rule: self || !oldSelf
                   extraSans:
                     description: |-
                       Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
@@ -1342,9 +1341,6 @@ spec:
                 maxLength: 32
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+$
                 type: string
-                x-kubernetes-validations:
-                - message: one minor version at a time, and no other major version
-                  rule: self.split('.')[0] == oldSelf.split('.')[0] && int(self.split('.')[1]) - int(oldSelf.split('.')[1]) <= 1 && int(oldSelf.split('.')[1]) - int(self.split('.')[1]) <= 1
             required:
             - version
             type: object
@@ -1864,6 +1860,9 @@ spec:
                   - uid
                   type: object
                 type: array
+              tlsPending:
+                description: Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
+                type: boolean
               updatedMembers:
                 default: 0
                 description: Number of members that run what the spec requests.
@@ -1904,8 +1903,17 @@ spec:
         x-kubernetes-validations:
         - message: 'the name may have 40 characters, begins with a letter and has no dot: members and services are named after it'
           rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.version
+          message: one minor version at a time, and no other major version
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId) && !has(self.status.volumes) || self.spec.version.split('.')[0] == oldSelf.spec.version.split('.')[0] && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1]) <= 1 && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1]) <= 1
+        - fieldPath: .spec.clusterDomain
+          message: 'the cluster domain cannot be changed: members know each other by names in it'
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId) && !has(self.status.volumes) || self.spec.clusterDomain == oldSelf.spec.clusterDomain
+        - fieldPath: .spec.tls.enabled
+          message: 'TLS cannot be turned off again: restore a backup into a new cluster'
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
         - message: the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one
-          rule: '!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)'
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status) && has(self.status.clusterId)
     served: true
@@ -1936,6 +1944,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Progressing')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -2012,6 +2024,9 @@ spec:
                     maxLength: 32
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: not a number or a duration such as 1h30m; the largest unit is h, so a day is 24h
+                      rule: self.matches('^[+]?[0-9]{1,18}$') || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$') && duration(self) <= duration('2562047h')
                 required:
                 - mode
                 - retention
@@ -2349,15 +2364,13 @@ spec:
                   rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
               clusterDomain:
                 default: cluster.local
-                description: DNS domain of the Kubernetes cluster. It cannot be changed later.
+                description: DNS domain of the Kubernetes cluster. It cannot be changed after the members have started.
                 maxLength: 253
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: not a domain such as cluster.local
                   rule: self.matches('^[a-zA-Z0-9]+(([.]|-+)[a-zA-Z0-9]+)*$')
-                - message: 'the cluster domain cannot be changed: members know each other by names in it'
-                  rule: self == oldSelf
               defragment:
                 default: {}
                 description: When members are defragmented.
@@ -3091,19 +3104,16 @@ spec:
                     type: string
                   size:
                     default: 8Gi
-                    description: Size of a volume, such as `8Gi`. It can only grow, and only if the storage class supports it.
+                    description: |-
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
+                      new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: not a size such as 8Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
-                    - message: volumes only grow
-                      rule: '!isQuantity(self) || !isQuantity(oldSelf) || !quantity(self).isLessThan(quantity(oldSelf))'
                 type: object
-                x-kubernetes-validations:
-                - message: name another storage class instead, since the default one may be any
-                  rule: has(self.className) || !has(oldSelf.className)
               tls:
                 default:
                   client:
@@ -3193,9 +3203,6 @@ spec:
                       Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
                       together with `client.plaintext`, but not disabled again.
                     type: boolean
-                    x-kubernetes-validations:
-                    - message: 'TLS cannot be turned off again: restore a backup into a new cluster'
-                      rule: self || !oldSelf
                   extraSans:
                     description: |-
                       Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
@@ -3243,9 +3250,6 @@ spec:
                 maxLength: 32
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+$
                 type: string
-                x-kubernetes-validations:
-                - message: one minor version at a time, and no other major version
-                  rule: self.split('.')[0] == oldSelf.split('.')[0] && int(self.split('.')[1]) - int(oldSelf.split('.')[1]) <= 1 && int(oldSelf.split('.')[1]) - int(self.split('.')[1]) <= 1
             required:
             - version
             type: object
@@ -3765,6 +3769,9 @@ spec:
                   - uid
                   type: object
                 type: array
+              tlsPending:
+                description: Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
+                type: boolean
               updatedMembers:
                 default: 0
                 description: Number of members that run what the spec requests.
@@ -3805,8 +3812,17 @@ spec:
         x-kubernetes-validations:
         - message: 'the name may have 40 characters, begins with a letter and has no dot: members and services are named after it'
           rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.version
+          message: one minor version at a time, and no other major version
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId) && !has(self.status.volumes) || self.spec.version.split('.')[0] == oldSelf.spec.version.split('.')[0] && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1]) <= 1 && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1]) <= 1
+        - fieldPath: .spec.clusterDomain
+          message: 'the cluster domain cannot be changed: members know each other by names in it'
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId) && !has(self.status.volumes) || self.spec.clusterDomain == oldSelf.spec.clusterDomain
+        - fieldPath: .spec.tls.enabled
+          message: 'TLS cannot be turned off again: restore a backup into a new cluster'
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
         - message: the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one
-          rule: '!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)'
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status) && has(self.status.clusterId)
     served: true

@@ -22,9 +22,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -38,9 +45,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a role keeps its cluster
-                  rule: self == oldSelf
               permissions:
                 description: Permissions that the role grants.
                 items:
@@ -130,6 +134,10 @@ spec:
         - spec
         title: MetaStoreRole
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a role keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status) && has(self.status.conditions) && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')
     served: true
     storage: true
     subresources:
@@ -141,9 +149,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -157,9 +172,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a role keeps its cluster
-                  rule: self == oldSelf
               permissions:
                 description: Permissions that the role grants.
                 items:
@@ -249,6 +261,10 @@ spec:
         - spec
         title: MetaStoreRole
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a role keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status) && has(self.status.conditions) && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')
     served: true
     storage: false
     subresources:

@@ -2005,6 +2005,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Progressing')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -2087,6 +2091,11 @@ spec:
                     maxLength: 32
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: not a number or a duration such as 1h30m; the largest
+                        unit is h, so a day is 24h
+                      rule: self.matches('^[+]?[0-9]{1,18}$') || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$')
+                        && duration(self) <= duration('2562047h')
                 required:
                 - mode
                 - retention
@@ -2469,16 +2478,13 @@ spec:
               clusterDomain:
                 default: cluster.local
                 description: DNS domain of the Kubernetes cluster. It cannot be changed
-                  later.
+                  after the members have started.
                 maxLength: 253
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: not a domain such as cluster.local
                   rule: self.matches('^[a-zA-Z0-9]+(([.]|-+)[a-zA-Z0-9]+)*$')
-                - message: 'the cluster domain cannot be changed: members know each
-                    other by names in it'
-                  rule: self == oldSelf
               defragment:
                 default: {}
                 description: When members are defragmented.
@@ -3529,21 +3535,16 @@ spec:
                     type: string
                   size:
                     default: 8Gi
-                    description: Size of a volume, such as `8Gi`. It can only grow,
-                      and only if the storage class supports it.
+                    description: |-
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
+                      new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: not a size such as 8Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
-                    - message: volumes only grow
-                      rule: '!isQuantity(self) || !isQuantity(oldSelf) || !quantity(self).isLessThan(quantity(oldSelf))'
                 type: object
-                x-kubernetes-validations:
-                - message: name another storage class instead, since the default one
-                    may be any
-                  rule: has(self.className) || !has(oldSelf.className)
               tls:
                 default:
                   client:
@@ -3640,10 +3641,6 @@ spec:
                       Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
                       together with `client.plaintext`, but not disabled again.
                     type: boolean
-                    x-kubernetes-validations:
-                    - message: 'TLS cannot be turned off again: restore a backup into
-                        a new cluster'
-                      rule: self || !oldSelf
                   extraSans:
                     description: |-
                       Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
@@ -3698,11 +3695,6 @@ spec:
                 maxLength: 32
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+$
                 type: string
-                x-kubernetes-validations:
-                - message: one minor version at a time, and no other major version
-                  rule: self.split('.')[0] == oldSelf.split('.')[0] && int(self.split('.')[1])
-                    - int(oldSelf.split('.')[1]) <= 1 && int(oldSelf.split('.')[1])
-                    - int(self.split('.')[1]) <= 1
             required:
             - version
             type: object
@@ -4280,6 +4272,10 @@ spec:
                   - uid
                   type: object
                 type: array
+              tlsPending:
+                description: Whether the spec requests TLS and no member uses it yet.
+                  Until then `tls` can be corrected, or disabled again.
+                type: boolean
               updatedMembers:
                 default: 0
                 description: Number of members that run what the spec requests.
@@ -4323,12 +4319,29 @@ spec:
         - message: 'the name may have 40 characters, begins with a letter and has
             no dot: members and services are named after it'
           rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.version
+          message: one minor version at a time, and no other major version
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId)
+            && !has(self.status.volumes) || self.spec.version.split('.')[0] == oldSelf.spec.version.split('.')[0]
+            && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1])
+            <= 1 && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1])
+            <= 1
+        - fieldPath: .spec.clusterDomain
+          message: 'the cluster domain cannot be changed: members know each other
+            by names in it'
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId)
+            && !has(self.status.volumes) || self.spec.clusterDomain == oldSelf.spec.clusterDomain
+        - fieldPath: .spec.tls.enabled
+          message: 'TLS cannot be turned off again: restore a backup into a new cluster'
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
+            || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
         - message: the source of certificates can change as soon as the members use
             TLS and status.certificateIssuer has the present one
-          rule: '!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer)
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
+            || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer)
             || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager)
             == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager)
-            || self.spec.tls.certManager == oldSelf.spec.tls.certManager)'
+            || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status)
             && has(self.status.clusterId)
@@ -4360,6 +4373,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Progressing')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -4442,6 +4459,11 @@ spec:
                     maxLength: 32
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: not a number or a duration such as 1h30m; the largest
+                        unit is h, so a day is 24h
+                      rule: self.matches('^[+]?[0-9]{1,18}$') || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$')
+                        && duration(self) <= duration('2562047h')
                 required:
                 - mode
                 - retention
@@ -4824,16 +4846,13 @@ spec:
               clusterDomain:
                 default: cluster.local
                 description: DNS domain of the Kubernetes cluster. It cannot be changed
-                  later.
+                  after the members have started.
                 maxLength: 253
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: not a domain such as cluster.local
                   rule: self.matches('^[a-zA-Z0-9]+(([.]|-+)[a-zA-Z0-9]+)*$')
-                - message: 'the cluster domain cannot be changed: members know each
-                    other by names in it'
-                  rule: self == oldSelf
               defragment:
                 default: {}
                 description: When members are defragmented.
@@ -5884,21 +5903,16 @@ spec:
                     type: string
                   size:
                     default: 8Gi
-                    description: Size of a volume, such as `8Gi`. It can only grow,
-                      and only if the storage class supports it.
+                    description: |-
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
+                      new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: not a size such as 8Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
-                    - message: volumes only grow
-                      rule: '!isQuantity(self) || !isQuantity(oldSelf) || !quantity(self).isLessThan(quantity(oldSelf))'
                 type: object
-                x-kubernetes-validations:
-                - message: name another storage class instead, since the default one
-                    may be any
-                  rule: has(self.className) || !has(oldSelf.className)
               tls:
                 default:
                   client:
@@ -5995,10 +6009,6 @@ spec:
                       Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
                       together with `client.plaintext`, but not disabled again.
                     type: boolean
-                    x-kubernetes-validations:
-                    - message: 'TLS cannot be turned off again: restore a backup into
-                        a new cluster'
-                      rule: self || !oldSelf
                   extraSans:
                     description: |-
                       Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
@@ -6053,11 +6063,6 @@ spec:
                 maxLength: 32
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+$
                 type: string
-                x-kubernetes-validations:
-                - message: one minor version at a time, and no other major version
-                  rule: self.split('.')[0] == oldSelf.split('.')[0] && int(self.split('.')[1])
-                    - int(oldSelf.split('.')[1]) <= 1 && int(oldSelf.split('.')[1])
-                    - int(self.split('.')[1]) <= 1
             required:
             - version
             type: object
@@ -6635,6 +6640,10 @@ spec:
                   - uid
                   type: object
                 type: array
+              tlsPending:
+                description: Whether the spec requests TLS and no member uses it yet.
+                  Until then `tls` can be corrected, or disabled again.
+                type: boolean
               updatedMembers:
                 default: 0
                 description: Number of members that run what the spec requests.
@@ -6678,12 +6687,29 @@ spec:
         - message: 'the name may have 40 characters, begins with a letter and has
             no dot: members and services are named after it'
           rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.version
+          message: one minor version at a time, and no other major version
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId)
+            && !has(self.status.volumes) || self.spec.version.split('.')[0] == oldSelf.spec.version.split('.')[0]
+            && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1])
+            <= 1 && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1])
+            <= 1
+        - fieldPath: .spec.clusterDomain
+          message: 'the cluster domain cannot be changed: members know each other
+            by names in it'
+          rule: has(self.status) && has(self.status.ready) && !has(self.status.clusterId)
+            && !has(self.status.volumes) || self.spec.clusterDomain == oldSelf.spec.clusterDomain
+        - fieldPath: .spec.tls.enabled
+          message: 'TLS cannot be turned off again: restore a backup into a new cluster'
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
+            || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
         - message: the source of certificates can change as soon as the members use
             TLS and status.certificateIssuer has the present one
-          rule: '!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer)
+          rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
+            || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer)
             || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager)
             == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager)
-            || self.spec.tls.certManager == oldSelf.spec.tls.certManager)'
+            || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status)
             && has(self.status.clusterId)
@@ -6723,9 +6749,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -6739,9 +6772,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a role keeps its cluster
-                  rule: self == oldSelf
               permissions:
                 description: Permissions that the role grants.
                 items:
@@ -6845,6 +6875,12 @@ spec:
         - spec
         title: MetaStoreRole
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a role keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status)
+            && has(self.status.conditions) && self.status.conditions.exists(condition,
+            condition.reason == 'ClusterMissing')
     served: true
     storage: true
     subresources:
@@ -6856,9 +6892,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -6872,9 +6915,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a role keeps its cluster
-                  rule: self == oldSelf
               permissions:
                 description: Permissions that the role grants.
                 items:
@@ -6978,6 +7018,12 @@ spec:
         - spec
         title: MetaStoreRole
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a role keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status)
+            && has(self.status.conditions) && self.status.conditions.exists(condition,
+            condition.reason == 'ClusterMissing')
     served: true
     storage: false
     subresources:
@@ -8029,9 +8075,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -8066,9 +8119,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a user keeps its cluster
-                  rule: self == oldSelf
               passwordSecret:
                 description: The password; if absent, the user authenticates with
                   a certificate whose common name is the user's.
@@ -8174,6 +8224,12 @@ spec:
         - spec
         title: MetaStoreUser
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a user keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status)
+            && has(self.status.conditions) && self.status.conditions.exists(condition,
+            condition.reason == 'ClusterMissing')
     served: true
     storage: true
     subresources:
@@ -8185,9 +8241,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -8222,9 +8285,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a user keeps its cluster
-                  rule: self == oldSelf
               passwordSecret:
                 description: The password; if absent, the user authenticates with
                   a certificate whose common name is the user's.
@@ -8330,6 +8390,12 @@ spec:
         - spec
         title: MetaStoreUser
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a user keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status)
+            && has(self.status.conditions) && self.status.conditions.exists(condition,
+            condition.reason == 'ClusterMissing')
     served: true
     storage: false
     subresources:
@@ -8480,7 +8546,7 @@ rules:
     verbs: [get, create, patch, delete]
   - apiGroups: [events.k8s.io]
     resources: [events]
-    verbs: [create, patch]
+    verbs: [list, create, patch]
 
 ---
 # Source: metastore-operator/templates/rights.yaml

@@ -10,6 +10,7 @@ mod certificates;
 mod cluster;
 mod compact_cache;
 mod conflicts;
+mod domain;
 mod extra_metadata;
 mod issuer_change;
 mod jobs;
@@ -35,6 +36,7 @@ mod token_key;
 mod triggers;
 mod versions;
 mod volumes;
+mod warnings;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -178,9 +180,11 @@ pub(crate) async fn observe(
         restoration,
         in_place_restore,
         conflicts,
+        actual_domain: None,
         cluster,
     };
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
+    observe_causes(reader, &mut observed, &pods).await;
     let mut objects = observe_objects(reader, object, &mut observed, &tls).await?;
     objects.claim_metadata = volumes::claim_metadata(&observed.cluster, claims);
     Ok(Observation {
@@ -209,6 +213,18 @@ fn with_rollout_record(
 ) -> ObservedCluster {
     restart::observe_restart(&mut observed, set, pods);
     rollout::defer_operator_change(observed, VERSION, is_same_spec(object))
+}
+
+/// Adds why members do not run, as far as the status of their pods does not show it.
+async fn observe_causes(
+    reader: &Reader,
+    observed: &mut ObservedCluster,
+    pods: &BTreeMap<Ordinal, Pod>,
+) {
+    warnings::observe_warnings(reader, observed, pods).await;
+    if observed.members.is_none() && !observed.cluster.spec.hibernated {
+        observed.actual_domain = domain::actual_domain(&observed.cluster).await;
+    }
 }
 
 /// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is `None` if none responds.

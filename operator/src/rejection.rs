@@ -1,10 +1,13 @@
 //! Requests that the API server rejects, for example because of a policy or a quota. The user has to know the error, so
 //! it becomes part of a condition.
 
-use k8s_openapi::api::core::v1::Pod;
+use std::fmt::Debug;
+
+use k8s_openapi::serde::Serialize;
+use k8s_openapi::serde::de::DeserializeOwned;
 use kube::api::PostParams;
-use kube::core::Status;
-use kube::{Api, Client, ResourceExt as _};
+use kube::core::{NamespaceResourceScope, Status};
+use kube::{Api, Client, Resource, ResourceExt as _};
 
 /// Returns whether an unchanged request would be rejected again. A missing object, a conflicting write and an exhausted
 /// budget resolve by themselves.
@@ -20,16 +23,23 @@ pub(crate) fn rejection_message<T>(result: kube::Result<T>) -> kube::Result<Opti
     }
 }
 
-/// Returns why the API server would refuse to create a pod, if it would. The dry run stores nothing.
-pub(crate) async fn pod_rejection(client: &Client, pod: &Pod) -> kube::Result<Option<String>> {
-    let namespace = pod.namespace().unwrap_or_default();
-    let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
+/// Returns why the API server would refuse to create an object, if it would. The dry run stores nothing.
+pub(crate) async fn creation_rejection<K>(
+    client: &Client,
+    object: &K,
+) -> kube::Result<Option<String>>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+    K: Clone + Debug + Serialize + DeserializeOwned,
+{
+    let namespace = object.namespace().unwrap_or_default();
+    let objects: Api<K> = Api::namespaced(client.clone(), &namespace);
     let parameters = PostParams {
         dry_run: true,
         ..PostParams::default()
     };
-    match rejection_message(pods.create(&parameters, pod).await) {
-        // The pod exists meanwhile, or the error resolves by itself.
+    match rejection_message(objects.create(&parameters, object).await) {
+        // The object exists meanwhile, or the error resolves by itself.
         Err(kube::Error::Api(_)) => Ok(None),
         checked => checked,
     }

@@ -14,7 +14,7 @@ use metastore_plan::build::{CLUSTER_LABEL, client_url};
 use metastore_plan::readiness::Readiness;
 use metastore_plan::{
     Health, Member, ObservedCluster, Plan, Pod, RestoreProgress, Step, conditions,
-    current_operation, history_retention, rollout,
+    current_operation, history_retention, rollout, tls_rollout,
 };
 
 use crate::apply::write_status;
@@ -124,6 +124,7 @@ fn status(
             true => Some(cluster.issuer_status(cluster.issuer_change.phase)),
             false => before.certificate_issuer.clone(),
         },
+        tls_pending: tls_rollout::is_pending(observed),
         rollout: Some(RolloutStatus {
             used_approvals: used_approvals(observed),
             ..rollout::retained_status(&observed.record.rollout, &observed.template)

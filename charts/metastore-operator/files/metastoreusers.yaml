@@ -22,9 +22,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -59,9 +66,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a user keeps its cluster
-                  rule: self == oldSelf
               passwordSecret:
                 description: The password; if absent, the user authenticates with a certificate whose common name is the user's.
                 properties:
@@ -150,6 +154,10 @@ spec:
         - spec
         title: MetaStoreUser
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a user keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status) && has(self.status.conditions) && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')
     served: true
     storage: true
     subresources:
@@ -161,9 +169,16 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -198,9 +213,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a user keeps its cluster
-                  rule: self == oldSelf
               passwordSecret:
                 description: The password; if absent, the user authenticates with a certificate whose common name is the user's.
                 properties:
@@ -289,6 +301,10 @@ spec:
         - spec
         title: MetaStoreUser
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterName
+          message: a user keeps its cluster
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status) && has(self.status.conditions) && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')
     served: true
     storage: false
     subresources:

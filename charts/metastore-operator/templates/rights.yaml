@@ -103,7 +103,7 @@ rules:
     verbs: [get, create, patch, delete]
   - apiGroups: [events.k8s.io]
     resources: [events]
-    verbs: [create, patch]
+    verbs: [list, create, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ if $.Values.allNamespaces }}ClusterRoleBinding{{ else }}RoleBinding{{ end }}

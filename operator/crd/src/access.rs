@@ -18,17 +18,16 @@ use crate::{ObjectStatus, name_rules};
     status = "ObjectStatus",
     derive = "PartialEq",
     doc = "A user of a cluster of MetaStore.",
+    validation = name_rules::cluster_name_rule().message("a user keeps its cluster"),
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterName"),
     printcolumn(
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type=='Ready')].status"
     ),
-    printcolumn(
-        name = "Age",
-        type_ = "date",
-        json_path = ".metadata.creationTimestamp"
-    )
+    printcolumn(name = "Status", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].message", priority = 1),
 )]
 #[x_kube(
     validation = Rule::new("has(self.userName) == has(oldSelf.userName) \
@@ -41,7 +40,6 @@ use crate::{ObjectStatus, name_rules};
 pub struct MetaStoreUserSpec {
     /// The cluster, in the same namespace.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("a user keeps its cluster"))]
     pub cluster_name: String,
     /// Name of the user in the cluster; the object's name if absent. It cannot be changed later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,23 +107,21 @@ pub struct SecretKey {
     status = "ObjectStatus",
     derive = "PartialEq",
     doc = "Permissions on the keys of a cluster of MetaStore.",
+    validation = name_rules::cluster_name_rule().message("a role keeps its cluster"),
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterName"),
     printcolumn(
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type=='Ready')].status"
     ),
-    printcolumn(
-        name = "Age",
-        type_ = "date",
-        json_path = ".metadata.creationTimestamp"
-    )
+    printcolumn(name = "Status", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].message", priority = 1),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MetaStoreRoleSpec {
     /// The cluster, in the same namespace.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("a role keeps its cluster"))]
     pub cluster_name: String,
     /// Permissions that the role grants.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -19,8 +19,6 @@ pub struct Tls {
     /// Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
     /// together with `client.plaintext`, but not disabled again.
     #[serde(default = "default_true")]
-    #[x_kube(validation = Rule::new("self || !oldSelf")
-        .message("TLS cannot be turned off again: restore a backup into a new cluster"))]
     pub enabled: bool,
     /// The client port.
     #[serde(default)]

@@ -36,9 +36,16 @@ use crate::{
     printcolumn(name = "Status", type_ = "string", json_path = ".status.conditions[?(@.type=='Progressing')].reason"),
     printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Progressing')].message", priority = 1),
     validation = Rule::new("size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name may have 40 characters, begins with a letter and has no dot: members and services are named after it"),
-    validation = Rule::new(ISSUER_RULE)
+    validation = Rule::new(format!("{IS_NEW} || {VERSION_RULE}")).field_path(".spec.version")
+        .message("one minor version at a time, and no other major version"),
+    validation = Rule::new(format!("{IS_NEW} || self.spec.clusterDomain == oldSelf.spec.clusterDomain")).field_path(".spec.clusterDomain")
+        .message("the cluster domain cannot be changed: members know each other by names in it"),
+    validation = Rule::new(format!("{IS_TLS_PENDING} || self.spec.tls.enabled || !oldSelf.spec.tls.enabled")).field_path(".spec.tls.enabled")
+        .message("TLS cannot be turned off again: restore a backup into a new cluster"),
+    validation = Rule::new(format!("{IS_TLS_PENDING} || {ISSUER_RULE}"))
         .message("the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one"),
     validation = Rule::new(BOOTSTRAP_RULE).message("bootstrap can be removed as soon as status.clusterId exists"),
 )]
@@ -61,12 +68,6 @@ pub struct MetaStoreClusterSpec {
 
     /// Version of MetaStore, such as `1.4.2`. Change it by one minor version at a time.
     #[schemars(length(max = 32), regex(pattern = r"^[0-9]+\.[0-9]+\.[0-9]+$"))]
-    #[x_kube(
-        validation = Rule::new("self.split('.')[0] == oldSelf.split('.')[0] \
-            && int(self.split('.')[1]) - int(oldSelf.split('.')[1]) <= 1 \
-            && int(oldSelf.split('.')[1]) - int(self.split('.')[1]) <= 1")
-            .message("one minor version at a time, and no other major version"),
-    )]
     pub version: String,
 
     /// Image of the members. Add a tag only if it differs from the version. The operator's default image if empty.
@@ -138,14 +139,10 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub monitoring: Monitoring,
 
-    /// DNS domain of the Kubernetes cluster. It cannot be changed later.
+    /// DNS domain of the Kubernetes cluster. It cannot be changed after the members have started.
     #[serde(default = "default_cluster_domain")]
     #[schemars(length(min = 1, max = 253))]
-    #[x_kube(
-        validation = name_rules::domain_rule(),
-        validation = Rule::new("self == oldSelf")
-            .message("the cluster domain cannot be changed: members know each other by names in it"),
-    )]
+    #[x_kube(validation = name_rules::domain_rule())]
     pub cluster_domain: String,
 
     /// While true, the operator makes no changes except to renew expiring certificates. It still updates the status.
@@ -179,6 +176,16 @@ pub struct MetaStoreClusterSpec {
     pub extra_metadata: ExtraMetadata,
 }
 
+/// The operator has observed the cluster, and has not started a member yet.
+const IS_NEW: &str = "has(self.status) && has(self.status.ready) && !has(self.status.clusterId) && !has(self.status.volumes)";
+/// No member relies on TLS yet.
+const IS_TLS_PENDING: &str =
+    "has(self.status) && has(self.status.tlsPending) && self.status.tlsPending";
+
+const VERSION_RULE: &str = "self.spec.version.split('.')[0] == oldSelf.spec.version.split('.')[0] \
+    && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1]) <= 1 \
+    && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1]) <= 1";
+
 /// Without the record of the present source, members would lose the certificates that the others trust. An operator that does not
 /// support such a change writes no record.
 const ISSUER_RULE: &str = "!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) \
@@ -211,20 +218,15 @@ pub enum Engine {
 
 /// The volume of each member.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(
-    validation = Rule::new("has(self.className) || !has(oldSelf.className)")
-        .message("name another storage class instead, since the default one may be any"),
-)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Size of a volume, such as `8Gi`. It can only grow, and only if the storage class supports it.
+    /// Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
+    /// new volumes one by one.
     #[serde(default = "default_storage_size")]
     #[schemars(length(min = 1, max = 24))]
     #[x_kube(
         validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))")
             .message("not a size such as 8Gi"),
-        validation = Rule::new("!isQuantity(self) || !isQuantity(oldSelf) || !quantity(self).isLessThan(quantity(oldSelf))")
-            .message("volumes only grow"),
     )]
     pub size: String,
 
@@ -261,15 +263,21 @@ pub enum VolumeRetention {
 }
 
 /// How much history the members retain automatically.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct AutoCompaction {
     /// Unit of `retention`.
     pub mode: CompactionMode,
     /// How much history is retained: a duration such as `1h30m`, or a number of revisions.
     #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new(RETENTION_RULE)
+        .message("not a number or a duration such as 1h30m; the largest unit is h, so a day is 24h"))]
     pub retention: String,
 }
+
+/// What `--auto-compaction-retention` accepts: a number, or a duration in the format of Go, whose range ends at 2562047h.
+const RETENTION_RULE: &str = "self.matches('^[+]?[0-9]{1,18}$') \
+    || self.matches('^[-+]?(([0-9]+([.][0-9]*)?|[.][0-9]+)(ns|us|µs|ms|s|m|h))+$') && duration(self) <= duration('2562047h')";
 
 /// Unit of the retained history.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]

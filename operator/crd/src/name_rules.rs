@@ -22,6 +22,14 @@ pub(crate) fn domain_rule() -> Rule {
     Rule::new(format!("self.matches('^{DNS_NAME}$')")).message("not a domain such as cluster.local")
 }
 
+/// Returns the rule that an object keeps its `clusterName`, unless no cluster has that name.
+pub(crate) fn cluster_name_rule() -> Rule {
+    let rule = "self.spec.clusterName == oldSelf.spec.clusterName \
+        || has(self.status) && has(self.status.conditions) \
+        && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')";
+    Rule::new(rule).field_path(".spec.clusterName")
+}
+
 /// Returns the rule for a string that is the name of a Secret.
 pub(crate) fn secret_name() -> Rule {
     Rule::new("self.matches('^[a-z0-9]+(([.]|-+)[a-z0-9]+)*$')")

@@ -39,7 +39,7 @@ const ENGLISH: Language = Language {
 <!-- Generated from operator/crd by `make crds`. -->
 All custom resources belong to `metastore.io/v1beta1`; [`v1alpha1`](compatibility.md#later-versions) has the same fields. The default
 of a field follows `=`. `kubectl explain metastorecluster.spec` shows the same descriptions, and the limits of values.
-[Operator](operator.md) explains how to use the resources.
+[Operator](operator.md) explains how to use the resources, and [reasons and actions](status.md) the names in their conditions and events.
 ",
     head: "| field | value | |",
     required: "required",
@@ -53,7 +53,7 @@ const CHINESE: Language = Language {
 
 <!-- Generated from operator/crd by `make crds`. -->
 所有对象都属于 `metastore.io/v1beta1`；[`v1alpha1`](compatibility.md#后续版本) 的字段完全相同。`=` 后面是不填写时的默认值。
-`kubectl explain metastorecluster.spec` 用英文给出同样的说明，还有取值范围。用法见 [operator](operator.md)。
+`kubectl explain metastorecluster.spec` 用英文给出同样的说明，还有取值范围。用法见 [operator](operator.md)，状况和事件中的名称见[原因与动作](status.md)。
 ",
     head: "| 字段 | 取值 | |",
     required: "必填",

@@ -45,6 +45,9 @@ pub struct MetaStoreClusterStatus {
     /// Source of the members' certificates, and the change to another one; absent until the members use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_issuer: Option<IssuerStatus>,
+    /// Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tls_pending: bool,
     /// Record of rollouts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,

@@ -42,6 +42,11 @@ impl KubeClient {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
+    /// Returns the API of a kind in all namespaces.
+    pub(crate) fn all_namespaces<K: Resource<DynamicType = ()>>(&self) -> Api<K> {
+        Api::all(self.client.clone())
+    }
+
     /// Returns a cluster; an error if it does not exist.
     pub(crate) async fn cluster(&self, name: &str) -> anyhow::Result<MetaStoreCluster> {
         let result = self.api::<MetaStoreCluster>().get(name).await;

@@ -9,6 +9,7 @@ mod backup;
 mod destination;
 mod follow;
 mod kubernetes;
+mod operator;
 mod proceed;
 mod restart;
 mod status;
@@ -39,6 +40,7 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let kubernetes = KubeClient::connect(&arguments.target).await?;
+    operator::warn_if_not_running(&kubernetes).await;
     match &arguments.command {
         PluginCommand::Status { cluster } => {
             status::print_status(&kubernetes, cluster.as_deref()).await

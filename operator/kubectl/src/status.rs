@@ -4,10 +4,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use metastore_crd::{ConditionType, MemberStatus, MetaStoreCluster};
+use metastore_crd::{ConditionType, MemberStatus, MetaStoreCluster, Operation};
 use metastore_plan::Reason;
 
 use crate::kubernetes::{KubeClient, api_error_message};
+use crate::operator::warn_if_unobserved;
 use crate::print_line;
 
 /// Prints the status of a cluster, or of all in the namespace.
@@ -30,6 +31,7 @@ pub(crate) async fn print_status(
     }
     let now = Timestamp::now();
     for cluster in &clusters {
+        warn_if_unobserved(cluster);
         print_line(&format_cluster(cluster, now))?;
     }
     Ok(())
@@ -41,16 +43,12 @@ fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> String {
         .conditions
         .iter()
         .find(|condition| is_alarm(condition));
-    let operation = status.operation.map(|operation| {
-        let member = operation.member.unwrap_or_default();
-        let since = age(Some(&operation.started_at), now);
-        format!(
-            "{} {member} for {since} ({})",
-            operation.step, operation.kind
-        )
-    });
+    let operation = status.operation.map(|operation| describe(&operation, now));
+    let progressing = ConditionType::Progressing.find_in(&status.conditions);
+    let state = progressing.map(|condition| format!("{}: {}", condition.reason, condition.message));
     let summary = [
         ("cluster", Some(cluster.name_any())),
+        ("status", state),
         ("ready", status.ready),
         ("version", status.version),
         ("endpoints", status.endpoints),
@@ -87,6 +85,15 @@ fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> String {
         table([head(&condition_columns)].into_iter().chain(conditions)),
     ];
     tables.join("\n")
+}
+
+/// Returns the purpose of an operation and its duration.
+fn describe(operation: &Operation, now: Timestamp) -> String {
+    let mut reasons = Reason::ALL.iter();
+    let reason = reasons.find(|reason| reason.name() == operation.kind);
+    // A newer operator may have other reasons.
+    let purpose = reason.map_or(operation.kind.as_str(), |reason| reason.sentence());
+    format!("for {}: {purpose}", age(Some(&operation.started_at), now))
 }
 
 fn head(names: &[&str]) -> Vec<String> {
@@ -211,24 +218,27 @@ mod tests {
             "members": [leader, { "name": "orders-1", "version": "1.0.0" }],
             "conditions": [
                 condition("Available", "False", "NoQuorum", "no quorum of members answers"),
+                condition("Progressing", "True", "OutOfMemory", "orders-1 was killed"),
                 condition("Degraded", "True", "NoSpace", "writes are refused"),
             ],
         }));
         expect![[r#"
             cluster     orders
+            status      OutOfMemory: orders-1 was killed
             ready       1/2
             version     1.0.0
             endpoints   https://orders.shop.svc:2379
             alarm       NOSPACE
-            at work     Defragment orders-0 for 45s (NoSpace)
+            at work     for 45s: The data have reached the quota, so writes are rejected.
 
             MEMBER     ROLE          VERSION   SIZE       BEHIND   DEFRAGMENTED
             orders-0   Leader        1.0.0     24.1 MiB   0        2h
             orders-1   unreachable   1.0.0     -          -        -
 
-            CONDITION   STATUS   SINCE   MESSAGE
-            Available   False    3d      no quorum of members answers
-            Degraded    True     3d      writes are refused
+            CONDITION     STATUS   SINCE   MESSAGE
+            Available     False    3d      no quorum of members answers
+            Progressing   True     3d      orders-1 was killed
+            Degraded      True     3d      writes are refused
         "#]]
         .assert_eq(&format_cluster(
             &orders,
@@ -239,7 +249,7 @@ mod tests {
     #[test]
     fn a_cluster_that_was_never_reconciled_has_a_status_page() {
         let page = format_cluster(&cluster(&Value::Null), Timestamp::UNIX_EPOCH);
-        let start = "cluster     orders\nready       -\n";
+        let start = "cluster     orders\nstatus      -\nready       -\n";
         assert!(page.starts_with(start), "{page}");
     }
 }

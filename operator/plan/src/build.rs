@@ -33,7 +33,9 @@ pub use certificate::{
     Certificate, MAX_LIFETIME, Secrets, ca_secret, certificates, client_secret,
     client_secret_source, secrets, trust_secret,
 };
-pub use claim_annotations::{KEPT_ANNOTATION, USED_BY_ANNOTATION, claim_annotation_patches};
+pub use claim_annotations::{
+    KEPT_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION, claim_annotation_patches,
+};
 pub(crate) use extra_metadata::metadata_patch;
 pub use extra_metadata::{EXTRA_METADATA_ANNOTATION, add_extra_metadata, recorded_metadata};
 pub use isolation::{isolation_pod, isolation_pod_name};

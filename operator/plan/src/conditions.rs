@@ -4,6 +4,7 @@ mod maintenance;
 
 use metastore_crd::ConditionType;
 
+use crate::cause::append_cause;
 use crate::operation::is_in_progress;
 use crate::preconditions::{
     append_unreachable_node, deferred_change_message, failed_rollout_message,
@@ -77,17 +78,23 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
             ),
         );
     }
+    let no_quorum = || append_cause(observed, "no quorum of members is reachable".into());
     let (reason, message) = if observed.cluster.spec.hibernated {
-        (
-            Reason::Hibernated,
-            "no member runs because the cluster is hibernated",
-        )
-    } else if observed.record.is_bootstrapped() {
-        (Reason::NoQuorum, "no quorum of members is reachable")
+        let message = "no member runs because the cluster is hibernated";
+        (Reason::Hibernated, message.into())
+    } else if !observed.record.is_bootstrapped() || is_first_start(observed, plan) {
+        let message = "the members have not started yet";
+        (plan.reason, append_cause(observed, message.into()))
     } else {
-        (plan.reason, "no quorum of members is reachable")
+        (Reason::NoQuorum, no_quorum())
     };
     new_condition(ConditionType::Available, false, reason, message)
+}
+
+/// Returns whether the members of a new cluster are about to have their first quorum.
+fn is_first_start(observed: &ObservedCluster, plan: &Plan) -> bool {
+    let is_starting = matches!(plan.reason, Reason::Beginning | Reason::Starting);
+    is_starting && observed.record.cluster_id.is_none()
 }
 
 /// Returns advice about this number of members.
@@ -138,6 +145,7 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         .collect();
     let unreachable_message = (!unreachable.is_empty()).then(|| {
         let message = format!("unreachable: {}", unreachable.join(", "));
+        let message = append_cause(observed, message);
         append_corrupt_members(observed, append_unreachable_node(observed, message))
     });
     if rejected_change(observed).is_some() {
@@ -154,7 +162,8 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         return new_condition(ConditionType::Degraded, true, plan.reason, message);
     }
     let is_unreachable = observed.members.is_none() && observed.record.is_bootstrapped();
-    let lost = is_unreachable && !observed.cluster.spec.hibernated;
+    let lost =
+        is_unreachable && !observed.cluster.spec.hibernated && !is_first_start(observed, plan);
     let terminating_volumes = reason_details(observed, Reason::VolumeLeaving).filter(|_| !lost);
     if let Some(message) = terminating_volumes {
         let reason = Reason::VolumeLeaving;
@@ -162,7 +171,8 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     }
     let (reason, message) = if lost {
         let reason = Reason::NoQuorum;
-        let message = append_unreachable_node(observed, reason.sentence().into());
+        let message = append_cause(observed, reason.sentence().into());
+        let message = append_unreachable_node(observed, message);
         (reason, append_corrupt_members(observed, message))
     } else {
         (Reason::AsWanted, Reason::AsWanted.sentence().into())

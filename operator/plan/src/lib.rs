@@ -23,6 +23,7 @@ pub mod backup;
 pub mod budget;
 pub mod build;
 pub mod ca_rotation;
+mod cause;
 pub mod certificates_condition;
 pub mod change_archive;
 mod conditions;
@@ -55,6 +56,7 @@ pub mod writes;
 mod zones;
 
 pub use alarm::{Alarm, AlarmKind, DataHash};
+pub use cause::PodProblem;
 pub use conditions::{ConditionUpdate, conditions, even_members};
 pub use issuer_change::IssuerChange;
 pub use maintenance::{DatabaseSize, MaintenanceState, RevisionAt};
@@ -77,6 +79,10 @@ pub fn plan(observed: &ObservedCluster) -> Plan {
 
 /// Returns the next step under other safety rules. The simulation removes them one by one and checks that it then fails.
 pub fn plan_with_rules(rules: &[safety_rules::Rule], observed: &ObservedCluster) -> Plan {
+    cause::with_cause(observed, first_allowed(rules, observed))
+}
+
+fn first_allowed(rules: &[safety_rules::Rule], observed: &ObservedCluster) -> Plan {
     let mut rejection = None;
     for proposal in stage::STAGES.iter().flat_map(|propose| propose(observed)) {
         match rules

@@ -68,6 +68,24 @@ pub(crate) fn refused_pods(observed: &ObservedCluster) -> impl Iterator<Item = (
     })
 }
 
+/// Returns whether the API server refuses a missing pod, or the claim that it needs.
+pub(crate) fn has_refused_pods(observed: &ObservedCluster) -> bool {
+    refused_pods(observed).next().is_some() || has_refused_claims(observed)
+}
+
+/// Returns whether the API server refuses a claim that the StatefulSet has to create.
+pub(crate) fn has_refused_claims(observed: &ObservedCluster) -> bool {
+    let replicas = observed.set.as_ref().map_or(0, |set| set.replicas);
+    let missing = (0..replicas).filter(|ordinal| !observed.claims.contains_key(ordinal));
+    let mut names = missing.map(|ordinal| format!("data-{}", observed.name_of(ordinal)));
+    names.any(|name| {
+        let mut conflicts = observed.conflicts.iter();
+        conflicts.any(|conflict| {
+            conflict.name == name && matches!(conflict.cause, ConflictCause::Rejected(_))
+        })
+    })
+}
+
 /// Returns the reason if a conflict prevents all further steps.
 pub fn blocking_reason(observed: &ObservedCluster) -> Option<Reason> {
     let (is_bootstrapped, headless_service) = (

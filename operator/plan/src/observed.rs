@@ -6,7 +6,9 @@ use metastore_crd::{MetaStoreClusterSpec, Metadata, RolloutStatus, TaskRecord};
 
 use crate::backup::BackupFile;
 use crate::migration::MigrationPod;
-use crate::{IssuerChange, MaintenanceState, ObjectConflict, PeerScheme, Task, TlsRollout};
+use crate::{
+    IssuerChange, MaintenanceState, ObjectConflict, PeerScheme, PodProblem, Task, TlsRollout,
+};
 
 /// Number of a member's pod in its StatefulSet.
 pub type Ordinal = i32;
@@ -52,6 +54,8 @@ pub struct ObservedCluster {
     pub maintenance: MaintenanceState,
     /// Objects that could not be created or updated in this reconcile pass.
     pub conflicts: Vec<ObjectConflict>,
+    /// The DNS domain of this Kubernetes, if no name in the spec's `clusterDomain` can be resolved.
+    pub actual_domain: Option<String>,
 }
 
 /// The user's MetaStoreCluster.
@@ -196,6 +200,8 @@ pub struct Pod {
     pub is_available: bool,
     /// Why it does not run, according to the kubelet or because it did not become ready in time.
     pub failure: Option<String>,
+    /// What prevents it from running at present. Unlike a failure, this reverts no change: it may resolve by itself.
+    pub problem: Option<PodProblem>,
     /// Whether it crashes repeatedly because the data on its volume are corrupt.
     pub has_corrupt_data: bool,
     /// Name of its unreachable node, if the pod should have terminated already.
@@ -306,8 +312,14 @@ pub struct Claim {
     pub requested: i64,
     /// Size of its volume in bytes; 0 while it has none.
     pub capacity: i64,
+    /// The size in its annotation [`crate::build::SIZE_ANNOTATION`], in bytes.
+    pub recorded_size: Option<i64>,
+    /// Whether it requests an existing volume or the data of one, such as a volume snapshot.
+    pub has_source: bool,
     /// The requested storage class.
     pub class: Option<String>,
+    /// Whether its annotation records that the spec has requested this class.
+    pub records_class: bool,
     /// The actual storage class. An admission controller may have replaced the requested one.
     pub actual_class: Option<String>,
     /// Time since which the file system waits to be resized by the kubelet, in seconds since 1970.

@@ -68,10 +68,18 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         // The next step waits for members.
         Reason::FormerEnding
         | Reason::WaitingForPods
+        | Reason::Starting
         | Reason::CatchingUp
         | Reason::OneAtATime
         | Reason::QuorumAtRisk
         | Reason::IdentityInUse => resolves_itself(),
+        // Kubernetes tries again, and an autoscaler may add a node. The pod counts as failed when that takes too long.
+        Reason::Unschedulable
+        | Reason::VolumeUnavailable
+        | Reason::ImageUnavailable
+        | Reason::PodNotStarted
+        | Reason::OutOfMemory
+        | Reason::MemberCrashing => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.
         Reason::VolumeLeaving => observed.desired_members() > 1 && resolves_itself(),
         // If an operation is in progress, its last step stopped the members. Otherwise they are unavailable for another

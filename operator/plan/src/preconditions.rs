@@ -9,6 +9,7 @@ use crate::alarm::{active_alarms, removal_keeps_consistent_majority};
 use crate::approval::approval;
 use crate::build::backup_jobs::restore_name;
 use crate::build::{patch_error, token_secret};
+use crate::cause::first_cause;
 use crate::restart::restart_message;
 use crate::rollout::{outdated_pods, proceed_value, rejected_change};
 use crate::safety_rules::Rule;
@@ -17,7 +18,7 @@ use crate::user_annotations::APPROVE_ROLLOUT;
 use crate::{
     AlarmKind, DatabaseSize, ObservedCluster, Ordinal, Pod, Reason, RestoreProgress, Step,
     VolumeContent, halted_member, issuer_change, migration, object_conflict, terminating_volumes,
-    tls_rollout,
+    tls_rollout, volumes,
 };
 
 /// The members' default quota in bytes, which is also etcd's.
@@ -129,6 +130,7 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
         Reason::QuotaTooSmall => quota_below_data_size(observed),
         Reason::NodeUnreachable => unreachable_node_message(observed),
         Reason::RolloutFailed => failed_change(observed),
+        Reason::VolumeTooSmall => volumes::too_small_message(observed),
         Reason::Updating => restart_message(observed),
         Reason::WaitingForProceed => proceed_prompt(observed),
         Reason::DataKept => leftover_claims_message(observed),
@@ -143,7 +145,9 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
         Reason::ObjectInTheWay | Reason::ObjectRefused => {
             object_conflict::conflict_message(observed).map(|(_, message)| message)
         }
-        _ => None,
+        _ => {
+            first_cause(observed).and_then(|(cause, message)| (cause == reason).then_some(message))
+        }
     }
 }
 

@@ -4,7 +4,8 @@
 use metastore_crd::{BackupStatus, ConditionType};
 
 use crate::backup::{file_conditions, has_succeeded};
-use crate::object_conflict::{ConflictCause, conflict_message, refused_pods};
+use crate::cause::first_cause;
+use crate::object_conflict::{ConflictCause, conflict_message, has_refused_pods};
 use crate::operation::is_in_progress;
 use crate::{ConditionUpdate, ObjectConflict, ObservedCluster, Plan, Reason};
 
@@ -116,11 +117,10 @@ impl Readiness {
         });
         let votes = i32::try_from(observed.voters().count());
         // Without its pods a cluster fulfils no condition, and only the response of the API server says why.
-        let refusal = refused_pods(observed)
-            .next()
-            .and_then(|_| conflict_message(observed));
-        let (reason, message) = match (refusal, unmet) {
-            (Some(refusal), _) => refusal,
+        let refusal = has_refused_pods(observed).then(|| conflict_message(observed));
+        let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
+        let (reason, message) = match (refusal.flatten().or(cause), unmet) {
+            (Some(cause), _) => cause,
             (None, Some(unmet)) => (unmet.reason, unmet.message.clone()),
             (None, None) if votes == Ok(observed.desired_members()) => {
                 return Self {

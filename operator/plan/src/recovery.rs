@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use crate::preconditions::append_unreachable_node;
 use crate::safety_rules::quorum_size;
-use crate::{Claim, ObservedCluster, Ordinal, Pod, VolumeContent};
+use crate::{Claim, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
 /// Returns members whose data are lost: their pods found an unassigned empty volume, or corrupt data.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
@@ -37,10 +37,20 @@ pub(crate) fn members_with_unknown_volume(
         let pod = observed.pods.get(ordinal);
         pod.is_some_and(|pod| {
             let is_node_unreachable = pod.unreachable_node.is_some() && pod.has_data();
-            !pod.has_corrupt_data && (pod.volume == VolumeContent::Unknown || is_node_unreachable)
+            let is_unmounted =
+                pod.volume == VolumeContent::Unknown && !waits_for_other_cause(observed, pod);
+            !pod.has_corrupt_data && (is_unmounted || is_node_unreachable)
         })
     };
     observed.record.members.iter().copied().filter(is_unknown)
+}
+
+/// Returns whether something else than a lost volume explains why a pod does not start: its image, or a change of the spec.
+fn waits_for_other_cause(observed: &ObservedCluster, pod: &Pod) -> bool {
+    let recorded = observed.record.rollout.template.as_ref();
+    let problem = pod.problem.as_ref();
+    recorded.is_some_and(|recorded| *recorded != pod.template)
+        || problem.is_some_and(PodProblem::is_unrelated_to_volume)
 }
 
 /// Returns members with data from which the cluster could be recovered.

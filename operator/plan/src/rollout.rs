@@ -45,7 +45,7 @@ fn first_failure(observed: &ObservedCluster, set: &StatefulSetState) -> Option<F
     let failing = observed
         .pods
         .iter()
-        .filter(|(ordinal, pod)| is_failing(observed, set, **ordinal, pod))
+        .filter(|(ordinal, pod)| depends_on_template(observed, set, **ordinal, pod))
         .filter_map(|(ordinal, pod)| Some((*ordinal, pod.failure.as_deref()?)));
     let (ordinal, message) = failing.chain(refused_members(observed)).next()?;
     Some(FailedTemplate {
@@ -65,19 +65,19 @@ fn refused_members(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal,
     })
 }
 
-/// Returns whether a pod fails with the StatefulSet's present template.
-fn is_failing(
+/// Returns whether the state of a pod is evidence about the StatefulSet's present template.
+fn depends_on_template(
     observed: &ObservedCluster,
     set: &StatefulSetState,
     ordinal: Ordinal,
     pod: &Pod,
 ) -> bool {
     let is_present = !pod.is_terminating && pod.template == set.template;
-    pod.failure.is_some() && is_present && !was_removed(observed, ordinal, pod)
+    is_present && !was_removed(observed, ordinal, pod)
 }
 
 /// Returns whether a pod has the data of a removed member, as far as is known. Such a pod exits with any template.
-fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
+pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     let last_members = &observed.record.members;
     let is_member = match (&observed.members, &pod.volume) {
         (Some(members), VolumeContent::Member(id)) => members.iter().any(|member| member.id == *id),
@@ -250,16 +250,34 @@ pub(crate) fn records_stable_template(observed: &ObservedCluster, step: &Step) -
     }) && observed.pods.values().all(|pod| pod.template == *template)
 }
 
+/// Returns whether another template may repair a pod: it has a problem with the StatefulSet's present one, or is not
+/// stable with one that is just as untested as the next.
+fn may_need_other_template(
+    observed: &ObservedCluster,
+    set: &StatefulSetState,
+    ordinal: Ordinal,
+    pod: &Pod,
+) -> bool {
+    let runs_it = |pod: &Pod| pod.template == set.template && pod.ready && pod.is_available;
+    let is_tested = observed.record.rollout.template.as_ref() == Some(&set.template)
+        || observed.pods.values().any(runs_it);
+    let is_stuck = pod.problem.is_some() || !is_tested && !pod.halted;
+    (pod.failure.is_some() || is_stuck) && depends_on_template(observed, set, ordinal, pod)
+}
+
 /// Rule: the template changes only while all members are stable, because a pod that fails restarts from the new
-/// template. Members that fail with the present template, or whose pods the API server refuses, do not count: the change
-/// may repair them.
+/// template. Members that do not run with the present template, or whose pods the API server refuses, do not count: the change
+/// may repair them. A return to the template that all members ran last is always allowed.
 pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &Step) -> bool {
-    let (Step::SetTemplate { .. }, Some(set)) = (step, &observed.set) else {
+    let (Step::SetTemplate { template }, Some(set)) = (step, &observed.set) else {
         return true;
     };
+    if observed.record.rollout.template.as_ref() == Some(template) {
+        return true;
+    }
     let fails = |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);
-        pod.is_some_and(|pod| is_failing(observed, set, *ordinal, pod))
+        pod.is_some_and(|pod| may_need_other_template(observed, set, *ordinal, pod))
     };
     let is_refused =
         |ordinal: Ordinal| refused_members(observed).any(|(refused, _)| refused == ordinal);

@@ -3,6 +3,7 @@
 use crate::alarm::is_corrupt_member;
 use crate::recovery::{lost_members, recovery_blocker};
 use crate::rollout;
+use crate::volumes::has_no_data;
 use crate::{
     Health, InPlaceRestore, Member, ObservedCluster, Pod, Reason, StartMode, Step, VolumeContent,
 };
@@ -82,7 +83,7 @@ pub const SAFETY_RULES: &[Rule] = &[
     },
     Rule {
         name: "a template is recorded only after all members have run it for a while",
-        reason: Reason::OneAtATime,
+        reason: Reason::Starting,
         allows: rollout::records_stable_template,
     },
     Rule {
@@ -179,6 +180,9 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::DeleteVolume { ordinal, .. } = step else {
         return true;
     };
+    if has_no_data(observed, *ordinal) {
+        return true;
+    }
     let Some(members) = &observed.members else {
         return false;
     };

@@ -13,11 +13,11 @@ mod leader_zone;
 mod pod_settings;
 mod recover;
 mod replace;
+mod replace_volumes;
 mod restore;
 mod restored_data;
 mod rolling_update;
 mod scale;
-mod storage_class;
 
 pub(crate) use defragment::defragment_one;
 pub(crate) use replace::{delete_volume, remove};
@@ -33,10 +33,13 @@ pub const STAGES: &[Stage] = &[
     bootstrap::wait_for_conflicts,
     bootstrap::respect_pause,
     pod_settings::wait_for_valid_patch,
+    bootstrap::wait_for_domain,
     recover::recover_quorum,
     restored_data::restart_on_restored_data,
     // Must run before stages that would restart the members that it stops.
     task::urgent_steps,
+    // Must run before data are written to a volume that does not match the spec.
+    replace_volumes::correct_empty_claims,
     restore::restore_initial_data,
     bootstrap::create_stateful_set,
     force_delete::force_delete_pods,
@@ -61,7 +64,7 @@ pub const STAGES: &[Stage] = &[
     change_issuer::change_issuer,
     defragment::defragment,
     // Must run before expansion: a volume that is about to be replaced need not grow.
-    storage_class::change_storage_class,
+    replace_volumes::replace_volumes,
     expand_volumes::expand_volumes,
     claim_metadata::update_claim_template,
     leader_zone::move_leader_to_preferred_zone,
@@ -69,7 +72,7 @@ pub const STAGES: &[Stage] = &[
     rolling_update::explain_held_rollout,
     halt::explain_halt,
     replace::explain_terminating_volumes,
-    storage_class::explain_storage_class_change,
+    replace_volumes::explain_replacement,
     expand_volumes::explain_expansion,
     enable_tls::explain_missing_certificates,
     pod_settings::explain_pod_settings,

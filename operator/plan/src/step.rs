@@ -402,7 +402,23 @@ reasons! {
     FormerEnding => "FormerEnding",
         "Waiting until Kubernetes has deleted the objects of a former cluster with the same name.";
     Beginning => "Beginning",
-        "The cluster is new.";
+        "The cluster or one of its members is being created.";
+    Starting => "Starting",
+        "Members are starting. They count as stable when they have been ready for 15 seconds.";
+    DomainUnknown => "DomainUnknown",
+        "Names in `clusterDomain` cannot be resolved.";
+    Unschedulable => "Unschedulable",
+        "No node can run the pod of a member.";
+    VolumeUnavailable => "VolumeUnavailable",
+        "The claim of a member gets no volume.";
+    ImageUnavailable => "ImageUnavailable",
+        "An image of a member's pod cannot be pulled.";
+    PodNotStarted => "PodNotStarted",
+        "The kubelet cannot mount a volume of a member's pod, or create one of its containers.";
+    OutOfMemory => "OutOfMemory",
+        "A container of a member's pod was killed for lack of memory.";
+    MemberCrashing => "MemberCrashing",
+        "A container of a member's pod exits repeatedly.";
     VolumeInUse => "VolumeInUse",
         "A volume already contains data, perhaps of a deleted cluster with the same name. The cluster continues with them when its members respond.";
     VolumeLost => "VolumeLost",
@@ -430,7 +446,7 @@ reasons! {
     Updating => "Updating",
         "Members are being updated to the present spec.";
     WaitingForPods => "WaitingForPods",
-        "Waiting until all pods have reported the content of their volumes.";
+        "Waiting until the pods have started and reported the content of their volumes.";
     NoQuorum => "NoQuorum",
         "No quorum of members is reachable.";
     QuorumAtRisk => "QuorumAtRisk",
@@ -520,5 +536,7 @@ reasons! {
     VolumeFixed => "VolumeFixed",
         "A volume cannot be expanded.";
     ReplacingVolumes => "ReplacingVolumes",
-        "Volumes are being replaced with volumes of the requested storage class, one at a time.";
+        "Volumes are being replaced with volumes of the requested storage class and size, one at a time.";
+    VolumeTooSmall => "VolumeTooSmall",
+        "The requested size of volumes is too small for the data of a member.";
 }

@@ -10,7 +10,7 @@
 
 use metastore_crd::MetaStoreClusterSpec;
 
-use crate::rollout::outdated_pods;
+use crate::rollout::{outdated_pods, rejected_change};
 use crate::{ClusterObject, Member, ObservedCluster, Reason, Step};
 
 /// Progress of enabling TLS.
@@ -123,6 +123,21 @@ pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> b
             && outdated_pods(observed, set).next().is_none()
     });
     accepts_tls && is_rolled_out && observed.is_stable()
+}
+
+/// Returns whether the spec requests TLS and no member relies on it yet, because the certificates are missing or a member has failed
+/// with them. The API server then allows to correct `tls` in any way.
+pub fn is_pending(observed: &ObservedCluster) -> bool {
+    let is_plaintext = |member: &Member| member.peer_scheme != PeerScheme::Https;
+    match observed.cluster.tls_rollout {
+        TlsRollout::Complete => false,
+        TlsRollout::WaitingForCertificates => true,
+        TlsRollout::InProgress => {
+            let members = observed.members.as_ref();
+            rejected_change(observed).is_some()
+                && members.is_some_and(|members| members.iter().all(is_plaintext))
+        }
+    }
 }
 
 /// Returns the remaining work as a condition; `None` when TLS is enabled.

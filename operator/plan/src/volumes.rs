@@ -1,6 +1,9 @@
-//! Volume sizes in Kubernetes' notation, and volumes that are smaller than requested or have another storage class.
+//! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the spec.
 
-use crate::{Claim, ClusterObject, ObservedCluster, Ordinal};
+use crate::{Claim, ClusterObject, ObservedCluster, Ordinal, StatefulSetState, VolumeContent};
+
+/// Disk space in bytes that a member needs for its log, besides twice the size of its data.
+const LOG_RESERVE_BYTES: i64 = 256 << 20;
 
 /// Returns the number of bytes in a size such as `8Gi`, `1.5T` or `12e9`, rounded up; `None` if it is invalid.
 pub fn parse_quantity(size: &str) -> Option<i64> {
@@ -41,7 +44,9 @@ pub(crate) fn desired_bytes(cluster: &ClusterObject) -> i64 {
 
 /// Returns the claims of pods, by ordinal.
 fn claims_in_use(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Claim)> {
-    let pods = observed.set.as_ref().map_or(0, |set| set.replicas);
+    // A Job fills the first claim before the StatefulSet exists.
+    let jobs = i32::from(observed.restoration.is_some());
+    let pods = observed.set.as_ref().map_or(jobs, |set| set.replicas);
     let claims = observed.claims.iter();
     let claims = claims.map(|(ordinal, claim)| (*ordinal, claim));
     claims.filter(move |(ordinal, _)| *ordinal < pods)
@@ -61,11 +66,102 @@ pub(crate) fn undersized_volumes(
 /// the reason in [`Claim::expansion_error`] if not.
 pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     let first = undersized_volumes(observed).next();
-    first.filter(|(_, claim)| claim.requested < desired_bytes(&observed.cluster))
+    let desired = desired_bytes(&observed.cluster);
+    // An expansion to a size that the storage cannot provide is repeated with the corrected one.
+    first.filter(|(_, claim)| claim.requested < desired || has_former_size(observed, claim))
+}
+
+/// Returns whether a claim has the size of an earlier spec. One that a user has expanded or prepared keeps its size.
+fn has_former_size(observed: &ObservedCluster, claim: &Claim) -> bool {
+    claim.recorded_size == Some(claim.requested)
+        && claim.requested != desired_bytes(&observed.cluster)
+}
+
+/// Returns whether a claim has to record that its size follows the spec. Only the StatefulSet shows that the spec has changed,
+/// until it is recreated.
+pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bool {
+    let desired = desired_bytes(&observed.cluster);
+    let is_affected = |set: &StatefulSetState| {
+        let is_reduced = set.storage > desired && claim.requested > desired;
+        let is_unbound = claim.capacity == 0 && claim.requested == set.storage;
+        is_reduced || is_unbound && set.storage != desired
+    };
+    observed.set.as_ref().is_some_and(is_affected) && claim.recorded_size != Some(claim.requested)
+}
+
+fn is_oversized(observed: &ObservedCluster, claim: &Claim) -> bool {
+    let desired = desired_bytes(&observed.cluster);
+    let follows_spec = has_former_size(observed, claim) || needs_size_record(observed, claim);
+    follows_spec && claim.requested.min(claim.capacity) > desired
+}
+
+/// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member needs their size again for a
+/// snapshot or a defragmentation.
+pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
+    let desired = desired_bytes(&observed.cluster);
+    let set = observed.set.as_ref();
+    let is_reduced = set.is_some_and(|set| set.storage > desired)
+        || claims_in_use(observed).any(|(_, claim)| is_oversized(observed, claim));
+    let mut sizes = observed.maintenance.database_sizes.iter();
+    let (ordinal, _) =
+        sizes.find(|(_, size)| is_reduced && 2 * size.total + LOG_RESERVE_BYTES > desired)?;
+    Some(format!(
+        "volumes of {} are too small for {}, which needs twice the size of its data and 256Mi: raise `storage.size`",
+        observed.cluster.spec.storage.size,
+        observed.name_of(*ordinal),
+    ))
+}
+
+/// Returns whether a claim is known to have no data: it never had a volume, or the volume of a new cluster is still empty.
+pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+    let Some(claim) = observed.claims.get(&ordinal) else {
+        return false;
+    };
+    let pod = observed.pods.get(&ordinal);
+    let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
+    let is_empty = match pod.map(|pod| (&pod.volume, pod.has_data())) {
+        None | Some((VolumeContent::Unknown, _)) => claim.capacity == 0,
+        Some((_, has_data)) => is_new && !has_data,
+    };
+    is_empty && !claim.has_source
+}
+
+/// Returns the claims without data that were created for an earlier spec, by ordinal.
+pub(crate) fn outdated_empty_claims(
+    observed: &ObservedCluster,
+) -> impl Iterator<Item = (Ordinal, &Claim)> {
+    let is_outdated = move |claim: &Claim| {
+        !matches_class(observed, claim.class.as_ref(), claim.records_class)
+            || has_former_size(observed, claim)
+    };
+    claims_in_use(observed).filter(move |(ordinal, claim)| {
+        !claim.is_terminating && has_no_data(observed, *ordinal) && is_outdated(claim)
+    })
+}
+
+/// Returns whether new claims would have the class of the spec. `is_recorded` is whether an earlier spec has named `class`.
+pub(crate) fn matches_class(
+    observed: &ObservedCluster,
+    class: Option<&String>,
+    is_recorded: bool,
+) -> bool {
+    match &observed.cluster.spec.storage.class_name {
+        Some(desired) => class == Some(desired),
+        None => class.is_none() || !is_recorded,
+    }
+}
+
+/// Returns the claims of pods that can only get the class or the size of the spec by a replacement, by ordinal.
+pub(crate) fn volumes_to_replace(
+    observed: &ObservedCluster,
+) -> impl Iterator<Item = (Ordinal, &Claim)> {
+    claims_in_use(observed).filter(|(_, claim)| {
+        !is_of_class(observed, claim.class.as_ref()) || is_oversized(observed, claim)
+    })
 }
 
 /// Returns whether a storage class matches the spec. Any class does if the spec names none.
-pub(crate) fn is_of_class(observed: &ObservedCluster, class: Option<&String>) -> bool {
+fn is_of_class(observed: &ObservedCluster, class: Option<&String>) -> bool {
     let desired = observed.cluster.spec.storage.class_name.as_ref();
     desired.is_none() || class == desired
 }

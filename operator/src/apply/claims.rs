@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
+use metastore_plan::build::SIZE_ANNOTATION;
 use metastore_plan::{ClusterObject, Ordinal};
 use serde_json::{Value, json};
 
@@ -84,7 +85,8 @@ async fn expand_claim(
 ) -> kube::Result<()> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client, &cluster.namespace);
     let size = json!({ "requests": { "storage": cluster.spec.storage.size } });
-    let patch = json!({ "metadata": { "uid": uid }, "spec": { "resources": size } });
+    let annotations = json!({ SIZE_ANNOTATION: cluster.spec.storage.size });
+    let patch = json!({ "metadata": { "uid": uid, "annotations": annotations }, "spec": { "resources": size } });
     let parameters = PatchParams {
         dry_run,
         ..PatchParams::default()

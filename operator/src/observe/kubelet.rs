@@ -1,8 +1,9 @@
 //! Evaluates what the kubelet reports about a pod, and detects unreachable nodes. Times compare those of the objects
 //! with the local clock.
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
+use metastore_plan::PodProblem;
 use metastore_plan::build::MEMBER_CONTAINER;
 
 /// Seconds for which a pod must be ready before it counts as stable: some programs crash shortly after they become
@@ -10,6 +11,8 @@ use metastore_plan::build::MEMBER_CONTAINER;
 const MIN_READY_SECONDS: i64 = 15;
 /// Seconds after which a missing image, Secret or similar counts as a failure.
 const DEPENDENCY_GRACE_SECONDS: i64 = 60;
+/// Seconds after which a pod that has not started counts as stuck. Scheduling it and providing its volume takes a moment.
+const PENDING_GRACE_SECONDS: i64 = 10;
 /// Seconds for which a crash counts as the reason why a pod is not ready.
 const CRASH_MEMORY_SECONDS: i64 = 600;
 /// Seconds after the end of the grace period after which a pod's node counts as unreachable.
@@ -81,6 +84,70 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     Some(text.chars().take(MAX_MESSAGE_CHARS).collect())
 }
 
+/// Returns what prevents a pod from running at present, as far as its status shows it.
+pub(super) fn problem(pod: &Pod, now: Timestamp) -> Option<PodProblem> {
+    if is_ready(pod) {
+        return None;
+    }
+    let mut conditions = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.conditions)
+        .flatten();
+    let unschedulable = conditions
+        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
+        .and_then(|condition| condition.message.as_deref())
+        .filter(|_| is_stuck_pending(pod, now))
+        // The scheduler appends why preemption does not help.
+        .map(|text| shorten(text.split(" preemption:").next().unwrap_or(text)));
+    let of_container = || containers(pod).find_map(|container| container_problem(container, now));
+    unschedulable
+        .map(PodProblem::Unschedulable)
+        .or_else(of_container)
+}
+
+fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodProblem> {
+    let mut states = container.state.iter().chain(&container.last_state);
+    let last = states.find_map(|state| state.terminated.as_ref());
+    if last.is_some_and(|last| last.reason.as_deref() == Some("OOMKilled") && is_recent(last, now))
+    {
+        return Some(PodProblem::OutOfMemory(container.name.clone()));
+    }
+    let reason = waits_for(container);
+    let missing =
+        || missing_dependency(container, DEPENDENCY_GRACE_SECONDS).map(|text| shorten(&text));
+    if reason.contains("Image") {
+        return missing().map(PodProblem::ImageUnavailable);
+    }
+    // An init container that has succeeded meanwhile still has its last failure.
+    let crash =
+        crash_message(container, now).filter(|_| last.is_some_and(|last| last.exit_code != 0));
+    let crash = crash.map(|text| PodProblem::Crashing(shorten(&text)));
+    crash.or_else(|| missing().map(PodProblem::NotStarted))
+}
+
+/// Returns whether a pod should have started its first container by now.
+pub(super) fn is_stuck_pending(pod: &Pod, now: Timestamp) -> bool {
+    let has_started = |container: &ContainerStatus| {
+        let state = container.state.as_ref();
+        state.is_some_and(|state| state.waiting.is_none()) || container.restart_count > 0
+    };
+    let created = pod.metadata.creation_timestamp.as_ref();
+    let age = created.map_or(0, |created| now.as_second() - created.0.as_second());
+    age >= PENDING_GRACE_SECONDS && !is_ready(pod) && !containers(pod).any(has_started)
+}
+
+/// Returns the start of a message of Kubernetes, in a form that can stand within a sentence.
+pub(super) fn shorten(text: &str) -> String {
+    let text = text.trim().trim_end_matches('.');
+    text.chars().take(MAX_MESSAGE_CHARS).collect()
+}
+
+fn is_recent(exit: &ContainerStateTerminated, now: Timestamp) -> bool {
+    let end = exit.finished_at.as_ref();
+    end.is_some_and(|end| now.as_second() - end.0.as_second() < CRASH_MEMORY_SECONDS)
+}
+
 /// Returns whether a pod crashes repeatedly because the data on its volume are corrupt.
 pub(crate) fn has_corrupt_data(pod: &Pod) -> bool {
     containers(pod).any(|container| {
@@ -103,15 +170,11 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
 /// Returns the last message of a container that has crashed more than once.
 fn crash_message(container: &ContainerStatus, now: Timestamp) -> Option<String> {
     let last = container.last_state.as_ref()?.terminated.as_ref()?;
-    let is_recent = last
-        .finished_at
-        .as_ref()
-        .is_some_and(|end| now.as_second() - end.0.as_second() < CRASH_MEMORY_SECONDS);
     // After the first crash the kubelet restarts a container immediately.
     let is_crashing = waits_for(container) == CRASH_LOOP_BACK_OFF || container.restart_count > 1;
     let message = last.message.as_deref().unwrap_or_default().trim();
     let message = message.lines().last().unwrap_or_default();
-    (is_recent && is_crashing).then(|| {
+    (is_recent(last, now) && is_crashing).then(|| {
         let summary = format!("{} crashes, exit code {}", container.name, last.exit_code);
         if message.is_empty() {
             summary
@@ -230,6 +293,63 @@ mod tests {
         let (pod, _) = pod("False", container(waiting, 0));
         let early = "2026-01-01T00:00:10Z".parse().unwrap();
         assert_eq!(failure_reason(&pod, 600, early), None);
+    }
+
+    #[test]
+    fn classifies_what_prevents_a_container_from_running() {
+        let classify = |container: Value| {
+            let (pod, now) = pod("False", container);
+            problem(&pod, now)
+        };
+        let waiting = |reason: &str, restarts: i32| {
+            let state = json!({ "waiting": { "reason": reason, "message": "not found" } });
+            container(state, restarts)
+        };
+        assert_eq!(
+            classify(waiting("ImagePullBackOff", 0)),
+            Some(PodProblem::ImageUnavailable(
+                "ImagePullBackOff: not found".into()
+            ))
+        );
+        assert_eq!(
+            classify(waiting("CreateContainerConfigError", 0)),
+            Some(PodProblem::NotStarted(
+                "CreateContainerConfigError: not found".into()
+            ))
+        );
+        let mut crashed = waiting("CrashLoopBackOff", 1);
+        assert_eq!(
+            classify(crashed.clone()),
+            Some(PodProblem::Crashing(
+                "metastore crashes, exit code 1: no such flag".into()
+            ))
+        );
+        crashed["lastState"]["terminated"]["reason"] = json!("OOMKilled");
+        assert_eq!(
+            classify(crashed),
+            Some(PodProblem::OutOfMemory("metastore".into()))
+        );
+        assert_eq!(classify(waiting("PodInitializing", 0)), None);
+        // A new member may exit once, if it starts before it has its annotations.
+        assert_eq!(classify(container(json!({ "running": {} }), 1)), None);
+    }
+
+    #[test]
+    fn reports_an_unschedulable_pod_after_the_grace_period() {
+        let message = "0/1 nodes are available: 1 Insufficient cpu. preemption: not eligible";
+        let scheduled = json!({ "type": "PodScheduled", "status": "False", "message": message });
+        let pod = json!({
+            "metadata": { "creationTimestamp": "2026-01-01T00:00:00Z" },
+            "status": { "conditions": [scheduled] },
+        });
+        let pod: Pod = serde_json::from_value(pod).unwrap();
+        let at = |time: &str| problem(&pod, time.parse().unwrap());
+        let expected = "0/1 nodes are available: 1 Insufficient cpu";
+        assert_eq!(at("2026-01-01T00:00:09Z"), None);
+        assert_eq!(
+            at("2026-01-01T00:00:10Z"),
+            Some(PodProblem::Unschedulable(expected.into()))
+        );
     }
 
     #[test]

@@ -60,6 +60,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         ready: is_ready(pod),
         is_available: kubelet::is_available(pod, now),
         failure: kubelet::failure_reason(pod, deadline, now),
+        problem: kubelet::problem(pod, now),
         has_corrupt_data: kubelet::has_corrupt_data(pod),
         unreachable_node: kubelet::unreachable_node(pod, now),
         zone: pod.labels().get(ZONE_LABEL).cloned(),

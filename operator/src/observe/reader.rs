@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::events::v1::Event;
 use kube::api::{DynamicObject, ListParams, LogParams, ObjectMeta};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client};
@@ -152,7 +153,24 @@ impl Reader {
 
     /// Returns why the API server would refuse to create a pod, if it would.
     pub(super) async fn pod_rejection(&self, pod: &Pod) -> kube::Result<Option<String>> {
-        rejection::pod_rejection(&self.client, pod).await
+        rejection::creation_rejection(&self.client, pod).await
+    }
+
+    /// Returns why the API server would refuse to create a claim, if it would.
+    pub(super) async fn claim_rejection(
+        &self,
+        claim: &PersistentVolumeClaim,
+    ) -> kube::Result<Option<String>> {
+        rejection::creation_rejection(&self.client, claim).await
+    }
+
+    /// Returns the events about the object with this UID. They only explain a wait, so an error results in none.
+    pub(super) async fn events(&self, namespace: &str, uid: &str) -> Vec<Event> {
+        let events: Api<Event> = Api::namespaced(self.client.clone(), namespace);
+        let parameters = ListParams::default().fields(&format!("regarding.uid={uid}"));
+        let list = events.list(&parameters).await;
+        let list = list.inspect_err(|error| tracing::debug!(%error, "failed to list events"));
+        list.map(|list| list.items).unwrap_or_default()
     }
 
     /// Returns the last line in the log of a container.

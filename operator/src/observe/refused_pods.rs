@@ -1,11 +1,13 @@
-//! Missing pods that the API server refuses, for example because of a quota or a policy. Only the StatefulSet controller
+//! Missing pods and claims that the API server refuses, for example because of a quota or a policy. Only the StatefulSet controller
 //! receives that response, so the operator requests it with a dry run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume};
+use k8s_openapi::api::core::v1::{
+    PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
@@ -66,13 +68,19 @@ pub(super) async fn refused_pods(
     if overdue.is_empty() {
         return Ok(Vec::new());
     }
-    check_pods(reader, &observed.cluster, &overdue).await
+    let unclaimed = overdue
+        .iter()
+        .filter(|ordinal| !observed.claims.contains_key(ordinal));
+    let unclaimed: Vec<_> = unclaimed.copied().collect();
+    check_pods(reader, &observed.cluster, &overdue, &unclaimed).await
 }
 
+/// Checks the pods with these `ordinals`, and the claims of those that are `unclaimed`.
 async fn check_pods(
     reader: &Reader,
     cluster: &ClusterObject,
     ordinals: &[Ordinal],
+    unclaimed: &[Ordinal],
 ) -> kube::Result<Vec<ObjectConflict>> {
     // The caches do not have the whole template.
     let reader = reader.without_caches();
@@ -96,7 +104,28 @@ async fn check_pods(
             });
         }
     }
+    let claims = unclaimed
+        .iter()
+        .filter_map(|ordinal| next_claim(&set, *ordinal));
+    for claim in claims.collect::<Vec<_>>() {
+        if let Some(error) = reader.claim_rejection(&claim).await? {
+            refused.push(ObjectConflict {
+                kind: "PersistentVolumeClaim".into(),
+                name: claim.name_any(),
+                cause: ConflictCause::Rejected(error),
+            });
+        }
+    }
     Ok(refused)
+}
+
+/// Returns the claim that the StatefulSet controller creates for an ordinal.
+fn next_claim(set: &StatefulSet, ordinal: Ordinal) -> Option<PersistentVolumeClaim> {
+    let templates = set.spec.as_ref()?.volume_claim_templates.as_ref()?;
+    let mut claim = templates.first()?.clone();
+    claim.metadata.name = Some(format!("data-{}-{ordinal}", set.name_any()));
+    claim.metadata.namespace = set.namespace();
+    Some(claim)
 }
 
 /// Returns the pod that the StatefulSet controller creates for an ordinal, with all that quotas and policies evaluate.
@@ -226,7 +255,9 @@ mod tests {
         };
         let client = Client::new(Router::new().fallback(serve), "shop");
         let reader = Reader::current(client, Arc::default());
-        check_pods(&reader, &default_cluster(), &[1]).await.unwrap()
+        check_pods(&reader, &default_cluster(), &[1], &[])
+            .await
+            .unwrap()
     }
 
     fn response(code: StatusCode, message: &str) -> Value {

@@ -9,7 +9,8 @@ use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use metastore_crd::Metadata;
 use metastore_plan::build::{
-    CLUSTER_KIND, KEPT_ANNOTATION, STORAGE_CLASS_ANNOTATION, USED_BY_ANNOTATION, recorded_metadata,
+    CLUSTER_KIND, KEPT_ANNOTATION, SIZE_ANNOTATION, STORAGE_CLASS_ANNOTATION, USED_BY_ANNOTATION,
+    recorded_metadata,
 };
 use metastore_plan::{Claim, ClusterObject, Ordinal, volumes};
 
@@ -74,14 +75,25 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     let pending = conditions.find(|condition| {
         condition.type_ == "FileSystemResizePending" && condition.status == "True"
     });
+    let capacity = storage(status.and_then(|status| status.capacity.as_ref()));
     Some(Claim {
         uid: claim.uid()?,
         created: created(claim),
         // A claim whose owner is a deleted cluster will be deleted as well.
         is_terminating: claim.metadata.deletion_timestamp.is_some() || owner == Some(false),
         requested: requested_size(claim),
-        capacity: storage(status.and_then(|status| status.capacity.as_ref())),
+        capacity,
+        recorded_size: annotations
+            .get(SIZE_ANNOTATION)
+            .and_then(|size| volumes::parse_quantity(size)),
+        has_source: claim.spec.as_ref().is_some_and(|spec| {
+            // Kubernetes sets the name of the volume when it binds any claim.
+            let names_volume = spec.volume_name.is_some() && capacity == 0;
+            let has_data = spec.data_source.is_some() || spec.data_source_ref.is_some();
+            names_volume || has_data || spec.selector.is_some()
+        }),
         class: requested_class(claim),
+        records_class: annotations.contains_key(STORAGE_CLASS_ANNOTATION),
         actual_class: actual_class(claim),
         pending_since: pending
             .and_then(|pending| Some(pending.last_transition_time.as_ref()?.0.as_second())),
@@ -148,6 +160,9 @@ mod tests {
             is_terminating: true,
             requested: 2 << 30,
             capacity: 1 << 30,
+            recorded_size: None,
+            has_source: false,
+            records_class: false,
             class: Some("fast".into()),
             actual_class: Some("fast".into()),
             pending_since: Some(60),
@@ -157,6 +172,20 @@ mod tests {
             has_used_by_annotation: false,
         };
         assert_eq!(claim_state(&claim.unwrap(), "6f1c"), Some(expected));
+    }
+
+    #[test]
+    fn detects_claims_that_will_get_existing_data() {
+        let has_source = |spec: serde_json::Value| {
+            let claim = serde_json::from_value(json!({ "metadata": { "uid": "1" }, "spec": spec }));
+            claim_state(&claim.unwrap(), "6f1c").unwrap().has_source
+        };
+        let snapshot = json!({ "kind": "VolumeSnapshot", "name": "monday" });
+        assert!(has_source(json!({ "dataSource": snapshot })));
+        assert!(has_source(json!({ "dataSourceRef": snapshot })));
+        assert!(has_source(json!({ "volumeName": "local-1" })));
+        assert!(has_source(json!({ "selector": {} })));
+        assert!(!has_source(json!({ "storageClassName": "fast" })));
     }
 
     #[test]

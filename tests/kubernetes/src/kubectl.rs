@@ -87,13 +87,24 @@ pub(crate) fn kubeconfig() -> Result<String> {
 /// Returns the output of `kubectl metastore`; its error message becomes the error. Flags of kubectl follow the name of
 /// a plugin.
 pub fn plugin(arguments: &[&str]) -> Result<String> {
-    let output = Command::new("kubectl")
+    output_or_error(
+        &format!("metastore {}", arguments.join(" ")),
+        &run_plugin(arguments)?,
+    )
+}
+
+/// Returns the warnings of `kubectl metastore`.
+pub fn plugin_warnings(arguments: &[&str]) -> Result<String> {
+    Ok(String::from_utf8_lossy(&run_plugin(arguments)?.stderr).into_owned())
+}
+
+fn run_plugin(arguments: &[&str]) -> Result<Output> {
+    Command::new("kubectl")
         .arg("metastore")
         .args(arguments)
         .args(["--kubeconfig", &kubeconfig()?, "--namespace", NAMESPACE])
         .output()
-        .context("starting kubectl")?;
-    output_or_error(&format!("metastore {}", arguments.join(" ")), &output)
+        .context("starting kubectl")
 }
 
 /// Like [`kubectl`], with `input` as its standard input.

@@ -42,7 +42,7 @@ pub use helm::{
 pub use kubeadm::ControlPlane;
 pub use kubectl::{
     NAMESPACE, apply, apply_server_side, copy_secret, find, get, kubectl, node_address, plugin,
-    wait,
+    plugin_warnings, wait,
 };
 pub use node::{NetworkPartition, PausedKubelet};
 pub use operator_control::{Failpoints, StoppedOperator, TwoOperators, UninstalledChart};

@@ -36,7 +36,13 @@ fn validate(name: &str, kind: &str, text: &str) -> String {
         Ok(()) => "accepted".to_owned(),
         Err(errors) => errors
             .iter()
-            .map(|error| format!("{}: {}", error.field_path, error.message))
+            .map(|error| {
+                format!(
+                    "{}: {}",
+                    error.field_path.trim_start_matches('.'),
+                    error.message
+                )
+            })
             .collect::<Vec<_>>()
             .join("\n"),
     }
@@ -113,21 +119,11 @@ fn the_engine_cannot_be_changed_or_removed() {
 }
 
 #[test]
-fn volumes_cannot_be_reduced_even_by_removing_the_field() {
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2, storage: {size: 10Gi}}\n---\n{version: 1.4.2, storage: {size: 20Gi}}",
-        expect!["accepted"],
-    );
+fn volumes_can_have_any_positive_size() {
     check(
         "MetaStoreCluster",
         "{version: 1.4.2, storage: {size: 10Gi}}\n---\n{version: 1.4.2, storage: {size: 9Gi}}",
-        expect!["spec.storage.size: volumes only grow"],
-    );
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2, storage: {size: 10Gi}}\n---\n{version: 1.4.2}",
-        expect!["spec.storage.size: volumes only grow"],
+        expect!["accepted"],
     );
     check(
         "MetaStoreCluster",
@@ -142,24 +138,63 @@ fn volumes_cannot_be_reduced_even_by_removing_the_field() {
 }
 
 #[test]
-fn the_storage_class_can_only_change_to_a_named_one() {
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2, storage: {className: fast}}\n---\n{version: 1.4.2, storage: {className: slow}}",
-        expect!["accepted"],
+fn the_version_and_the_domain_can_be_corrected_until_a_member_starts() {
+    let (wrong, right) = (
+        "{version: 9.4.2, clusterDomain: example.org}",
+        "{version: 1.4.2}",
     );
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2}\n---\n{version: 1.4.2, storage: {className: fast}}",
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2, storage: {className: fast}}\n---\n{version: 1.4.2}",
-        expect![
-            "spec.storage: name another storage class instead, since the default one may be any"
-        ],
-    );
+    let change = |status: Value| validate_with_status(wrong, right, &status);
+    assert_eq!(change(json!({ "ready": "0/3" })), "accepted");
+    for started in [
+        json!({ "ready": "0/3", "volumes": [{ "ordinal": 0, "id": "a" }] }),
+        json!({ "ready": "0/3", "clusterId": "6f1c" }),
+        // The volumes may contain data that no operator has observed yet.
+        json!({ "observedGeneration": -1 }),
+    ] {
+        assert_ne!(change(started), "accepted");
+    }
+}
+
+#[test]
+fn tls_can_be_corrected_until_a_member_uses_it() {
+    let wrong =
+        "{version: 1.4.2, tls: {certManager: {clientIssuer: {name: a}, peerIssuer: {name: b}}}}";
+    for right in [
+        "{version: 1.4.2}",
+        "{version: 1.4.2, tls: {enabled: false}}",
+    ] {
+        assert_eq!(
+            validate_with_status(wrong, right, &json!({ "tlsPending": true })),
+            "accepted"
+        );
+        assert_ne!(validate_with_status(wrong, right, &json!({})), "accepted");
+    }
+}
+
+#[test]
+fn a_retention_is_accepted_only_if_members_accept_it() {
+    let is_accepted = |retention: &str| {
+        let spec = format!(
+            "{{version: 1.4.2, autoCompaction: {{mode: Periodic, retention: '{retention}'}}}}"
+        );
+        validate("orders", "MetaStoreCluster", &spec) == "accepted"
+    };
+    for retention in ["0", "1000", "24h", "1h30m", "1.5h", "500ms"] {
+        assert!(is_accepted(retention), "{retention}");
+    }
+    for retention in [
+        "1d",
+        "1w",
+        "1H",
+        "1 h",
+        "h",
+        "-1",
+        "1.5",
+        "9999999h",
+        "99999999999999999999",
+    ] {
+        assert!(!is_accepted(retention), "{retention}");
+    }
 }
 
 #[test]
@@ -337,9 +372,13 @@ fn tls_can_be_enabled_with_plaintext_clients_and_never_disabled() {
 
 /// Returns the result for a change of a cluster whose status has these fields.
 fn validate_with_status(before: &str, after: &str, status: &Value) -> String {
+    validate_update("MetaStoreCluster", before, after, status)
+}
+
+fn validate_update(kind: &str, before: &str, after: &str, status: &Value) -> String {
     let (_, definition) = metastore_crd::definitions()
         .into_iter()
-        .find(|(_, definition)| definition["spec"]["names"]["kind"] == "MetaStoreCluster")
+        .find(|(_, definition)| definition["spec"]["names"]["kind"] == kind)
         .unwrap();
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let [before, after] = [before, after].map(|spec| {
@@ -690,4 +729,21 @@ fn ports_of_nodes_need_a_service_that_has_them() {
             "spec.clientService: nodePort, passwordNodePort and externalTrafficPolicy need the type NodePort or LoadBalancer"
         ],
     );
+}
+
+#[test]
+fn the_name_of_a_missing_cluster_can_be_corrected() {
+    for kind in ["MetaStoreUser", "MetaStoreRole"] {
+        let change = |reason: &str| {
+            let status = json!({ "conditions": [{ "type": "Ready", "reason": reason }] });
+            validate_update(
+                kind,
+                "{clusterName: odrers}",
+                "{clusterName: orders}",
+                &status,
+            )
+        };
+        assert_eq!(change("ClusterMissing"), "accepted");
+        assert_ne!(change("AsWanted"), "accepted");
+    }
 }

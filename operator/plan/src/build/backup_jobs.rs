@@ -186,6 +186,7 @@ pub fn first_claim(cluster: &ClusterObject) -> Value {
     let mut claim = stateful_set(cluster, 0)["spec"]["volumeClaimTemplates"][0].take();
     claim["metadata"]["name"] = json!(format!("data-{}", cluster.name_of(FIRST_ORDINAL)));
     claim["metadata"]["namespace"] = json!(cluster.namespace);
+    claim["metadata"]["annotations"][super::SIZE_ANNOTATION] = json!(cluster.spec.storage.size);
     claim
 }
 

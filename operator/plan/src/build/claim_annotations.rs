@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::volumes::needs_size_record;
 use crate::{Claim, ObservedCluster, Ordinal, VolumeContent};
 
 /// Annotation of a claim with data from before a recovery.
 pub const KEPT_ANNOTATION: &str = "metastore.io/kept";
 /// Annotation of a claim that is older than its cluster: the UID of the cluster whose member uses it now.
 pub const USED_BY_ANNOTATION: &str = "metastore.io/taken-up-by";
+/// Annotation of a claim with the size that a spec has requested for it. The operator replaces such a claim if the spec requests a
+/// smaller size later.
+pub const SIZE_ANNOTATION: &str = "metastore.io/storage-size";
 
 /// Returns patches, by ordinal, for claims without the annotations that they should have.
 pub fn claim_annotation_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> {
@@ -30,6 +34,10 @@ fn patch(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<
     let is_older = claim.created < cluster.created;
     if is_older && !claim.has_used_by_annotation && is_in_use(observed, ordinal) {
         annotations.insert(USED_BY_ANNOTATION, cluster.uid.as_str());
+    }
+    let size = claim.requested.to_string();
+    if needs_size_record(observed, claim) {
+        annotations.insert(SIZE_ANNOTATION, &size);
     }
     let patch = json!({ "metadata": { "uid": claim.uid, "annotations": annotations } });
     (!annotations.is_empty()).then_some(patch)

@@ -73,7 +73,10 @@ pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<C
     if observed.cluster.awaits_auth() && observed.members.is_some() {
         return unmet(Reason::EnablingAuth, Reason::EnablingAuth.sentence().into());
     }
-    if let Some(message) = storage_class_message(observed) {
+    if let Some(message) = volumes::too_small_message(observed) {
+        return unmet(Reason::VolumeTooSmall, message);
+    }
+    if let Some(message) = replacement_message(observed) {
         return unmet(Reason::ReplacingVolumes, message);
     }
     let size = &observed.cluster.spec.storage.size;
@@ -98,15 +101,20 @@ pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<C
     )
 }
 
-/// Returns a message about a volume whose storage class differs from the spec.
-fn storage_class_message(observed: &ObservedCluster) -> Option<String> {
-    let class = observed.cluster.spec.storage.class_name.as_ref()?;
-    let (ordinal, _) = volumes::volumes_of_other_class(observed).next()?;
-    let name = observed.name_of(ordinal);
-    let problem = format!("the volume of {name} is not of the class {class}");
-    Some(if !observed.record.is_bootstrapped() {
-        format!("{problem}, and there are no data yet: delete and recreate the cluster")
-    } else if observed.desired_members() == 1 {
+/// Returns a message about a volume that has another storage class than the spec, or is larger.
+fn replacement_message(observed: &ObservedCluster) -> Option<String> {
+    let storage = &observed.cluster.spec.storage;
+    let (ordinal, claim) = volumes::volumes_to_replace(observed).next()?;
+    let difference = match &storage.class_name {
+        Some(class) if claim.class.as_ref() != Some(class) => format!("not of the class {class}"),
+        _ => format!("larger than {}", storage.size),
+    };
+    let problem = format!(
+        "the volume of {} is {difference}",
+        observed.name_of(ordinal)
+    );
+    let is_only_copy = observed.desired_members() == 1 && !volumes::has_no_data(observed, ordinal);
+    Some(if is_only_copy {
         format!(
             "{problem}, and no other member has its data: set `replicas` to 3 until it is replaced"
         )

@@ -47,6 +47,13 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
+/// Does not start a new cluster in a domain that does not exist: its members would store names that never resolve.
+pub(super) fn wait_for_domain(observed: &ObservedCluster) -> Vec<Plan> {
+    let waits = !observed.record.is_bootstrapped() && observed.actual_domain.is_some();
+    let wait = waits.then(|| Plan::wait(Reason::DomainUnknown));
+    wait.into_iter().collect()
+}
+
 /// Creates a missing StatefulSet: with the members' pods if the cluster is bootstrapped.
 pub(super) fn create_stateful_set(observed: &ObservedCluster) -> Vec<Plan> {
     if observed.set.is_some() {
@@ -119,7 +126,7 @@ fn replace_terminating_volumes(observed: &ObservedCluster) -> Vec<Plan> {
 
 /// Reports that the API server refuses missing pods, or why a new cluster is not bootstrapped yet.
 pub(super) fn explain_bootstrap_wait(observed: &ObservedCluster) -> Vec<Plan> {
-    if object_conflict::refused_pods(observed).next().is_some() {
+    if object_conflict::has_refused_pods(observed) {
         return vec![Plan::wait(Reason::ObjectRefused)];
     }
     if observed.record.is_bootstrapped() || observed.members.is_some() {

@@ -29,7 +29,7 @@ const PHASES: [RotationPhase; 4] = [
     RotationPhase::ReissueCertificates,
     RotationPhase::TrustNewOnly,
 ];
-const ANNOTATIONS: [&str; 17] = [
+const ANNOTATIONS: [&str; 18] = [
     build::CLUSTER_LABEL,
     build::ASSIGNED_VOLUME_ANNOTATION,
     build::INITIAL_CLUSTER_ANNOTATION,
@@ -38,6 +38,7 @@ const ANNOTATIONS: [&str; 17] = [
     build::HALTED_ANNOTATION,
     build::TEMPLATE_ANNOTATION,
     build::STORAGE_CLASS_ANNOTATION,
+    build::SIZE_ANNOTATION,
     build::KEPT_ANNOTATION,
     build::USED_BY_ANNOTATION,
     APPROVE_ROLLOUT.name,
@@ -81,4 +82,20 @@ fn public_names_are_unchanged() {
         "/tests/scenarios/public_names.txt"
     )]
     .assert_eq(&sections.join("\n"));
+}
+
+#[test]
+fn the_manual_explains_all_reasons_and_actions() {
+    let english = include_str!("../../../../docs/en/status.md");
+    let chinese = include_str!("../../../../docs/zh/status.md");
+    for reason in Reason::ALL {
+        let row = format!("| `{}` | {} |", reason.name(), reason.sentence());
+        assert!(english.contains(&row), "docs/en/status.md lacks: {row}");
+    }
+    let reasons = Reason::ALL.iter().map(|reason| reason.name());
+    for name in reasons.chain(Step::NAMES.iter().copied()) {
+        let row = format!("| `{name}` | ");
+        assert!(english.contains(&row), "docs/en/status.md lacks {name}");
+        assert!(chinese.contains(&row), "docs/zh/status.md lacks {name}");
+    }
 }

@@ -28,7 +28,7 @@ fn check(text: &str, expected: Expect) {
 fn a_cluster_is_ready_when_all_requested_members_serve_with_the_present_spec() {
     check(
         "replicas 3 no-set",
-        expect!["Reconciling Beginning: no quorum of members is reachable"],
+        expect!["Reconciling Beginning: the members have not started yet"],
     );
     check(
         "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter",

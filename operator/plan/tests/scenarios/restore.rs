@@ -75,7 +75,7 @@ fn a_cluster_with_a_requested_backup_never_starts_empty() {
     // The data were lost before the member had ever responded.
     check(
         "replicas 1 no-quorum\n0 empty joining",
-        expect!["(NoQuorum)"],
+        expect!["(Starting)"],
     );
 }
 

@@ -47,7 +47,7 @@ fn the_template_that_all_members_run_is_recorded_before_a_change() {
     // One member has only just become ready, and may crash.
     check(
         "replicas 3 bootstrapped unrecorded\n0 voter leader\n1 voter recent\n2 voter",
-        expect!["(OneAtATime)"],
+        expect!["(Starting)"],
     );
 }
 

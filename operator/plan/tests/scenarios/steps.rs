@@ -78,7 +78,7 @@ fn all_members_of_a_new_cluster_start_together_on_empty_volumes() {
     );
     check(
         "replicas 3\n0 empty initial assigned\n1 empty initial assigned\n2 empty initial assigned",
-        expect!["(NoQuorum)"],
+        expect!["(Starting)"],
     );
     check(
         "replicas 3\n0 voter leader initial\n1 voter initial\n2 voter initial",
@@ -497,7 +497,7 @@ fn conditions_describe_the_observed_state() {
     check_conditions(
         "replicas 3\n0 empty\n1 empty\n2 empty",
         expect![[r#"
-            Progressing: Beginning: The cluster is new.
+            Progressing: Beginning: The cluster or one of its members is being created.
             UpToDate: AsWanted: 3 of 3 members run the present spec"#]],
     );
     check_conditions(

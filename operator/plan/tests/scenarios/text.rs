@@ -16,7 +16,7 @@
 //!                              members have changed since. A claim with data from before a recovery is `retained`, a terminating one
 //!                              `deleted`. A pod is `recent` if it has just become ready, `failing` if it does not run, `overdue` if its
 //!                              node is unreachable, `corrupt` if it crashes on corrupt data, and `halted` if it does not start its
-//!                              member; `zone=<zone>` is that of its node.
+//!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node.
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +25,8 @@ use metastore_crd::{FailedTemplate, MetaStoreClusterSpec, Metadata};
 use metastore_plan::backup::BackupFile;
 use metastore_plan::{
     Claim, ClusterObject, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
-    ObservedCluster, Ordinal, PeerScheme, Pod, RecordedState, RestoreProgress, StatefulSetState,
-    TlsRollout, VolumeContent, VolumeIdentity,
+    ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress,
+    StatefulSetState, TlsRollout, VolumeContent, VolumeIdentity,
 };
 
 /// Requested size of volumes, unless a test changes it.
@@ -118,6 +118,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
         min_available: 0,
         maintenance: MaintenanceState::default(),
         conflicts: Vec::new(),
+        actual_domain: None,
     };
     observed.record.survivor = number("survivor=");
     for line in lines {
@@ -247,11 +248,13 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
         halted: has("halted"),
         is_terminating: has("terminating"),
         ready: health == Health::Healthy
-            && !["empty", "unready", "corrupt", "halted"]
+            && !["empty", "unready", "corrupt", "halted", "unschedulable"]
                 .into_iter()
                 .any(has),
         is_available: !has("recent"),
         failure: has("failing").then(|| "no such flag".into()),
+        problem: has("unschedulable")
+            .then(|| PodProblem::Unschedulable("0/3 nodes are available".into())),
         has_corrupt_data: has("corrupt"),
         unreachable_node: has("overdue").then(|| format!("worker-{ordinal}")),
         zone: value("zone=").map(str::to_owned),

@@ -1,8 +1,10 @@
 //! An episode of the simulation: a phase with faults, followed by one without, in which the cluster must reach the
 //! requested state.
 
+mod claims;
 mod faults;
 mod interruption;
+pub(crate) mod mistakes;
 mod recreated_cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +13,9 @@ use metastore_crd::MetaStoreClusterSpec;
 use metastore_plan::budget::min_available;
 use metastore_plan::safety_rules::{Rule, quorum_size};
 use metastore_plan::{
-    Claim, ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
-    ObservedCluster, Ordinal, Plan, Pod, Reason, RecordedState, StartMode, Step, Task, TlsRollout,
-    VolumeContent, plan_with_rules, rollout, task,
+    ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
+    ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, RecordedState, StartMode, Step, Task,
+    TlsRollout, VolumeContent, plan_with_rules, rollout, task,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -65,18 +67,7 @@ pub(crate) fn run(
     seed: u64,
     rounds: u64,
 ) -> Result<Interruptions, Violation> {
-    let mut episode = Episode {
-        rules,
-        conditions,
-        random: StdRng::seed_from_u64(seed),
-        world: World::new(conditions == Conditions::Stale),
-        observed: initial_observation(),
-        delayed: Vec::new(),
-        is_fault_free: false,
-        interrupted: false,
-        interruptions: Interruptions::new(),
-        history: Vec::new(),
-    };
+    let mut episode = Episode::new(rules, conditions, seed);
     if seed % 4 == 3 {
         episode.observed.cluster.spec = serde_yaml::from_str(RESTORED).unwrap();
     }
@@ -86,15 +77,7 @@ pub(crate) fn run(
         episode.world.origin = Origin::MigrationPending;
     }
     let result = episode.run_all(rounds);
-    result.map_err(|violation| {
-        let from = episode.history.len().saturating_sub(25);
-        format!(
-            "{violation}\n{}\n{:?}\n{:?}",
-            episode.history[from..].join("\n"),
-            episode.world,
-            episode.observed.members
-        )
-    })?;
+    result.map_err(|violation| episode.describe(&violation))?;
     Ok(episode.interruptions)
 }
 
@@ -135,10 +118,33 @@ fn initial_observation() -> ObservedCluster {
         min_available: 0,
         maintenance: MaintenanceState::default(),
         conflicts: Vec::new(),
+        actual_domain: None,
     }
 }
 
-impl Episode<'_> {
+impl<'a> Episode<'a> {
+    fn new(rules: &'a [Rule], conditions: Conditions, seed: u64) -> Self {
+        Self {
+            rules,
+            conditions,
+            random: StdRng::seed_from_u64(seed),
+            world: World::new(conditions == Conditions::Stale),
+            observed: initial_observation(),
+            delayed: Vec::new(),
+            is_fault_free: false,
+            interrupted: false,
+            interruptions: Interruptions::new(),
+            history: Vec::new(),
+        }
+    }
+
+    /// Adds the last steps and the present state to a violation.
+    fn describe(&self, violation: &str) -> Violation {
+        let from = self.history.len().saturating_sub(25);
+        let (steps, members) = (self.history[from..].join("\n"), &self.observed.members);
+        format!("{violation}\n{steps}\n{:?}\n{members:?}", self.world)
+    }
+
     fn run_all(&mut self, rounds: u64) -> Result<(), Violation> {
         for _ in 0..rounds {
             self.cause_event()?;
@@ -261,6 +267,8 @@ impl Episode<'_> {
     fn reconcile(&mut self) -> Result<Plan, Violation> {
         self.advance()?;
         self.observe();
+        self.observe_claims();
+        self.annotate_claims();
         self.world.min_available = min_available(&self.observed, None);
         let observed_at = self.world.moment();
         let plan = plan_with_rules(self.rules, &self.observed);
@@ -342,23 +350,6 @@ impl Episode<'_> {
         let is_partitioned = self.random.random_ratio(1, 20);
         self.observed.record.clone_from(&world.record);
         self.observed.set.clone_from(&world.set);
-        self.observed.claims = world
-            .disks
-            .iter()
-            .map(|(ordinal, disk)| {
-                (
-                    *ordinal,
-                    Claim {
-                        uid: disk.claim.to_string(),
-                        is_terminating: world.is_terminating(disk),
-                        requested: disk.size,
-                        capacity: disk.size,
-                        class: disk.class.clone(),
-                        ..Claim::default()
-                    },
-                )
-            })
-            .collect();
         self.observed.pods = world
             .pods
             .keys()
@@ -406,7 +397,8 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     let is_corrupt = disk.is_some_and(|disk| world.corrupt_volumes.contains(&disk.volume));
     // A halted pod does not crash.
     let crashes = !running.halted && (running.fails() || world.is_removed(ordinal));
-    let volume = match disk {
+    let mounted = disk.filter(|disk| disk.is_bound() && !running.is_unschedulable());
+    let volume = match mounted {
         None => VolumeContent::Unknown,
         Some(disk) => match running.blank {
             Some(volume) => VolumeContent::Blank(volume.to_string()),
@@ -423,6 +415,8 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
         ready: running.up && world.serves(),
         is_available: running.up && running.run.is_available(),
         failure: crashes.then(|| "it crashes".into()),
+        problem: (disk.is_some() && mounted.is_none())
+            .then(|| PodProblem::Unschedulable(String::new())),
         has_corrupt_data: !running.up && !running.halted && is_corrupt,
         unreachable_node: running.is_off.then(|| "worker".into()),
         zone: None,

@@ -18,6 +18,7 @@ mod world;
 
 use std::collections::BTreeSet;
 
+use episode::mistakes::{self, MISTAKES};
 use episode::{Conditions, CrashPoint, Interruptions, run};
 use metastore_plan::Step;
 use metastore_plan::safety_rules::{Rule, SAFETY_RULES};
@@ -73,6 +74,16 @@ fn the_operator_can_crash_at_any_point_of_a_step() {
         "Revert",
     ]);
     assert_eq!(steps_at(CrashPoint::Within), steps_with_several_changes);
+}
+
+#[test]
+fn a_mistake_is_undone_within_30_seconds_by_correcting_the_spec() {
+    for mistake in MISTAKES {
+        for seed in seeds(300) {
+            mistakes::run(mistake, seed)
+                .unwrap_or_else(|violation| panic!("seed {seed}, {mistake:?}: {violation}"));
+        }
+    }
 }
 
 #[test]

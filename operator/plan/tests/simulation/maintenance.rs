@@ -51,7 +51,7 @@ impl World {
             Step::ExpandVolume { ordinal, claim } => {
                 let disk = self.disks.get_mut(ordinal);
                 if let Some(disk) = disk.filter(|disk| disk.claim.to_string() == *claim) {
-                    disk.size = self.storage;
+                    (disk.size, disk.recorded_size) = (self.storage, Some(self.storage));
                 }
             }
             Step::OrphanPods => {

@@ -8,6 +8,9 @@ use crate::world::{Running, World};
 /// A template with which members run.
 pub(crate) const GOOD: &str = "0";
 
+/// A template whose pods no node can run.
+pub(crate) const UNSCHEDULABLE: &str = "996";
+
 /// Number of different templates in each phase of a change to another issuer. It is a multiple of that of the qualities.
 const TEMPLATES_PER_PHASE: u32 = 1_000;
 
@@ -15,16 +18,20 @@ const TEMPLATES_PER_PHASE: u32 = 1_000;
 const SERVES: u32 = 3;
 /// Number of passes after which the kubelet reports that a pod fails, or after which the pod crashes for the last time.
 const PATIENCE: u32 = 3;
+/// Number of passes after which a pod without a node counts as failed: the default of `rollout.progressDeadlineSeconds`.
+const PROGRESS_DEADLINE: u32 = 60;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Quality {
     Good,
     NeverReady,
+    Unschedulable,
     Crashes,
 }
 
 fn quality(template: &str) -> Quality {
     match template.parse::<u32>().unwrap() % 8 {
+        _ if in_phase(template, 0) == UNSCHEDULABLE => Quality::Unschedulable,
         1 | 2 => Quality::NeverReady,
         3 => Quality::Crashes,
         _ => Quality::Good,
@@ -73,7 +80,7 @@ impl Run {
     pub(crate) fn starts(&self, template: &str) -> bool {
         match quality(template) {
             Quality::Good => true,
-            Quality::NeverReady => false,
+            Quality::NeverReady | Quality::Unschedulable => false,
             Quality::Crashes => self.failures < PATIENCE,
         }
     }
@@ -85,11 +92,20 @@ impl Run {
 
     /// Returns whether the kubelet has enough evidence that the pod fails.
     pub(crate) fn has_failed(&self, template: &str) -> bool {
-        !is_good(template) && self.failures >= PATIENCE
+        match quality(template) {
+            Quality::Good => false,
+            Quality::Unschedulable => self.failures >= PROGRESS_DEADLINE,
+            Quality::NeverReady | Quality::Crashes => self.failures >= PATIENCE,
+        }
     }
 }
 
 impl Running {
+    /// Returns whether no node can run the pod.
+    pub(crate) fn is_unschedulable(&self) -> bool {
+        quality(&self.template) == Quality::Unschedulable
+    }
+
     /// Returns whether the kubelet reports that the pod fails.
     pub(crate) fn fails(&self) -> bool {
         !self.up && !self.halted && self.run.has_failed(&self.template)
@@ -97,12 +113,19 @@ impl Running {
 }
 
 impl World {
-    /// Returns whether a member is unavailable for another reason than the present template.
-    pub(crate) fn changes_too_early(&self) -> bool {
-        let template = &self.set.as_ref().unwrap().template;
+    /// Returns whether the `next` template is untested, and a member is unavailable for another reason than the present one.
+    pub(crate) fn changes_too_early(&self, next: &String) -> bool {
+        let (present, tested) = (
+            &self.set.as_ref().unwrap().template,
+            self.record.rollout.template.as_ref(),
+        );
+        let is_suspect = |pod: &Running| {
+            pod.fails()
+                || tested != Some(present) && !(pod.up && pod.run.is_available() && self.serves())
+        };
         let mut pods = self.pods.values();
-        let repairs = pods.any(|pod| pod.template == *template && pod.fails());
-        !repairs && !self.is_complete()
+        let repairs = pods.any(|pod| pod.template == *present && is_suspect(pod));
+        tested != Some(next) && !repairs && !self.is_complete()
     }
 
     /// Executes steps that record the result of a change. The second half of a step may be lost.

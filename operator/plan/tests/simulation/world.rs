@@ -1,6 +1,6 @@
 //! A simulation of Kubernetes and of a raft cluster, reduced to what the plan depends on.
 
-mod claims;
+pub(crate) mod claims;
 mod evictions;
 mod in_place_restore;
 pub(crate) mod initial_restore;
@@ -53,6 +53,8 @@ pub(crate) struct Disk {
     prepared: Option<i64>,
     /// Its size in bytes.
     pub(crate) size: i64,
+    /// The size in the annotation of its claim.
+    pub(crate) recorded_size: Option<i64>,
     pub(crate) class: Option<String>,
     /// Number of writes in its log.
     log: u64,
@@ -221,6 +223,9 @@ impl World {
         self.pods.retain(|ordinal, _| *ordinal < set.replicas);
         for ordinal in 0..set.replicas {
             let uid = self.number();
+            if self.is_claim_refused(ordinal) {
+                continue;
+            }
             self.claim(ordinal, set.storage);
             if !self.pods.contains_key(&ordinal) {
                 self.switch_data(ordinal, set.incarnation)?;
@@ -282,8 +287,8 @@ impl World {
 
     fn start(&mut self, ordinal: Ordinal) -> Result<(), Violation> {
         let (pod, disk) = (&self.pods[&ordinal], &self.disks[&ordinal]);
-        let is_corrupt = self.corrupt_volumes.contains(&disk.volume);
-        if pod.up || pod.halted || pod.is_off || is_corrupt || !pod.run.starts(&pod.template) {
+        let is_unusable = self.corrupt_volumes.contains(&disk.volume) || !disk.is_bound();
+        if pod.up || pod.halted || pod.is_off || is_unusable || !pod.run.starts(&pod.template) {
             return Ok(());
         }
         if self

@@ -117,12 +117,12 @@ fn unsupported_changes_are_rejected() -> Result<()> {
     let policy = json!({ "enabled": true, "clients": [{ "podSelector": {} }] });
     let spec = json!({
         "replicas": 1,
-        "hibernated": true,
         "engine": "Memory",
         "networkPolicy": policy,
-        "storage": { "size": "1Gi", "className": "fast" },
     });
     let cluster = Cluster::create("ruled", spec)?;
+    // Until then the version and the domain can be corrected.
+    cluster.wait_for("condition=Available", TIMEOUT)?;
     let change = |spec: &Value| try_change("metastorecluster/ruled", spec);
     let distant_version = format!("{}.99.0", env!("CARGO_PKG_VERSION_MAJOR"));
     let rejected = [
@@ -137,12 +137,12 @@ fn unsupported_changes_are_rejected() -> Result<()> {
             "one minor version at a time",
         ),
         (
-            json!({ "storage": { "size": "512Mi" } }),
-            "volumes only grow",
+            json!({ "autoCompaction": { "mode": "Periodic", "retention": "1d" } }),
+            "a day is 24h",
         ),
         (
-            json!({ "storage": { "className": null } }),
-            "name another storage class instead",
+            json!({ "autoCompaction": { "mode": "Periodic", "retention": "9999999h" } }),
+            "a day is 24h",
         ),
         (
             json!({ "tls": { "enabled": false } }),

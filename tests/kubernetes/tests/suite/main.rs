@@ -19,6 +19,7 @@ mod leader_zone;
 mod maintenance;
 mod manual_changes;
 mod migration_from_etcd;
+mod mistakes;
 mod network_partition;
 mod pod_security;
 mod quorum_recovery;

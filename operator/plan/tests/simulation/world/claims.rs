@@ -5,7 +5,26 @@ use metastore_plan::safety_rules::quorum_size;
 
 use super::{Disk, Entry, Moment, Violation, World};
 
+/// A storage class that does not exist.
+pub(crate) const MISSING_CLASS: &str = "missing";
+/// A quota refuses claims of this size in bytes.
+pub(crate) const REFUSED_SIZE: i64 = 1 << 50;
+
+impl Disk {
+    /// Returns whether the claim has a volume.
+    pub(crate) fn is_bound(&self) -> bool {
+        self.class.as_deref() != Some(MISSING_CLASS)
+    }
+}
+
 impl World {
+    /// Returns whether the StatefulSet cannot create the claim of an ordinal.
+    pub(crate) fn is_claim_refused(&self, ordinal: Ordinal) -> bool {
+        let set = self.set.as_ref();
+        set.is_some_and(|set| set.storage >= REFUSED_SIZE && ordinal < set.replicas)
+            && !self.disks.contains_key(&ordinal)
+    }
+
     /// Creates an empty volume for an ordinal without one, with the class in the StatefulSet's template.
     pub(super) fn claim(&mut self, ordinal: Ordinal, size: i64) {
         let (claim, volume) = (self.number(), self.number());
@@ -18,6 +37,7 @@ impl World {
             incarnation: 0,
             prepared: None,
             size,
+            recorded_size: None,
             class,
             log: 0,
         });

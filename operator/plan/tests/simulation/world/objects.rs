@@ -31,7 +31,7 @@ impl World {
                 self.pods.retain(|ordinal, _| ordinal < to);
             }
             Step::SetTemplate { template } => {
-                if !self.guarded && self.changes_too_early() {
+                if !self.guarded && self.changes_too_early(template) {
                     return Err(
                         "a pod that fails now is created again from an untested template".into(),
                     );

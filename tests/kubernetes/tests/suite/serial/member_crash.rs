@@ -1,7 +1,7 @@
 //! A killed member restarts with its data, with and without a running operator.
 
 use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, StoppedOperator};
+use metastore_kubernetes_tests::{Cluster, StoppedOperator, kubectl, plugin_warnings};
 use serde_json::json;
 
 use crate::TIMEOUT;
@@ -22,6 +22,17 @@ fn a_killed_leader_returns_with_its_data_and_without_the_operator() -> Result<()
     cluster.kill_process(ordinal)?;
     // The next pod of the member also uses the data.
     cluster.kill_pod(ordinal)?;
+    // Other cases leave operators in other namespaces, so only a changed spec shows that this one is stopped.
+    let patch = json!({ "spec": { "rollout": { "progressDeadlineSeconds": 900 } } }).to_string();
+    kubectl(&[
+        "patch",
+        "metastorecluster/killed",
+        "--type=merge",
+        "--patch",
+        &patch,
+    ])?;
+    let warnings = plugin_warnings(&["status", cluster.name()])?;
+    ensure!(warnings.contains("no operator"), "warnings: {warnings}");
     drop(stopped_operator);
     cluster.wait_until_settled(3, TIMEOUT)?;
     writer.finish_after_a_kill()?;

@@ -1,0 +1,151 @@
+//! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
+//! changes the reason and the message of a wait, never a step.
+
+use crate::rollout::was_removed;
+use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
+
+/// Seconds after the creation of a pod for which its member counts as starting.
+const STARTUP_SECONDS: i64 = 120;
+
+/// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PodProblem {
+    /// The scheduler finds no node for it.
+    Unschedulable(String),
+    /// Its claim gets no volume.
+    NoVolume(String),
+    /// The kubelet cannot pull an image.
+    ImageUnavailable(String),
+    /// The kubelet cannot mount a volume, or create a container.
+    NotStarted(String),
+    /// The container with this name was killed because it needed too much memory.
+    OutOfMemory(String),
+    /// A container exits repeatedly.
+    Crashing(String),
+}
+
+impl PodProblem {
+    /// Returns whether the pod would have this problem with any volume.
+    pub(crate) fn is_unrelated_to_volume(&self) -> bool {
+        matches!(self, Self::ImageUnavailable(_) | Self::OutOfMemory(_))
+    }
+
+    fn describe(&self, pod: &str) -> (Reason, String) {
+        match self {
+            Self::Unschedulable(text) => (
+                Reason::Unschedulable,
+                format!(
+                    "no node can run {pod} ({text}): correct `scheduling`, `resources` or `replicas`, or add a node"
+                ),
+            ),
+            Self::NoVolume(text) => (
+                Reason::VolumeUnavailable,
+                format!(
+                    "the claim data-{pod} gets no volume ({text}): correct `storage`, or check the storage class"
+                ),
+            ),
+            Self::ImageUnavailable(text) => (
+                Reason::ImageUnavailable,
+                format!(
+                    "an image of {pod} cannot be pulled ({text}): correct `version`, `image` or `pod.imagePullSecrets`"
+                ),
+            ),
+            Self::NotStarted(text) => (
+                Reason::PodNotStarted,
+                format!(
+                    "the kubelet cannot start {pod} ({text}): provide what is missing, or correct the spec"
+                ),
+            ),
+            Self::OutOfMemory(container) => (
+                Reason::OutOfMemory,
+                format!(
+                    "the container {container} of {pod} was killed for lack of memory: raise `resources.limits.memory`"
+                ),
+            ),
+            Self::Crashing(text) => (
+                Reason::MemberCrashing,
+                format!(
+                    "{pod} does not run ({text}): see `kubectl logs {pod} --all-containers`, and correct the spec"
+                ),
+            ),
+        }
+    }
+}
+
+/// Returns the first known reason why members do not run or respond, with its message.
+pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)> {
+    // The operator replaces removed members and those with corrupt data, and has other messages for them.
+    let is_needed = |(ordinal, pod): &(&Ordinal, &Pod)| {
+        let is_removed = observed.members.is_some() && was_removed(observed, **ordinal, pod);
+        !pod.is_terminating && !pod.has_corrupt_data && !is_removed
+    };
+    let mut pods = observed.pods.iter().filter(is_needed);
+    let describe = |(ordinal, pod): (&Ordinal, &Pod)| {
+        Some(pod.problem.as_ref()?.describe(&observed.name_of(*ordinal)))
+    };
+    wrong_domain(observed).or_else(|| pods.find_map(describe))
+}
+
+fn wrong_domain(observed: &ObservedCluster) -> Option<(Reason, String)> {
+    let actual = observed.actual_domain.as_ref()?;
+    let record = &observed.record;
+    let solution = if !record.is_bootstrapped() {
+        format!("set `clusterDomain` to {actual}")
+    } else if record.cluster_id.is_none() {
+        format!(
+            "the members have stored these names, so delete the cluster and its claims, and create it with `clusterDomain: {actual}`"
+        )
+    } else {
+        "the members know each other by these names, so let its DNS server resolve them again"
+            .into()
+    };
+    let message = format!(
+        "names in the domain {} cannot be resolved, and this Kubernetes uses {actual}: {solution}",
+        observed.cluster.spec.cluster_domain,
+    );
+    Some((Reason::DomainUnknown, message))
+}
+
+/// Adds the first cause to a message about members that do not serve.
+pub(crate) fn append_cause(observed: &ObservedCluster, message: String) -> String {
+    match first_cause(observed) {
+        Some((_, cause)) => format!("{}; {cause}", message.trim_end_matches('.')),
+        None => message,
+    }
+}
+
+/// Gives a plan that waits for members the reason why they do not run.
+pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
+    let waits_for_members = matches!(
+        plan.reason,
+        Reason::WaitingForPods
+            | Reason::Starting
+            | Reason::NoQuorum
+            | Reason::MemberAway
+            | Reason::OneAtATime
+            | Reason::QuorumAtRisk
+            | Reason::CatchingUp
+            | Reason::ReplacingVolumes
+            | Reason::VolumeInUse
+    );
+    if plan.step != Step::NoOp || !waits_for_members {
+        return plan;
+    }
+    let is_first_start = plan.reason == Reason::NoQuorum && observed.record.cluster_id.is_none();
+    let may_be_starting = is_first_start || plan.reason == Reason::Starting;
+    let reason = match first_cause(observed) {
+        Some((reason, _)) => reason,
+        None if may_be_starting && are_members_starting(observed) => Reason::Starting,
+        None if plan.reason == Reason::Starting => Reason::OneAtATime,
+        None => plan.reason,
+    };
+    Plan { reason, ..plan }
+}
+
+/// Returns whether time alone explains why not all members are stable.
+fn are_members_starting(observed: &ObservedCluster) -> bool {
+    let is_recent = |pod: &Pod| observed.maintenance.now - pod.created < STARTUP_SECONDS;
+    let serves = |pod: &Pod| pod.ready && observed.members.is_some();
+    let mut pods = observed.pods.values();
+    pods.all(|pod| pod.failure.is_none() && (is_recent(pod) || serves(pod)))
+}

@@ -1,0 +1,191 @@
+//! A cluster that waits names the first cause, and what to do.
+
+use expect_test::{Expect, expect};
+use metastore_crd::ConditionType;
+use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::readiness::{Progress, Readiness};
+use metastore_plan::{ObjectConflict, ObservedCluster, PodProblem, conditions, plan};
+
+use crate::observed;
+use crate::steps::{check_observed, find_condition};
+
+fn check(observed: &ObservedCluster, types: &[ConditionType], expected: Expect) {
+    let line = |type_: &ConditionType| {
+        let condition = find_condition(observed, *type_);
+        let (name, reason) = (type_.name(), condition.reason.name());
+        format!(
+            "{name}={:?} {reason}: {}",
+            condition.status, condition.message
+        )
+    };
+    expected.assert_eq(&types.iter().map(line).collect::<Vec<_>>().join("\n"));
+}
+
+fn readiness(observed: &ObservedCluster) -> Readiness {
+    let plan = plan(observed);
+    Readiness::of_cluster(observed, &plan, &conditions(observed, &plan))
+}
+
+#[test]
+fn a_new_cluster_names_the_problem_of_its_first_pod() {
+    let problems = [
+        PodProblem::Unschedulable("0/3 nodes are available".into()),
+        PodProblem::NoVolume("storageclass \"fats\" not found".into()),
+        PodProblem::ImageUnavailable("ImagePullBackOff: not found".into()),
+        PodProblem::NotStarted("configmap \"roots\" not found".into()),
+        PodProblem::OutOfMemory("volume".into()),
+        PodProblem::Crashing("volume crashes, exit code 1: permission denied".into()),
+    ];
+    let line = |problem: PodProblem| {
+        let mut new = observed("replicas 2 unrecorded\n0 empty\n1 unknown unready");
+        new.pods.get_mut(&1).unwrap().problem = Some(problem);
+        let (progressing, ready) = (
+            find_condition(&new, ConditionType::Progressing),
+            readiness(&new),
+        );
+        assert_eq!(
+            (ready.reason, &ready.message),
+            (progressing.reason, &progressing.message)
+        );
+        format!("{}: {}", ready.reason.name(), ready.message)
+    };
+    expect![[r#"
+        Unschedulable: no node can run orders-1 (0/3 nodes are available): correct `scheduling`, `resources` or `replicas`, or add a node
+        VolumeUnavailable: the claim data-orders-1 gets no volume (storageclass "fats" not found): correct `storage`, or check the storage class
+        ImageUnavailable: an image of orders-1 cannot be pulled (ImagePullBackOff: not found): correct `version`, `image` or `pod.imagePullSecrets`
+        PodNotStarted: the kubelet cannot start orders-1 (configmap "roots" not found): provide what is missing, or correct the spec
+        OutOfMemory: the container volume of orders-1 was killed for lack of memory: raise `resources.limits.memory`
+        MemberCrashing: orders-1 does not run (volume crashes, exit code 1: permission denied): see `kubectl logs orders-1 --all-containers`, and correct the spec"#]].assert_eq(&problems.map(line).join("\n"));
+}
+
+#[test]
+fn members_that_are_killed_for_memory_explain_a_lost_quorum() {
+    let mut killed = observed("replicas 3 bootstrapped no-quorum\n0 unready\n1 unready\n2 unready");
+    killed.pods.get_mut(&1).unwrap().problem = Some(PodProblem::OutOfMemory("metastore".into()));
+    let types = [
+        ConditionType::Available,
+        ConditionType::Progressing,
+        ConditionType::Degraded,
+    ];
+    check(
+        &killed,
+        &types,
+        expect![[r#"
+        Available=Some(false) NoQuorum: no quorum of members is reachable; the container metastore of orders-1 was killed for lack of memory: raise `resources.limits.memory`
+        Progressing=Some(false) OutOfMemory: the container metastore of orders-1 was killed for lack of memory: raise `resources.limits.memory`
+        Degraded=Some(true) NoQuorum: No quorum of members is reachable; the container metastore of orders-1 was killed for lack of memory: raise `resources.limits.memory`"#]],
+    );
+}
+
+#[test]
+fn a_pod_without_a_node_stalls_the_cluster_only_after_its_deadline() {
+    let progress = |pod: &str| {
+        let mut growing = observed(&format!(
+            "replicas 2 bootstrapped\n0 voter leader\n1 unknown {pod}"
+        ));
+        growing.record.had_operation = true;
+        readiness(&growing).progress
+    };
+    assert_eq!(progress("unschedulable"), Progress::Reconciling);
+    assert_eq!(progress("unschedulable failing"), Progress::Waiting);
+}
+
+#[test]
+fn a_change_without_a_node_is_not_mistaken_for_a_lost_volume() {
+    let mut single = observed("replicas 1 bootstrapped no-quorum\n0 unknown unschedulable");
+    // Its volume may be on a node that no longer exists.
+    assert_eq!(
+        find_condition(&single, ConditionType::QuorumLost).status,
+        None
+    );
+    single.record.rollout.template = Some("former".into());
+    check(
+        &single,
+        &[ConditionType::Progressing, ConditionType::QuorumLost],
+        expect![[r#"
+        Progressing=Some(false) Unschedulable: no node can run orders-0 (0/3 nodes are available): correct `scheduling`, `resources` or `replicas`, or add a node
+        QuorumLost=Some(false) AsWanted: enough members have data for a quorum"#]],
+    );
+}
+
+#[test]
+fn a_new_cluster_does_not_start_in_a_domain_that_does_not_exist() {
+    let in_wrong_domain = |text: &str| {
+        let mut cluster = observed(text);
+        cluster.actual_domain = Some("k8s.example".into());
+        cluster
+    };
+    let new = in_wrong_domain("replicas 3 no-set");
+    check_observed(&new, expect!["(DomainUnknown)"]);
+    check(
+        &new,
+        &[ConditionType::Available],
+        expect![
+            "Available=Some(false) DomainUnknown: the members have not started yet; names in the domain cluster.local cannot be resolved, and this Kubernetes uses k8s.example: set `clusterDomain` to k8s.example"
+        ],
+    );
+    let mut started = in_wrong_domain("replicas 1 bootstrapped no-quorum\n0 initial");
+    check(
+        &started,
+        &[ConditionType::Progressing],
+        expect![
+            "Progressing=Some(false) DomainUnknown: names in the domain cluster.local cannot be resolved, and this Kubernetes uses k8s.example: the members know each other by these names, so let its DNS server resolve them again"
+        ],
+    );
+    started.record.cluster_id = None;
+    check(
+        &started,
+        &[ConditionType::Progressing],
+        expect![
+            "Progressing=Some(false) DomainUnknown: names in the domain cluster.local cannot be resolved, and this Kubernetes uses k8s.example: the members have stored these names, so delete the cluster and its claims, and create it with `clusterDomain: k8s.example`"
+        ],
+    );
+}
+
+#[test]
+fn a_claim_that_a_quota_refuses_is_reported() {
+    let mut new = observed("replicas 1 set=1 unrecorded");
+    new.conflicts.push(ObjectConflict {
+        kind: "PersistentVolumeClaim".into(),
+        name: "data-orders-0".into(),
+        cause: ConflictCause::Rejected("exceeded quota".into()),
+    });
+    check(
+        &new,
+        &[ConditionType::Progressing],
+        expect![
+            "Progressing=Some(false) ObjectRefused: the PersistentVolumeClaim data-orders-0 could not be applied: exceeded quota"
+        ],
+    );
+}
+
+#[test]
+fn a_healthy_new_cluster_reports_no_problem() {
+    let types = [
+        ConditionType::Available,
+        ConditionType::Progressing,
+        ConditionType::Degraded,
+    ];
+    let mut starting = observed("replicas 1 unrecorded no-quorum\n0 empty initial assigned");
+    check(
+        &starting,
+        &types,
+        expect![[r#"
+        Available=Some(false) Starting: the members have not started yet
+        Progressing=Some(true) Starting: Members are starting. They count as stable when they have been ready for 15 seconds.
+        Degraded=Some(false) AsWanted: The cluster is as the spec requests."#]],
+    );
+    starting.maintenance.now = 120;
+    check_observed(&starting, expect!["(NoQuorum)"]);
+    let serving = observed(
+        "replicas 3 bootstrapped unrecorded\n0 voter leader recent\n1 voter recent\n2 voter recent",
+    );
+    check(
+        &serving,
+        &types,
+        expect![[r#"
+        Available=Some(true) AsWanted: 3 of 3 voting members serve
+        Progressing=Some(true) Starting: Members are starting. They count as stable when they have been ready for 15 seconds.
+        Degraded=Some(false) AsWanted: The cluster is as the spec requests."#]],
+    );
+}
