@@ -22,6 +22,9 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Succeeded')].status
       name: Succeeded
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .status.revision
       name: Revision
       type: integer
@@ -36,6 +39,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -242,8 +248,6 @@ spec:
             - destination
             type: object
             x-kubernetes-validations:
-            - message: a backup is taken once; create another one
-              rule: self == oldSelf
             - message: a copy has the changes that are stored behind its original by then, and no later ones
               rule: '!has(self.copyOf) || !has(self.continuous)'
           status:
@@ -324,6 +328,9 @@ spec:
         - spec
         title: MetaStoreBackup
         type: object
+        x-kubernetes-validations:
+        - message: the spec of a backup cannot be changed after its file is written; create another one
+          rule: self.spec == oldSelf.spec || !has(self.status) || !has(self.status.location)
     served: true
     storage: true
     subresources:
@@ -334,6 +341,9 @@ spec:
       type: string
     - jsonPath: .status.conditions[?(@.type=='Succeeded')].status
       name: Succeeded
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
       type: string
     - jsonPath: .status.revision
       name: Revision
@@ -349,6 +359,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -555,8 +568,6 @@ spec:
             - destination
             type: object
             x-kubernetes-validations:
-            - message: a backup is taken once; create another one
-              rule: self == oldSelf
             - message: a copy has the changes that are stored behind its original by then, and no later ones
               rule: '!has(self.copyOf) || !has(self.continuous)'
           status:
@@ -637,6 +648,9 @@ spec:
         - spec
         title: MetaStoreBackup
         type: object
+        x-kubernetes-validations:
+        - message: the spec of a backup cannot be changed after its file is written; create another one
+          rule: self.spec == oldSelf.spec || !has(self.status) || !has(self.status.location)
     served: true
     storage: false
     subresources:

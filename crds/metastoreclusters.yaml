@@ -123,7 +123,9 @@ spec:
                 - retention
                 type: object
               bootstrap:
-                description: Initial data of a new cluster; none if absent. It can be removed as soon as `status.clusterId` exists.
+                description: |-
+                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
@@ -376,8 +378,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'name one thing to begin with: restore or migrate'
                   rule: has(self.restore) != has(self.migrate)
-                - message: bootstrap belongs to the beginning of a cluster; restore a backup into a new one
-                  rule: self == oldSelf
               clientService:
                 default:
                   type: ClusterIP
@@ -476,7 +476,7 @@ spec:
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *`; none if absent. A time that was missed by more than an hour is
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
                       skipped.
                     maxLength: 64
                     minLength: 1
@@ -917,7 +917,9 @@ spec:
                 minimum: 1.0
                 type: integer
               resources:
-                description: CPU and memory of each member. The pods of Jobs for backups have the same memory limit, but at least 512Mi.
+                description: |-
+                  CPU and memory of each member. Jobs have the same limits (at least 512Mi of memory); if the
+                  namespace requires it, exactly these resources.
                 properties:
                   claims:
                     description: |-
@@ -1916,6 +1918,8 @@ spec:
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status) && has(self.status.clusterId)
+        - message: bootstrap belongs to the beginning of a cluster; restore a backup into a new one
+          rule: '!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || self.spec.bootstrap == oldSelf.spec.bootstrap || !has(self.status) || !has(self.status.clusterId) && !has(self.status.volumes)'
     served: true
     storage: true
     subresources:
@@ -2032,7 +2036,9 @@ spec:
                 - retention
                 type: object
               bootstrap:
-                description: Initial data of a new cluster; none if absent. It can be removed as soon as `status.clusterId` exists.
+                description: |-
+                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
@@ -2285,8 +2291,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'name one thing to begin with: restore or migrate'
                   rule: has(self.restore) != has(self.migrate)
-                - message: bootstrap belongs to the beginning of a cluster; restore a backup into a new one
-                  rule: self == oldSelf
               clientService:
                 default:
                   type: ClusterIP
@@ -2385,7 +2389,7 @@ spec:
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *`; none if absent. A time that was missed by more than an hour is
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
                       skipped.
                     maxLength: 64
                     minLength: 1
@@ -2826,7 +2830,9 @@ spec:
                 minimum: 1.0
                 type: integer
               resources:
-                description: CPU and memory of each member. The pods of Jobs for backups have the same memory limit, but at least 512Mi.
+                description: |-
+                  CPU and memory of each member. Jobs have the same limits (at least 512Mi of memory); if the
+                  namespace requires it, exactly these resources.
                 properties:
                   claims:
                     description: |-
@@ -3825,6 +3831,8 @@ spec:
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status) && has(self.status.clusterId)
+        - message: bootstrap belongs to the beginning of a cluster; restore a backup into a new one
+          rule: '!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || self.spec.bootstrap == oldSelf.spec.bootstrap || !has(self.status) || !has(self.status.clusterId) && !has(self.status.volumes)'
     served: true
     storage: false
     subresources:

@@ -60,6 +60,9 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Succeeded')].status
       name: Succeeded
       type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
+      type: string
     - jsonPath: .status.revision
       name: Revision
       type: integer
@@ -74,6 +77,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -295,8 +301,6 @@ spec:
             - destination
             type: object
             x-kubernetes-validations:
-            - message: a backup is taken once; create another one
-              rule: self == oldSelf
             - message: a copy has the changes that are stored behind its original
                 by then, and no later ones
               rule: '!has(self.copyOf) || !has(self.continuous)'
@@ -394,6 +398,10 @@ spec:
         - spec
         title: MetaStoreBackup
         type: object
+        x-kubernetes-validations:
+        - message: the spec of a backup cannot be changed after its file is written;
+            create another one
+          rule: self.spec == oldSelf.spec || !has(self.status) || !has(self.status.location)
     served: true
     storage: true
     subresources:
@@ -404,6 +412,9 @@ spec:
       type: string
     - jsonPath: .status.conditions[?(@.type=='Succeeded')].status
       name: Succeeded
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Status
       type: string
     - jsonPath: .status.revision
       name: Revision
@@ -419,6 +430,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -640,8 +654,6 @@ spec:
             - destination
             type: object
             x-kubernetes-validations:
-            - message: a backup is taken once; create another one
-              rule: self == oldSelf
             - message: a copy has the changes that are stored behind its original
                 by then, and no later ones
               rule: '!has(self.copyOf) || !has(self.continuous)'
@@ -739,6 +751,10 @@ spec:
         - spec
         title: MetaStoreBackup
         type: object
+        x-kubernetes-validations:
+        - message: the spec of a backup cannot be changed after its file is written;
+            create another one
+          rule: self.spec == oldSelf.spec || !has(self.status) || !has(self.status.location)
     served: true
     storage: false
     subresources:
@@ -774,12 +790,21 @@ spec:
     - jsonPath: .spec.suspended
       name: Suspended
       type: boolean
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].reason
+      name: Status
+      type: string
     - jsonPath: .status.lastSuccessfulTime
       name: Last success
       type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -795,9 +820,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a schedule keeps its cluster; create another one
-                  rule: self == oldSelf
               continuous:
                 description: |-
                   Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
@@ -1266,9 +1288,9 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: Cron schedule in UTC, such as `0 */6 * * *`.
+                description: Cron schedule in UTC, such as `0 */6 * * *` or `@daily`.
                 maxLength: 64
-                minLength: 9
+                minLength: 1
                 type: string
               suspended:
                 default: false
@@ -1360,6 +1382,11 @@ spec:
         - message: 'the name may have 52 characters: names of backups are made from
             it'
           rule: size(self.metadata.name) <= 52
+        - fieldPath: .spec.clusterName
+          message: a schedule keeps its cluster; create another one
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status)
+            && has(self.status.conditions) && self.status.conditions.exists(condition,
+            condition.reason == 'ClusterMissing')
     served: true
     storage: true
     subresources:
@@ -1374,12 +1401,21 @@ spec:
     - jsonPath: .spec.suspended
       name: Suspended
       type: boolean
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].reason
+      name: Status
+      type: string
     - jsonPath: .status.lastSuccessfulTime
       name: Last success
       type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].message
+      name: Message
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -1395,9 +1431,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a schedule keeps its cluster; create another one
-                  rule: self == oldSelf
               continuous:
                 description: |-
                   Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
@@ -1866,9 +1899,9 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: Cron schedule in UTC, such as `0 */6 * * *`.
+                description: Cron schedule in UTC, such as `0 */6 * * *` or `@daily`.
                 maxLength: 64
-                minLength: 9
+                minLength: 1
                 type: string
               suspended:
                 default: false
@@ -1960,6 +1993,11 @@ spec:
         - message: 'the name may have 52 characters: names of backups are made from
             it'
           rule: size(self.metadata.name) <= 52
+        - fieldPath: .spec.clusterName
+          message: a schedule keeps its cluster; create another one
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status)
+            && has(self.status.conditions) && self.status.conditions.exists(condition,
+            condition.reason == 'ClusterMissing')
     served: true
     storage: false
     subresources:
@@ -2101,8 +2139,9 @@ spec:
                 - retention
                 type: object
               bootstrap:
-                description: Initial data of a new cluster; none if absent. It can
-                  be removed as soon as `status.clusterId` exists.
+                description: |-
+                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
@@ -2381,9 +2420,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'name one thing to begin with: restore or migrate'
                   rule: has(self.restore) != has(self.migrate)
-                - message: bootstrap belongs to the beginning of a cluster; restore
-                    a backup into a new one
-                  rule: self == oldSelf
               clientService:
                 default:
                   type: ClusterIP
@@ -2499,7 +2535,7 @@ spec:
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *`; none if absent. A time that was missed by more than an hour is
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
                       skipped.
                     maxLength: 64
                     minLength: 1
@@ -3067,8 +3103,9 @@ spec:
                 minimum: 1
                 type: integer
               resources:
-                description: CPU and memory of each member. The pods of Jobs for backups
-                  have the same memory limit, but at least 512Mi.
+                description: |-
+                  CPU and memory of each member. Jobs have the same limits (at least 512Mi of memory); if the
+                  namespace requires it, exactly these resources.
                 properties:
                   claims:
                     description: |-
@@ -4345,6 +4382,11 @@ spec:
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status)
             && has(self.status.clusterId)
+        - message: bootstrap belongs to the beginning of a cluster; restore a backup
+            into a new one
+          rule: '!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || self.spec.bootstrap
+            == oldSelf.spec.bootstrap || !has(self.status) || !has(self.status.clusterId)
+            && !has(self.status.volumes)'
     served: true
     storage: true
     subresources:
@@ -4469,8 +4511,9 @@ spec:
                 - retention
                 type: object
               bootstrap:
-                description: Initial data of a new cluster; none if absent. It can
-                  be removed as soon as `status.clusterId` exists.
+                description: |-
+                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
@@ -4749,9 +4792,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'name one thing to begin with: restore or migrate'
                   rule: has(self.restore) != has(self.migrate)
-                - message: bootstrap belongs to the beginning of a cluster; restore
-                    a backup into a new one
-                  rule: self == oldSelf
               clientService:
                 default:
                   type: ClusterIP
@@ -4867,7 +4907,7 @@ spec:
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *`; none if absent. A time that was missed by more than an hour is
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
                       skipped.
                     maxLength: 64
                     minLength: 1
@@ -5435,8 +5475,9 @@ spec:
                 minimum: 1
                 type: integer
               resources:
-                description: CPU and memory of each member. The pods of Jobs for backups
-                  have the same memory limit, but at least 512Mi.
+                description: |-
+                  CPU and memory of each member. Jobs have the same limits (at least 512Mi of memory); if the
+                  namespace requires it, exactly these resources.
                 properties:
                   claims:
                     description: |-
@@ -6713,6 +6754,11 @@ spec:
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status)
             && has(self.status.clusterId)
+        - message: bootstrap belongs to the beginning of a cluster; restore a backup
+            into a new one
+          rule: '!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || self.spec.bootstrap
+            == oldSelf.spec.bootstrap || !has(self.status) || !has(self.status.clusterId)
+            && !has(self.status.volumes)'
     served: true
     storage: false
     subresources:
@@ -7101,6 +7147,19 @@ spec:
                     maxItems: 9
                     type: array
                 type: object
+              detachCopy:
+                description: 'Makes a cluster on copied volumes independent of the
+                  original: it gets new IDs and keys, and the data of its first member.'
+                properties:
+                  revisionBump:
+                    default: 1000000000
+                    description: |-
+                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
+                      revision and the history.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                type: object
               moveLeader:
                 description: Transfers leadership to another member.
                 properties:
@@ -7426,10 +7485,10 @@ spec:
             - message: a task is done once; create another one
               rule: self == oldSelf
             - message: name one of defragment, compact, moveLeader, replaceMember,
-                restore, recoverQuorum
+                restore, recoverQuorum, detachCopy
               rule: '[has(self.defragment), has(self.compact), has(self.moveLeader),
-                has(self.replaceMember), has(self.restore), has(self.recoverQuorum)].filter(named,
-                named).size() == 1'
+                has(self.replaceMember), has(self.restore), has(self.recoverQuorum),
+                has(self.detachCopy)].filter(named, named).size() == 1'
           status:
             default:
               observedGeneration: -1
@@ -7600,6 +7659,19 @@ spec:
                     maxItems: 9
                     type: array
                 type: object
+              detachCopy:
+                description: 'Makes a cluster on copied volumes independent of the
+                  original: it gets new IDs and keys, and the data of its first member.'
+                properties:
+                  revisionBump:
+                    default: 1000000000
+                    description: |-
+                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
+                      revision and the history.
+                    format: int64
+                    minimum: 0
+                    type: integer
+                type: object
               moveLeader:
                 description: Transfers leadership to another member.
                 properties:
@@ -7925,10 +7997,10 @@ spec:
             - message: a task is done once; create another one
               rule: self == oldSelf
             - message: name one of defragment, compact, moveLeader, replaceMember,
-                restore, recoverQuorum
+                restore, recoverQuorum, detachCopy
               rule: '[has(self.defragment), has(self.compact), has(self.moveLeader),
-                has(self.replaceMember), has(self.restore), has(self.recoverQuorum)].filter(named,
-                named).size() == 1'
+                has(self.replaceMember), has(self.restore), has(self.recoverQuorum),
+                has(self.detachCopy)].filter(named, named).size() == 1'
           status:
             default:
               observedGeneration: -1

@@ -5,6 +5,8 @@ mod certificates;
 mod claims;
 mod conflicts;
 mod crds;
+mod detach;
+mod jobs;
 mod maintenance;
 mod membership;
 mod objects;
@@ -22,6 +24,7 @@ use metastore_plan::Step;
 
 pub(crate) use certificates::renew_operator_certificate;
 pub(crate) use crds::adopt_crds;
+pub(crate) use jobs::{change_job, create_job};
 pub(crate) use objects::{apply, ignore_not_found, precondition_uid};
 pub(crate) use status::write_status;
 pub(crate) use writes::{KnownObjects, execute_writes};
@@ -133,6 +136,9 @@ pub(crate) async fn execute_step(
             recovery::delete_isolation_pod(client, observation, pod).await?;
         }
         Step::Restore => restore::restore_initial_data(client, observation).await?,
+        Step::ChangeJob { change } => {
+            change_job(client, &observation.observed.cluster.namespace, change).await?;
+        }
         Step::SwitchOver { pod } => restore::switch_over(client, observation, pod).await?,
         Step::RecordRestoredVolume { volume } => {
             status::record_volume(client, object, 0, volume).await?;
@@ -146,10 +152,16 @@ pub(crate) async fn execute_step(
         Step::RecordRestoredData {
             incarnation,
             volume,
-        } => restore::record_restored_data(client, object, *incarnation, volume).await?,
+        } => {
+            restore::record_restored_data(client, object, observation, *incarnation, volume).await?
+        }
         Step::StartOnRestoredData { replicas } => {
             restore::start_on_restored_data(client, observation, *replicas).await?;
         }
+        Step::PrepareDetach { incarnation } => {
+            detach::prepare_detach(client, observation, *incarnation).await?;
+        }
+        Step::DetachVolumes => detach::detach_volumes(client, object, observation).await?,
         Step::Defragment { ordinal } => {
             maintenance::defragment(client, object, observation, *ordinal).await?;
         }
@@ -183,7 +195,7 @@ mod tests {
 
     /// Responds as if no object existed, and rejects all writes.
     fn empty_api() -> Client {
-        let lists = ["pods", "claims", "tasks", "schedules"];
+        let lists = ["pods", "claims", "tasks", "schedules", "users"];
         let serve = move |request: Request| {
             let is_list = lists
                 .iter()
@@ -222,6 +234,7 @@ mod tests {
             Step::TryRestore { incarnation: 1 },
             Step::PrepareRestore { incarnation: 1 },
             Step::StartOnRestoredData { replicas: 1 },
+            Step::PrepareDetach { incarnation: 1 },
         ] {
             let result = execute_step(client.clone(), &object, &observation, &step).await;
             assert!(matches!(result, Err(Error::Outdated)), "{step}: {result:?}");

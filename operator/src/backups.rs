@@ -11,18 +11,20 @@ use kube::runtime::controller::Action;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{BackupStatus, ConditionType, MetaStoreBackup, MetaStoreCluster};
-use metastore_plan::backup::{BackupFile, BackupJob, conditions, location};
+use metastore_plan::ClusterObject;
+use metastore_plan::backup::{BackupFile, BackupJob, conditions, location, status_for_spec};
 use metastore_plan::build::backup_jobs::{backup_destination, copy_job, save, save_name};
 use metastore_plan::change_archive::ChangeArchive;
+use metastore_plan::job::{AfterFailure, JobAction, JobInputs};
 use metastore_plan::readiness::Readiness;
 use serde_json::Value;
 
-use crate::apply::{apply, write_status};
+use crate::apply::{change_job, create_job, write_status};
 use crate::arguments::Arguments;
 use crate::change_archive::reconcile_change_archive;
 use crate::conditions::{condition, readiness_conditions};
 use crate::observe::{
-    Reader, cluster_for_jobs, completed_backup_file, job_state, reachable_cluster,
+    Reader, cluster, cluster_for_jobs, completed_backup_file, job_state, reachable_cluster,
     reachable_members,
 };
 use crate::rejection::is_rejected;
@@ -50,7 +52,7 @@ fn error_policy(backup: Arc<MetaStoreBackup>, error: &kube::Error, _: Arc<JobCon
 }
 
 async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> kube::Result<Action> {
-    let before = backup.status.clone().unwrap_or_default();
+    let before = status_for_spec(&backup);
     let is_done =
         before.completed_at.is_some() && !ChangeArchive::for_backup(&backup).may_continue();
     let (client, now) = (&context.client, Time(Timestamp::now()));
@@ -69,11 +71,11 @@ async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> ku
     if before.completed_at.is_none() {
         let name = save_name(&backup.uid().unwrap_or_default());
         let job = match job_state(&Reader::new(client.clone()), &namespace, &name).await? {
-            Some(job) => Ok(job),
+            Some(job) => Ok(maintain_job(&backup, job, &context).await?),
             None => {
                 let original = source_file(&backup, client.clone()).await?;
                 after.may_have_changes = original.as_ref().map(|original| original.until.is_some());
-                create_job(&backup, original.as_ref(), &context).await?
+                start_job(&backup, original.as_ref(), &context).await?
             }
         };
         after = backup_status(&backup, &after, job, &now);
@@ -134,21 +136,51 @@ async fn source_file(backup: &MetaStoreBackup, client: Client) -> kube::Result<O
     }
 }
 
+async fn cluster_of(
+    backup: &MetaStoreBackup,
+    client: Client,
+) -> kube::Result<Option<MetaStoreCluster>> {
+    let clusters = Api::namespaced(client, &backup.namespace().unwrap_or_default());
+    clusters.get_opt(&backup.spec.cluster_name).await
+}
+
+/// Replaces or stops the Job if it needs that. Returns its state afterwards.
+async fn maintain_job(
+    backup: &MetaStoreBackup,
+    job: BackupJob,
+    context: &JobContext,
+) -> kube::Result<BackupJob> {
+    let object = cluster_of(backup, context.client.clone()).await?;
+    let cluster = object.map(|object| cluster(&object, &context.member_image));
+    let desired = JobInputs::for_backup(cluster.as_ref(), backup);
+    let Some(change) = job.next_change(&desired, AfterFailure::Keep) else {
+        return Ok(job);
+    };
+    let namespace = backup.namespace().unwrap_or_default();
+    change_job(context.client.clone(), &namespace, &change).await?;
+    // The result of a deleted Job is not that of the present spec.
+    Ok(match change.action {
+        JobAction::Delete => BackupJob::default(),
+        _ => job,
+    })
+}
+
 /// Creates the Job. The inner error says why the backup has not started.
-async fn create_job(
+async fn start_job(
     backup: &MetaStoreBackup,
     original: Option<&BackupFile>,
     context: &JobContext,
 ) -> kube::Result<Result<BackupJob, String>> {
-    let namespace = backup.namespace().unwrap_or_default();
-    let clusters: Api<MetaStoreCluster> = Api::namespaced(context.client.clone(), &namespace);
-    let Some(object) = clusters.get_opt(&backup.spec.cluster_name).await? else {
+    let Some(object) = cluster_of(backup, context.client.clone()).await? else {
+        let name = &backup.spec.cluster_name;
+        return Ok(Err(format!(
+            "there is no MetaStoreCluster {name} in this namespace"
+        )));
+    };
+    let Some((job, cluster)) = job(backup, original, &object, context).await? else {
         return Ok(Err(pending_message(backup)));
     };
-    let Some(job) = job(backup, original, &object, context).await? else {
-        return Ok(Err(pending_message(backup)));
-    };
-    match apply(context.client.clone(), &job).await {
+    match create_job(context.client.clone(), &cluster, &job).await {
         Err(kube::Error::Api(status)) if is_rejected(&status) => Ok(Err(format!(
             "the Job could not be created: {}",
             status.message
@@ -157,24 +189,24 @@ async fn create_job(
     }
 }
 
-/// Returns the Job, if the cluster has reachable members, or the copy an original.
+/// Returns the Job and its cluster, if the cluster has reachable members, or the copy an original.
 async fn job(
     backup: &MetaStoreBackup,
     original: Option<&BackupFile>,
     object: &MetaStoreCluster,
     context: &JobContext,
-) -> kube::Result<Option<Value>> {
+) -> kube::Result<Option<(Value, ClusterObject)>> {
     let (reader, image) = (Reader::new(context.client.clone()), &context.member_image);
     if backup.spec.copy_of.is_some() {
         let cluster = cluster_for_jobs(&reader, object, image, context.assigns_ids).await?;
-        return Ok(original.map(|original| copy_job(&cluster, backup, original)));
+        return Ok(original.map(|original| (copy_job(&cluster, backup, original), cluster)));
     }
     let members = reachable_members(object);
     if members.is_empty() {
         return Ok(None);
     }
     let cluster = reachable_cluster(&reader, object, image).await?;
-    Ok(cluster.map(|cluster| save(&cluster, backup, &members)))
+    Ok(cluster.map(|cluster| (save(&cluster, backup, &members), cluster)))
 }
 
 /// Returns the condition message of a backup that has not started.
@@ -182,7 +214,7 @@ fn pending_message(backup: &MetaStoreBackup) -> String {
     let original = backup.spec.copy_of.as_ref();
     original.map_or_else(
         || NO_MEMBER_MESSAGE.to_owned(),
-        |name| format!("{name} is not complete, or its cluster does not exist"),
+        |name| format!("{name} is not complete, or does not exist"),
     )
 }
 
@@ -205,6 +237,8 @@ fn backup_status(
         status.size_bytes = Some(saved.size_bytes);
         status.sha256 = Some(saved.sha256);
         status.version = Some(saved.version);
+    }
+    if status.revision.is_some() || job.result == Some(Ok(())) {
         status.location = Some(location(&backup_destination(backup)));
     }
     status.completed_at = job.result.is_some().then(|| now.clone());

@@ -15,9 +15,10 @@ use metastore_plan::build::backup_jobs::{
 use metastore_plan::change_archive::{
     ChangeArchive, archive_condition, archive_ended_condition, succeeding_backup,
 };
+use metastore_plan::job::{AfterFailure, JobInputs};
 use serde_json::json;
 
-use crate::apply::{apply, ignore_not_found, precondition_uid};
+use crate::apply::{change_job, create_job, ignore_not_found, precondition_uid};
 use crate::observe::{Reader, cluster, created, job_state, reachable_cluster, reachable_members};
 use crate::rejection::is_rejected;
 
@@ -94,6 +95,12 @@ pub(crate) async fn reconcile_change_archive(
         }
         return Ok(Some(archive_ended_condition(reason)));
     }
+    if let (Some(state), Some(object)) = (&state, &object) {
+        let desired = JobInputs::for_cluster(&cluster(object, member_image));
+        if let Some(change) = state.next_change(&desired, AfterFailure::Keep) {
+            change_job(client.clone(), &namespace, &change).await?;
+        }
+    }
     let members = object.as_ref().map(reachable_members).unwrap_or_default();
     match (state, object) {
         (Some(state), Some(object)) if !members.is_empty() => {
@@ -105,7 +112,7 @@ pub(crate) async fn reconcile_change_archive(
                 return Ok(None);
             };
             let job = change_archive_job(&cluster, backup, &members, revision);
-            let pending_reason = match apply(client, &job).await {
+            let pending_reason = match create_job(client, &cluster, &job).await {
                 Err(kube::Error::Api(status)) if is_rejected(&status) => Some(status.message),
                 applied => applied.map(|()| None)?,
             };

@@ -1,6 +1,7 @@
 //! Observes a cluster: reads its objects and requests the state of its members. An unreachable member is a value, not
 //! an error.
 
+mod addresses;
 mod applied;
 mod assigned_ids;
 mod backup_schedules;
@@ -70,7 +71,7 @@ pub(crate) use cluster::default_cluster;
 pub(crate) use cluster::{cluster, created, ordinal, reachable_members, recorded_state};
 pub(crate) use conflicts::identity;
 pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
-pub(crate) use jobs::job_state;
+pub(crate) use jobs::{job_state, next_pod as next_job_pod};
 pub(crate) use maintenance::revision_status;
 pub(crate) use members::lag;
 pub(crate) use operator_user::{missing_secret, operator_user};
@@ -83,11 +84,13 @@ pub(crate) use token_key::TOKEN_KEY;
 pub(crate) use triggers::{Change, ClusterEvents, Urgency};
 pub(crate) use versions::ObjectVersions;
 
+use addresses::mark_copied;
 use assigned_ids::has_assigned_ids;
 use cluster::{incarnation, is_same_spec};
 use conflicts::{find_conflicts, had_conflicts};
-use members::{member_ordinals, query_members};
+use members::{cluster_id, member_ordinals, query_members};
 use operator_user::restored_operator_user;
+use pods::pod_states;
 use token_key::{TokenKeyState, token_key_state};
 use workload::Workload;
 
@@ -155,19 +158,21 @@ pub(crate) async fn observe(
     let responding = (&responses.members, &responses.statuses);
     let maintenance =
         maintenance::observe_maintenance(object, &cluster, responding, has_quorum).await;
-    let selected_backup = restore::selected_backup(reader, &cluster, &record, &tasks).await?;
+    let restore_jobs = restore::restore_jobs(reader, &cluster, &record, &tasks).await?;
     let task = tasks::active_task(&tasks).map(tasks::task_state);
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
     let (last_log_ids, min_available) = match has_quorum || !record.is_bootstrapped() {
         true => (BTreeMap::new(), 0),
         false => remaining_logs(reader, object, &cluster, ordinals).await?,
     };
+    let states = pod_states(&cluster, &pods, &terminating);
     let observed = ObservedCluster {
-        selected_backup,
+        selected_backup: restore::selected_backup(&cluster, &restore_jobs, &tasks),
+        restore_jobs,
         template: template_hash(&cluster),
         record,
         set: set.as_ref().map(stateful_set_state),
-        pods: pods::pod_states(&cluster, &pods, &terminating),
+        pods: mark_copied(states, &responses.foreign),
         claims: volumes::claim_states(&cluster, &claims),
         members: responses.named,
         last_log_ids,
@@ -191,9 +196,7 @@ pub(crate) async fn observe(
         observed,
         set,
         members: responses.members,
-        cluster_id: responses
-            .list
-            .and_then(|list| Some(list.header?.cluster_id)),
+        cluster_id: responses.list.and_then(cluster_id),
         statuses: responses.statuses,
         versions: versions(&pods),
         tasks,
@@ -268,7 +271,9 @@ async fn observe_objects(
         may_have_obsolete: !is_same_spec(object) || had_conflicts(object),
         ..ObservedObjects::default()
     };
-    if objects.may_have_obsolete || !observed.cluster.spec.extra_metadata.secrets.is_empty() {
+    // A cluster that was restored from a backup of its objects is new, and its Secrets have no owner.
+    let may_be_outdated = objects.may_have_obsolete || !observed.record.is_bootstrapped();
+    if may_be_outdated || !observed.cluster.spec.extra_metadata.secrets.is_empty() {
         objects.secret_metadata =
             extra_metadata::secret_metadata(reader, &observed.cluster).await?;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{ObjectMeta, PostParams};
+use kube::api::{DeleteParams, ObjectMeta, PostParams, Preconditions};
 use kube::runtime::controller::Action;
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
@@ -16,15 +16,17 @@ use metastore_crd::{
     MetaStoreCluster, ScheduleStatus,
 };
 use metastore_plan::backup::{
-    ScheduledBackup, backup_condition, expired, has_succeeded, is_needed_for_former_cluster,
-    schedule_condition, scheduled_name,
+    REMOVE_CONTAINER, ScheduledBackup, backup_condition, expired, has_succeeded,
+    is_needed_for_former_cluster, is_superseded, retry_time, schedule_condition, scheduled_name,
+    with_blocked_backup,
 };
 use metastore_plan::build::backup_jobs::{remove, remove_name};
 use metastore_plan::cron::next;
+use metastore_plan::job::{AfterFailure, JobInputs};
 use metastore_plan::readiness::Readiness;
 use metastore_plan::{ClusterObject, ConditionUpdate, Reason, change_archive, copies};
 
-use crate::apply::{apply, ignore_not_found, precondition_uid, write_status};
+use crate::apply::{change_job, create_job, ignore_not_found, write_status};
 use crate::arguments::Arguments;
 use crate::change_archive::{
     REPLACEMENT_LABEL, SCHEDULE_LABEL, backups_of_schedule, to_scheduled_backup,
@@ -38,6 +40,8 @@ use crate::runtime::{JobContext, drive_controller, namespaced_api, new_controlle
 const RESYNC_INTERVAL: u64 = 60;
 /// The same while the cluster does not exist. It may have been applied together with the schedule.
 const MISSING_CLUSTER_REQUEUE: u64 = 10;
+/// The same while backups are expired. The Jobs that delete their files trigger no pass.
+const DELETION_REQUEUE: u64 = 15;
 
 /// Runs the controller for schedules until the process shuts down.
 pub(crate) async fn run_controller(client: Client, arguments: &Arguments) {
@@ -70,14 +74,14 @@ async fn reconcile(
         return Ok(Action::await_change());
     }
     let (client, now) = (&context.client, Timestamp::now());
-    let namespace = schedule.namespace().unwrap_or_default();
-    let api = Api::namespaced(client.clone(), &namespace);
+    let api = Api::namespaced(client.clone(), &schedule.namespace().unwrap_or_default());
     let (backups, copies) = backups_of_schedule(client.clone(), &schedule).await?;
     let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     let copy_states: Vec<_> = copies.iter().map(to_scheduled_backup).collect();
 
     let mut status = schedule.status.clone().unwrap_or_default();
-    let mut condition = schedule_condition(&states, now.as_second());
+    let condition = schedule_condition(&states, now.as_second());
+    let mut condition = with_blocked_backup(condition, backups.iter().chain(&copies));
     let (mut pause, mut invalid, mut rejection) = (RESYNC_INTERVAL, None, None);
     match next(&schedule.spec.schedule, last(&schedule, now)) {
         Err(error) => {
@@ -87,13 +91,20 @@ async fn reconcile(
         }
         Ok(time) => {
             pause = requeue_interval(time - now.as_second());
-            if let Some((time, replacement)) = due_backup(&schedule, &states, time, now.as_second())
+            if let Some((time, replacement)) =
+                due_backup(&schedule, &backups, time, now.as_second())
             {
                 rejection = create_backup(&api, &new_backup(&schedule, time, replacement)).await?;
                 // A rejected backup remains due.
                 if rejection.is_none() {
-                    status.last_schedule_time = Some(Time(now));
+                    // The next backup must not get the name of this one.
+                    let time = Timestamp::from_second(time).map_or(now, |time| time.max(now));
+                    status.last_schedule_time = Some(Time(time));
                 }
+            }
+            if rejection.is_none() && !schedule.spec.suspended {
+                let all: Vec<_> = backups.iter().chain(&copies).collect();
+                rejection = delete_superseded(&api, &schedule, &all).await?;
             }
         }
     }
@@ -104,35 +115,67 @@ async fn reconcile(
     let mut expired = expired_backups(&backups, &states, &schedule.spec.retention);
     expired.retain(|backup| !copies::has_pending_copy(&copy_states, &backup.name_any()));
     if let Some(copy_spec) = &schedule.spec.copies {
-        let next = copies::next(&states, &copy_states).filter(|_| !schedule.spec.suspended);
-        let is_next =
-            |backup: &&MetaStoreBackup| next.is_some_and(|next| next.name == backup.name_any());
-        if let Some(original) = backups.iter().find(is_next) {
-            let rejected_copy = create_backup(&api, &new_copy(original, copy_spec)).await?;
-            rejection = rejection.or(rejected_copy);
-        }
-        expired.extend(self::expired_backups(
-            &copies,
-            &copy_states,
-            &copy_spec.retention,
-        ));
+        let rejected_copy = copy_next(&api, &schedule, &backups, &copy_states).await?;
+        rejection = rejection.or(rejected_copy);
+        let retention = &copy_spec.retention;
+        expired.extend(expired_backups(&copies, &copy_states, retention));
         let copy_condition = schedule_condition(&copy_states, now.as_second());
         if condition.status != Some(false) && copy_condition.status == Some(false) {
             condition = copy_condition;
         }
     }
+    expired.retain(|backup| !is_superseded(&schedule, backup));
+    if !expired.is_empty() {
+        pause = pause.min(DELETION_REQUEUE);
+    }
     let all_states: [&[ScheduledBackup]; 2] = [&states, &copy_states];
     let failed_deletion = delete_expired(&schedule, expired, all_states, &context).await?;
     condition = rejection.or(failed_deletion).unwrap_or(condition);
-    let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), &namespace);
-    let cluster = clusters.get_metadata_opt(&schedule.spec.cluster_name);
-    let has_cluster = cluster.await?.is_some();
+    let has_cluster = has_cluster(client.clone(), &schedule).await?;
     if !has_cluster {
         pause = pause.min(MISSING_CLUSTER_REQUEUE);
+        condition = with_missing_cluster(condition);
     }
     let readiness = Readiness::of_schedule(invalid.as_deref(), has_cluster);
     write_schedule_status(client, &schedule, status, &backups, (condition, readiness)).await?;
     Ok(Action::requeue(Duration::from_secs(pause)))
+}
+
+/// Creates the next copy of a backup, if one is due. Returns the condition if it was rejected.
+async fn copy_next(
+    api: &Api<MetaStoreBackup>,
+    schedule: &MetaStoreBackupSchedule,
+    backups: &[MetaStoreBackup],
+    copy_states: &[ScheduledBackup],
+) -> kube::Result<Option<ConditionUpdate>> {
+    let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
+    let next = copies::next(&states, copy_states).filter(|_| !schedule.spec.suspended);
+    let is_next =
+        |backup: &&MetaStoreBackup| next.is_some_and(|next| next.name == backup.name_any());
+    match backups
+        .iter()
+        .find(is_next)
+        .zip(schedule.spec.copies.as_ref())
+    {
+        Some((original, copy_spec)) => create_backup(api, &new_copy(original, copy_spec)).await,
+        None => Ok(None),
+    }
+}
+
+async fn has_cluster(client: Client, schedule: &MetaStoreBackupSchedule) -> kube::Result<bool> {
+    let namespace = schedule.namespace().unwrap_or_default();
+    let clusters: Api<MetaStoreCluster> = Api::namespaced(client, &namespace);
+    let cluster = clusters.get_metadata_opt(&schedule.spec.cluster_name);
+    Ok(cluster.await?.is_some())
+}
+
+/// Reports that the cluster is missing, unless the condition has a failure already.
+fn with_missing_cluster(condition: ConditionUpdate) -> ConditionUpdate {
+    if condition.status == Some(false) {
+        return condition;
+    }
+    let reason = Reason::ClusterMissing;
+    backup_condition(condition.status, reason, reason.sentence().into())
 }
 
 /// Returns the seconds until the next reconcile pass if the next backup is due in `remaining` seconds.
@@ -145,16 +188,20 @@ fn requeue_interval(remaining: i64) -> u64 {
 }
 
 /// Returns the scheduled time of a backup that is due now, and its [`ScheduledBackup::replacement`]. `next` is the next time of
-/// the cron expression. A backup is also due if the change archive needs one.
+/// the cron expression. A backup is also due if the last one is superseded, or if the change archive needs one.
 fn due_backup(
     schedule: &MetaStoreBackupSchedule,
-    backups: &[ScheduledBackup],
+    backups: &[MetaStoreBackup],
     next: i64,
     now: i64,
 ) -> Option<(i64, u32)> {
     if schedule.spec.suspended {
         return None;
     }
+    if let Some(time) = retry_time(schedule, backups, now) {
+        return Some((time, 0));
+    }
+    let backups: &[_] = &backups.iter().map(to_scheduled_backup).collect::<Vec<_>>();
     // One backup makes up for all missed times, after the previous one has finished.
     let is_due = next <= now && backups.iter().all(|backup| backup.succeeded.is_some());
     if is_due {
@@ -230,6 +277,36 @@ async fn create_backup(
     Ok(error.map(|error| backup_problem(format!("{name} could not be created: {error}"))))
 }
 
+/// Deletes those of the backups that the schedule's spec has superseded. Returns the problem, if there is one.
+async fn delete_superseded(
+    api: &Api<MetaStoreBackup>,
+    schedule: &MetaStoreBackupSchedule,
+    backups: &[&MetaStoreBackup],
+) -> kube::Result<Option<ConditionUpdate>> {
+    let mut problem = None;
+    for backup in backups {
+        if is_superseded(schedule, backup) {
+            problem = delete_object(api, backup).await?.or(problem);
+        }
+    }
+    Ok(problem)
+}
+
+/// Deletes the object of a backup unless it has changed: it may have written its file meanwhile. Returns the problem, if there is one.
+async fn delete_object(
+    api: &Api<MetaStoreBackup>,
+    backup: &MetaStoreBackup,
+) -> kube::Result<Option<ConditionUpdate>> {
+    let name = backup.name_any();
+    let unchanged = Preconditions {
+        uid: backup.uid(),
+        resource_version: backup.resource_version(),
+    };
+    let parameters = DeleteParams::default().preconditions(unchanged);
+    let error = rejection_message(ignore_not_found(api.delete(&name, &parameters).await))?;
+    Ok(error.map(|error| backup_problem(format!("{name} could not be deleted: {error}"))))
+}
+
 fn backup_problem(message: String) -> ConditionUpdate {
     backup_condition(Some(false), Reason::BackupFailed, message)
 }
@@ -302,20 +379,18 @@ async fn delete_backup(
         |error: String| backup_problem(format!("the file of {name} could not be deleted: {error}"));
     let reader = Reader::new(client.clone());
     let Some(job) = job_state(&reader, namespace, &remove_name(&uid)).await? else {
-        let created = apply(client.clone(), &remove(cluster, backup)).await;
+        let created = create_job(client.clone(), cluster, &remove(cluster, backup)).await;
         return Ok(rejection_message(created)?.map(file_problem));
     };
+    if let Some(change) = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Retry) {
+        change_job(client.clone(), namespace, &change).await?;
+    }
     match job.result {
-        None => Ok(None),
-        Some(Ok(())) => {
-            let backups: Api<MetaStoreBackup> = Api::namespaced(client.clone(), namespace);
-            let deleted = backups.delete(&name, &precondition_uid(&uid)).await;
-            let error = rejection_message(ignore_not_found(deleted))?;
-            Ok(error.map(|error| backup_problem(format!("{name} could not be deleted: {error}"))))
-        }
+        None => Ok(job.pending_reason.map(file_problem)),
+        Some(Ok(())) => delete_object(&Api::namespaced(client.clone(), namespace), backup).await,
         // The failed Job expires after a day, and the next one tries again.
         Some(Err(error)) => {
-            let container = job.container_results.get("remove");
+            let container = job.container_results.get(REMOVE_CONTAINER);
             let error = container.map_or(error, |container| container.message.clone());
             Ok(Some(file_problem(error)))
         }

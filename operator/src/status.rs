@@ -109,10 +109,11 @@ fn status(
             observed.restoration.as_ref(),
             now,
         ),
-        selected_backup: observed
-            .selected_backup
-            .clone()
-            .or_else(|| before.selected_backup.clone()),
+        // The source of the initial data may have been corrected.
+        selected_backup: observed.selected_backup.clone().or_else(|| {
+            let before = before.selected_backup.clone();
+            before.filter(|_| observed.restoration.is_none())
+        }),
         kept_claims: kept_claim_names(before, observed),
         // Until a new StatefulSet exists.
         let_go: before.let_go.clone().filter(|former| {
@@ -322,10 +323,12 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
         Step::Restore
         | Step::SwitchOver { .. }
         | Step::RecordRestoredVolume { .. }
+        | Step::PrepareDetach { .. }
         | Step::PrepareRestore { .. } => Some(0),
         // The pod that is created or deleted.
         Step::Scale { from, to } if from.abs_diff(*to) == 1 => Some(*from.min(to)),
         Step::NoOp
+        | Step::ChangeJob { .. }
         | Step::CreateStatefulSet { .. }
         | Step::RecordInitialVolumes { .. }
         | Step::Scale { .. }
@@ -335,6 +338,7 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
         | Step::ChangeIssuer { .. }
         | Step::Compact { .. }
         | Step::OrphanPods
+        | Step::DetachVolumes
         | Step::TryRestore { .. }
         | Step::RecordRestoredData { .. }
         | Step::StartOnRestoredData { .. } => None,

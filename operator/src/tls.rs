@@ -11,7 +11,7 @@ pub(crate) use ca::CertificateAuthority;
 #[cfg(test)]
 pub(crate) use issue::issue_ca;
 pub(crate) use issue::{PemKeyPair, Subject, common_name, issue_leaf, not_after};
-pub(crate) use leaf::{TLS_SECRET_TYPE, is_still_valid, new_certificate};
+pub(crate) use leaf::{NAMES_ANNOTATION, TLS_SECRET_TYPE, is_still_valid, new_certificate};
 #[cfg(test)]
 pub(crate) use probe::provider;
 pub(crate) use probe::{TlsProber, client_config, host_and_port};

@@ -25,12 +25,21 @@ spec:
     - jsonPath: .spec.suspended
       name: Suspended
       type: boolean
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].reason
+      name: Status
+      type: string
     - jsonPath: .status.lastSuccessfulTime
       name: Last success
       type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].message
+      name: Message
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -46,9 +55,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a schedule keeps its cluster; create another one
-                  rule: self == oldSelf
               continuous:
                 description: |-
                   Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
@@ -481,9 +487,9 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: Cron schedule in UTC, such as `0 */6 * * *`.
+                description: Cron schedule in UTC, such as `0 */6 * * *` or `@daily`.
                 maxLength: 64
-                minLength: 9
+                minLength: 1
                 type: string
               suspended:
                 default: false
@@ -559,6 +565,9 @@ spec:
         x-kubernetes-validations:
         - message: 'the name may have 52 characters: names of backups are made from it'
           rule: size(self.metadata.name) <= 52
+        - fieldPath: .spec.clusterName
+          message: a schedule keeps its cluster; create another one
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status) && has(self.status.conditions) && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')
     served: true
     storage: true
     subresources:
@@ -573,12 +582,21 @@ spec:
     - jsonPath: .spec.suspended
       name: Suspended
       type: boolean
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].reason
+      name: Status
+      type: string
     - jsonPath: .status.lastSuccessfulTime
       name: Last success
       type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=='BackupHealthy')].message
+      name: Message
+      type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
@@ -594,9 +612,6 @@ spec:
                 maxLength: 40
                 minLength: 1
                 type: string
-                x-kubernetes-validations:
-                - message: a schedule keeps its cluster; create another one
-                  rule: self == oldSelf
               continuous:
                 description: |-
                   Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
@@ -1029,9 +1044,9 @@ spec:
                     type: integer
                 type: object
               schedule:
-                description: Cron schedule in UTC, such as `0 */6 * * *`.
+                description: Cron schedule in UTC, such as `0 */6 * * *` or `@daily`.
                 maxLength: 64
-                minLength: 9
+                minLength: 1
                 type: string
               suspended:
                 default: false
@@ -1107,6 +1122,9 @@ spec:
         x-kubernetes-validations:
         - message: 'the name may have 52 characters: names of backups are made from it'
           rule: size(self.metadata.name) <= 52
+        - fieldPath: .spec.clusterName
+          message: a schedule keeps its cluster; create another one
+          rule: self.spec.clusterName == oldSelf.spec.clusterName || has(self.status) && has(self.status.conditions) && self.status.conditions.exists(condition, condition.reason == 'ClusterMissing')
     served: true
     storage: false
     subresources:

@@ -66,6 +66,18 @@ spec:
                     maxItems: 9
                     type: array
                 type: object
+              detachCopy:
+                description: 'Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and the data of its first member.'
+                properties:
+                  revisionBump:
+                    default: 1000000000
+                    description: |-
+                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
+                      revision and the history.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                type: object
               moveLeader:
                 description: Transfers leadership to another member.
                 properties:
@@ -361,8 +373,8 @@ spec:
             x-kubernetes-validations:
             - message: a task is done once; create another one
               rule: self == oldSelf
-            - message: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum
-              rule: '[has(self.defragment), has(self.compact), has(self.moveLeader), has(self.replaceMember), has(self.restore), has(self.recoverQuorum)].filter(named, named).size() == 1'
+            - message: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy
+              rule: '[has(self.defragment), has(self.compact), has(self.moveLeader), has(self.replaceMember), has(self.restore), has(self.recoverQuorum), has(self.detachCopy)].filter(named, named).size() == 1'
           status:
             default:
               observedGeneration: -1
@@ -516,6 +528,18 @@ spec:
                     maxItems: 9
                     type: array
                 type: object
+              detachCopy:
+                description: 'Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and the data of its first member.'
+                properties:
+                  revisionBump:
+                    default: 1000000000
+                    description: |-
+                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
+                      revision and the history.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                type: object
               moveLeader:
                 description: Transfers leadership to another member.
                 properties:
@@ -811,8 +835,8 @@ spec:
             x-kubernetes-validations:
             - message: a task is done once; create another one
               rule: self == oldSelf
-            - message: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum
-              rule: '[has(self.defragment), has(self.compact), has(self.moveLeader), has(self.replaceMember), has(self.restore), has(self.recoverQuorum)].filter(named, named).size() == 1'
+            - message: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy
+              rule: '[has(self.defragment), has(self.compact), has(self.moveLeader), has(self.replaceMember), has(self.restore), has(self.recoverQuorum), has(self.detachCopy)].filter(named, named).size() == 1'
           status:
             default:
               observedGeneration: -1

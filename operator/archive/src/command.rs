@@ -7,7 +7,7 @@ use clap::Parser as _;
 
 use crate::changes::{self, ChangeArchive};
 use crate::location::LocationArgs;
-use crate::{archive_changes, copy, find, migrate, prepare, restore, save, verify};
+use crate::{archive_changes, copy, detach, find, migrate, prepare, restore, save, verify};
 
 /// Creates, verifies, copies, restores and deletes backups of a cluster.
 #[derive(clap::Parser)]
@@ -43,6 +43,8 @@ enum ArchiveCommand {
     Migrate(migrate::MigrateArgs),
     /// Restore a backup next to the data of a cluster's first member; without a volume, only test it.
     Prepare(prepare::PrepareArgs),
+    /// Give the data of a stopped member a new identity, next to its present data.
+    Detach(detach::DetachArgs),
     /// Download a backup and its change archive.
     #[command(alias = "bring")]
     Download(copy::DownloadArgs),
@@ -76,6 +78,7 @@ pub async fn run() -> ExitCode {
         ArchiveCommand::Restore(args) => restore::restore_into_volume(args, scratch).await,
         ArchiveCommand::Migrate(args) => migrate::migrate(args).await,
         ArchiveCommand::Prepare(args) => prepare::prepare_restore(args, scratch).await,
+        ArchiveCommand::Detach(args) => detach::detach(args, scratch).await,
         ArchiveCommand::Download(args) => copy::download(args, scratch).await,
         ArchiveCommand::Upload(location) => copy::upload(location, scratch).await,
         ArchiveCommand::Remove(args) => remove(args).await,

@@ -8,11 +8,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
-use crate::compression::BackupOrigin;
-use crate::location::LocationArgs;
+use crate::location::{ListedBackup, LocationArgs};
 
 /// File in the scratch directory with the name of the backup.
 const RESULT_FILE: &str = "found";
+/// Allowed difference between the clocks of the storage and of the node that wrote a backup. S3 rejects requests beyond it.
+const MAX_CLOCK_SKEW_SECONDS: i64 = 15 * 60;
+/// Maximum length of the error of a skipped file: the note becomes part of an event.
+const MAX_ERROR_CHARS: usize = 300;
 
 /// Find the newest backup of a cluster in a directory.
 #[derive(clap::Args)]
@@ -23,17 +26,64 @@ pub(crate) struct FindArgs {
     /// Ignore backups that were taken after this time, in seconds since 1970.
     #[arg(long)]
     before: Option<i64>,
+    /// Report unreadable files that were skipped in a second line of the result.
+    #[arg(long, env = "METASTORE_REPORT_SKIPPED")]
+    report_skipped: bool,
     #[command(flatten)]
     location: LocationArgs,
 }
 
-/// Returns the name of the backup's file.
+/// Returns the name of the backup's file, and the note about skipped files if that is requested.
 pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<String> {
     let files = args.location.open()?.backups().await?;
-    let name = newest(files, &args.origin, args.before)
+    let (name, note) = select(&files, &args.origin, args.before)
         .with_context(|| format!("searching {}", args.location.place))?;
     fs::write(scratch.join(RESULT_FILE), &name)?;
-    Ok(name)
+    Ok(match note {
+        Some(note) if args.report_skipped => format!("{name}\n{note}"),
+        Some(note) => {
+            eprintln!("{note}");
+            name
+        }
+        None => name,
+    })
+}
+
+/// Returns the name of the newest backup of a cluster, and a note if unreadable files were skipped. A backup is written after it
+/// was taken, so only a file that was written before the selected backup was taken cannot be newer.
+fn select(
+    files: &[ListedBackup],
+    cluster: &str,
+    before: Option<i64>,
+) -> anyhow::Result<(String, Option<String>)> {
+    let unreadable = files
+        .iter()
+        .filter_map(|file| Some((file, file.origin.as_ref().err()?)));
+    let found = newest(files, cluster, before);
+    let Some((last, error)) = unreadable.clone().max_by_key(|(file, _)| file.modified) else {
+        return Ok((found?.1, None));
+    };
+    let (count, last_name) = (unreadable.count(), &last.name);
+    match found {
+        Ok((time, name)) if last.modified + MAX_CLOCK_SKEW_SECONDS < i64::from(time) => {
+            let error: String = error
+                .replace('\n', " ")
+                .chars()
+                .take(MAX_ERROR_CHARS)
+                .collect();
+            let note = format!(
+                "skipped older files that cannot be read ({count}), such as {last_name}: {error}"
+            );
+            Ok((name, Some(note)))
+        }
+        Ok((_, name)) => bail!(
+            "{last_name} may be the newest backup, but cannot be read: make it readable, or name the file {name} instead of \
+             `newest`: {error}"
+        ),
+        Err(_) => bail!(
+            "{last_name} may be the newest backup, but cannot be read, and no readable one matches: {error}"
+        ),
+    }
 }
 
 /// Returns the location of the backup that [`find()`] has found in a directory.
@@ -47,19 +97,19 @@ pub(crate) fn found_backup(
     Ok(file)
 }
 
-/// Returns the name of the newest file with this origin, from the names and origins of all files.
+/// Returns the time and the name of the newest readable file with this origin.
 fn newest(
-    files: Vec<(String, Option<BackupOrigin>)>,
+    files: &[ListedBackup],
     cluster: &str,
     before: Option<i64>,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<(u32, String)> {
     let count = files.len();
-    let unknown = files.iter().filter(|(_, origin)| origin.is_none()).count();
-    let backups = files
-        .into_iter()
-        .filter_map(|(name, origin)| origin.map(|origin| (origin, name)))
-        .filter(|(origin, _)| origin.cluster == cluster);
-    let mut backups: Vec<_> = backups.map(|(origin, name)| (origin.time, name)).collect();
+    let unknown = files.iter().filter(|file| file.origin == Ok(None)).count();
+    let backups = files.iter().filter_map(|file| {
+        let origin = file.origin.as_ref().ok()?.as_ref()?;
+        (origin.cluster == cluster).then(|| (origin.time, file.name.clone()))
+    });
+    let mut backups: Vec<_> = backups.collect();
     backups.sort_unstable();
     let Some((oldest, _)) = backups.first().cloned() else {
         bail!(
@@ -69,7 +119,7 @@ fn newest(
     };
     let is_in_time = |time: u32| before.is_none_or(|before| i64::from(time) <= before);
     match backups.into_iter().rfind(|(time, _)| is_in_time(*time)) {
-        Some((_, name)) => Ok(name),
+        Some(backup) => Ok(backup),
         None => bail!(
             "all backups of {cluster} are newer than the requested time: the oldest was taken {} seconds later",
             i64::from(oldest) - before.unwrap_or_default()
@@ -81,10 +131,51 @@ fn newest(
 mod tests {
     use super::*;
     use crate::bucket::BucketArgs;
+    use crate::compression::BackupOrigin;
 
-    fn backup(name: &str, cluster: &str, time: u32) -> (String, Option<BackupOrigin>) {
+    fn backup(name: &str, cluster: &str, time: u32) -> ListedBackup {
         let cluster = cluster.to_owned();
-        (name.to_owned(), Some(BackupOrigin { cluster, time }))
+        ListedBackup {
+            name: name.to_owned(),
+            modified: time.into(),
+            origin: Ok(Some(BackupOrigin { cluster, time })),
+        }
+    }
+
+    #[test]
+    fn an_unreadable_file_is_skipped_only_if_it_cannot_be_the_newest() {
+        let select_beside = |modified: i64, before: Option<i64>| {
+            let archived = ListedBackup {
+                name: "archived".into(),
+                modified,
+                origin: Err("403\nInvalidObjectState".into()),
+            };
+            let files = [
+                backup("monday", "shop/orders", 10_000),
+                archived,
+                backup("friday", "shop/orders", 50_000),
+            ];
+            select(&files, "shop/orders", before).map_err(|error| error.to_string())
+        };
+        let note =
+            "skipped older files that cannot be read (1), such as archived: 403 InvalidObjectState";
+        assert_eq!(
+            select_beside(20_000, None),
+            Ok(("friday".into(), Some(note.into())))
+        );
+        for (modified, before, advice) in [
+            (60_000, None, "name the file friday"),
+            // The clocks may differ.
+            (49_500, None, "name the file friday"),
+            (20_000, Some(30_000), "name the file monday"),
+            // It may be a later copy of a backup from before that time.
+            (40_000, Some(30_000), "name the file monday"),
+            (100, Some(5_000), "no readable one matches"),
+        ] {
+            let error = select_beside(modified, before).unwrap_err();
+            assert!(error.starts_with("archived may be the newest"), "{error}");
+            assert!(error.contains(advice), "{error}");
+        }
     }
 
     #[test]
@@ -95,11 +186,17 @@ mod tests {
                 backup("a", "shop/orders", 100),
                 backup("b", "shop/orders", 200),
                 backup("d", "shop/invoices", 400),
-                ("e".to_owned(), None),
+                ListedBackup {
+                    origin: Ok(None),
+                    ..backup("e", "", 500)
+                },
             ]
         };
-        let find_newest =
-            |cluster, before| newest(files(), cluster, before).map_err(|e| e.to_string());
+        let find_newest = |cluster, before| {
+            select(&files(), cluster, before)
+                .map(|(name, _)| name)
+                .map_err(|e| e.to_string())
+        };
         assert_eq!(find_newest("shop/orders", None).unwrap(), "c");
         assert_eq!(find_newest("shop/orders", Some(299)).unwrap(), "b");
         assert_eq!(find_newest("shop/orders", Some(100)).unwrap(), "a");
@@ -122,13 +219,14 @@ mod tests {
         let mut args = FindArgs {
             origin: "shop/orders".into(),
             before: None,
+            report_skipped: true,
             location: directory.clone(),
         };
         assert!(find(&args, scratch.path()).await.is_err());
         for (name, time) in [("monday.db.gz", 100), ("tuesday.db.gz", 200)] {
             let mut file = directory.clone();
             file.place += name;
-            let (_, origin) = backup(name, "shop/orders", time);
+            let origin = backup(name, "shop/orders", time).origin.unwrap();
             let location = file.open().unwrap();
             location.write(&state, origin.as_ref()).await.unwrap();
         }

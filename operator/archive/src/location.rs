@@ -48,6 +48,15 @@ pub(crate) struct BackupLocation {
     local: Option<PathBuf>,
 }
 
+/// The file of a backup in a directory.
+pub(crate) struct ListedBackup {
+    pub(crate) name: String,
+    /// Time when it was written according to the storage, in seconds since 1970.
+    pub(crate) modified: i64,
+    /// Its origin if it contains one, or why it cannot be read.
+    pub(crate) origin: Result<Option<BackupOrigin>, String>,
+}
+
 impl LocationArgs {
     /// Returns the location. A file need not exist there yet.
     pub(crate) fn open(&self) -> anyhow::Result<BackupLocation> {
@@ -228,8 +237,8 @@ impl BackupLocation {
         Ok(files.iter().filter_map(name).collect())
     }
 
-    /// Returns the names of the backups in this directory, with the origin of each if the file contains one.
-    pub(crate) async fn backups(&self) -> anyhow::Result<Vec<(String, Option<BackupOrigin>)>> {
+    /// Returns the backups in this directory, including those that cannot be read.
+    pub(crate) async fn backups(&self) -> anyhow::Result<Vec<ListedBackup>> {
         let listing = self.store.list_with_delimiter(Some(&self.path)).await;
         let listing = listing.with_context(|| format!("listing {}", self.path))?;
         let is_backup = |name: &str, size: u64| name.ends_with(BACKUP_SUFFIX) && size > 0;
@@ -240,15 +249,15 @@ impl BackupLocation {
         let origins = files.map(|(name, file)| async move {
             let start = 0..file.size.min(ORIGIN_BYTES);
             let start = self.store.get_range(&file.location, start).await;
-            let start = start.with_context(|| format!("reading {}", file.location))?;
-            anyhow::Ok((name, BackupOrigin::read(&start)))
+            let origin = start.map(|start| BackupOrigin::read(&start));
+            ListedBackup {
+                name,
+                modified: file.last_modified.timestamp(),
+                origin: origin.map_err(|error| error.to_string()),
+            }
         });
-        let mut origins = stream::iter(origins).buffer_unordered(MAX_CONCURRENT_READS);
-        let mut backups = Vec::new();
-        while let Some(backup) = origins.try_next().await? {
-            backups.push(backup);
-        }
-        Ok(backups)
+        let backups = stream::iter(origins).buffer_unordered(MAX_CONCURRENT_READS);
+        Ok(backups.collect().await)
     }
 
     /// Deletes a local directory, with files that an interrupted run has left. Buckets have no directories.

@@ -71,6 +71,12 @@ pub(crate) async fn restore(file: &Path, data: &Path, flags: &[String]) -> anyho
     run("restore", &arguments).await.map(drop)
 }
 
+/// Writes the data of a stopped member to a snapshot file.
+pub(crate) async fn save(data: &Path, file: &Path) -> anyhow::Result<()> {
+    let arguments = [file.as_os_str(), OsStr::new("--data-dir"), data.as_os_str()];
+    run("save", &arguments).await.map(drop)
+}
+
 async fn run(verb: &str, arguments: &[&OsStr]) -> anyhow::Result<Vec<u8>> {
     let mut command = Command::new(PROGRAM);
     command.args(["snapshot", verb]).args(arguments);

@@ -19,7 +19,7 @@ pub(crate) struct MigrateArgs {
     /// The volume.
     #[arg(long)]
     volume: PathBuf,
-    /// UID of the new cluster.
+    /// UID of the new cluster, optionally followed by a slash and an ID of the source.
     #[arg(long)]
     cluster: String,
     /// Directory with `ca.crt`, and with `tls.crt` and `tls.key` if the source requires a client certificate.

@@ -33,17 +33,28 @@ pub(crate) struct PrepareArgs {
 
 /// Restores the backup. Returns the volume's ID, if there is a volume.
 pub(crate) async fn prepare_restore(args: &PrepareArgs, scratch: &Path) -> anyhow::Result<String> {
-    let name = format!("{RESTORED_DIR_PREFIX}{}", args.incarnation);
     let directory = args.volume.as_deref().unwrap_or(scratch);
-    let data = directory.join(&name);
-    if !data.join(IDENTITY).try_exists()? {
-        remove_abandoned(directory, &name).context("deleting the result of an earlier restore")?;
+    if let Some(data) = pending_directory(directory, args.incarnation)? {
         args.backup.restore(&data, scratch).await?;
     }
     match &args.volume {
         Some(volume) => restore::volume_id(volume),
         None => Ok("the backup can be restored".into()),
     }
+}
+
+/// Returns the directory for the data with this number, after making room for them; `None` if they are complete already.
+pub(crate) fn pending_directory(
+    volume: &Path,
+    incarnation: i64,
+) -> anyhow::Result<Option<PathBuf>> {
+    let name = format!("{RESTORED_DIR_PREFIX}{incarnation}");
+    let data = volume.join(&name);
+    if data.join(IDENTITY).try_exists()? {
+        return Ok(None);
+    }
+    remove_abandoned(volume, &name).context("deleting the result of an earlier restore")?;
+    Ok(Some(data))
 }
 
 /// Deletes the results of abandoned restores, which are no longer needed.

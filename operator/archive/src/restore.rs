@@ -17,7 +17,7 @@ pub(crate) const DATA_DIR: &str = "data";
 const IDENTITY_FILE: &str = "data/member/IDENTITY";
 /// File with the volume's own ID, which `metastore-volume` has written.
 const VOLUME_ID_FILE: &str = "VOLUME";
-/// File with the UID of the cluster for which the volume is being filled.
+/// File with the cluster for which the volume is being filled, and with the source: the argument `--cluster`.
 const RESTORED_MARKER: &str = "RESTORED";
 
 /// Restore a backup into the volume of a new cluster's first member.
@@ -26,7 +26,7 @@ pub(crate) struct RestoreArgs {
     /// The volume.
     #[arg(long)]
     volume: PathBuf,
-    /// UID of the new cluster.
+    /// UID of the new cluster, optionally followed by a slash and an ID of the source.
     #[arg(long)]
     cluster: String,
     #[command(flatten)]
@@ -63,8 +63,15 @@ pub(crate) fn is_restored(volume: &Path, cluster: &str) -> anyhow::Result<bool> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         marker => marker?,
     };
+    // Earlier operators name no source.
+    let uid = cluster.split('/').next().unwrap_or_default();
     ensure!(
-        marker == cluster,
+        marker == cluster || !marker.starts_with(&format!("{uid}/")),
+        "the volume contains the complete data of the source that `bootstrap` named before. To continue with them, name that source \
+         again. If they are not needed, delete the volume's claim and this Job"
+    );
+    ensure!(
+        marker == cluster || marker == uid,
         "the volume contains data of another cluster, perhaps a deleted one with the same name. To continue with them, delete the new \
          cluster, and create it without `bootstrap`. If they are not needed, delete the volume's claim"
     );
@@ -95,6 +102,11 @@ mod tests {
         fs::write(volume.join(IDENTITY_FILE), "{}").unwrap();
         assert!(is_restored(volume, "new").unwrap());
         assert!(is_restored(volume, "other").is_err());
+        assert!(is_restored(volume, "new/monday").unwrap());
+        write_marker(volume, "new/monday").unwrap();
+        assert!(is_restored(volume, "new/monday").unwrap());
+        let error = is_restored(volume, "new/friday").unwrap_err().to_string();
+        assert!(error.contains("named before"), "{error}");
         fs::remove_file(volume.join(RESTORED_MARKER)).unwrap();
         assert!(is_restored(volume, "new").is_err());
     }

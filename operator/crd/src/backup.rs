@@ -26,6 +26,7 @@ use crate::Destination;
         type_ = "string",
         json_path = ".status.conditions[?(@.type=='Succeeded')].status"
     ),
+    printcolumn(name = "Status", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
     printcolumn(name = "Revision", type_ = "integer", json_path = ".status.revision"),
     printcolumn(
         name = "Bytes",
@@ -43,10 +44,12 @@ use crate::Destination;
         name = "Age",
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
-    )
+    ),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].message"),
+    validation = Rule::new("self.spec == oldSelf.spec || !has(self.status) || !has(self.status.location)")
+        .message("the spec of a backup cannot be changed after its file is written; create another one"),
 )]
 #[x_kube(
-    validation = Rule::new("self == oldSelf").message("a backup is taken once; create another one"),
     validation = Rule::new("!has(self.copyOf) || !has(self.continuous)")
         .message("a copy has the changes that are stored behind its original by then, and no later ones"),
 )]

@@ -48,6 +48,8 @@ use crate::{
     validation = Rule::new(format!("{IS_TLS_PENDING} || {ISSUER_RULE}"))
         .message("the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one"),
     validation = Rule::new(BOOTSTRAP_RULE).message("bootstrap can be removed as soon as status.clusterId exists"),
+    validation = Rule::new(BOOTSTRAP_CHANGE_RULE)
+        .message("bootstrap belongs to the beginning of a cluster; restore a backup into a new one"),
 )]
 #[x_kube(
     validation = Rule::new("has(oldSelf.bootstrap) || !has(self.bootstrap)")
@@ -101,13 +103,12 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub auth: Auth,
 
-    /// Initial data of a new cluster; none if absent. It can be removed as soon as `status.clusterId` exists.
+    /// Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+    /// `status.clusterId` exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(
         validation = Rule::new("has(self.restore) != has(self.migrate)")
             .message("name one thing to begin with: restore or migrate"),
-        validation = Rule::new("self == oldSelf")
-            .message("bootstrap belongs to the beginning of a cluster; restore a backup into a new one"),
     )]
     pub bootstrap: Option<Bootstrap>,
 
@@ -123,7 +124,8 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub scheduling: Scheduling,
 
-    /// CPU and memory of each member. The pods of Jobs for backups have the same memory limit, but at least 512Mi.
+    /// CPU and memory of each member. Jobs have the same limits (at least 512Mi of memory); if the
+    /// namespace requires it, exactly these resources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
@@ -197,6 +199,11 @@ const ISSUER_RULE: &str = "!oldSelf.spec.tls.enabled || has(self.status) && has(
 /// created again from using its retained volumes.
 const BOOTSTRAP_RULE: &str = "has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) \
     || has(self.status) && has(self.status.clusterId)";
+
+/// A wrong source can be corrected until the operator has recorded the volume with the initial data.
+const BOOTSTRAP_CHANGE_RULE: &str = "!has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) \
+    || self.spec.bootstrap == oldSelf.spec.bootstrap \
+    || !has(self.status) || !has(self.status.clusterId) && !has(self.status.volumes)";
 
 /// Prefixes of flags that follow from other fields. Two more are reserved because the operator changes the membership:
 /// one makes members reject a removal that was decided on an outdated state and would cost the quorum, the other allows
@@ -366,7 +373,7 @@ pub struct Migrate {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Defragment {
-    /// Cron schedule in UTC, such as `0 3 * * *`; none if absent. A time that was missed by more than an hour is
+    /// Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
     /// skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]

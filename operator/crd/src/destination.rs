@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Location where a backup is written.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[x_kube(
     validation = Rule::new("[has(self.s3), has(self.gcs), has(self.azure), has(self.claim)].filter(named, named).size() == 1")
         .message("name one place: s3, gcs, azure or claim"),
@@ -245,6 +245,6 @@ pub struct ClaimDirectory {
     pub path: String,
 }
 
-fn default_revision_bump() -> i64 {
+pub(crate) fn default_revision_bump() -> i64 {
     1_000_000_000
 }

@@ -65,8 +65,8 @@ pub use status::{
     VolumeStatus,
 };
 pub use task::{
-    Compact, DefragmentMembers, MetaStoreTask, MetaStoreTaskSpec, MoveLeader, RecoverQuorum,
-    RecoveryStatus, ReplaceMember, RestoreInPlace, TaskRecord, TaskStatus,
+    Compact, DefragmentMembers, DetachCopy, MetaStoreTask, MetaStoreTaskSpec, MoveLeader,
+    RecoverQuorum, RecoveryStatus, ReplaceMember, RestoreInPlace, TaskRecord, TaskStatus,
 };
 
 /// The group of all kinds. The derive macros accept only literals; a test compares them with this constant.

@@ -23,6 +23,8 @@ use crate::{ContinuousArchiving, Destination};
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterName"),
     printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule"),
     printcolumn(name = "Suspended", type_ = "boolean", json_path = ".spec.suspended"),
+    printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
+    printcolumn(name = "Status", type_ = "string", json_path = ".status.conditions[?(@.type=='BackupHealthy')].reason"),
     printcolumn(
         name = "Last success",
         type_ = "date",
@@ -33,17 +35,18 @@ use crate::{ContinuousArchiving, Destination};
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
     ),
+    printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='BackupHealthy')].message"),
     validation = Rule::new("size(self.metadata.name) <= 52")
         .message("the name may have 52 characters: names of backups are made from it"),
+    validation = crate::name_rules::cluster_name_rule().message("a schedule keeps its cluster; create another one"),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MetaStoreBackupScheduleSpec {
     /// The cluster, in the same namespace.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("a schedule keeps its cluster; create another one"))]
     pub cluster_name: String,
-    /// Cron schedule in UTC, such as `0 */6 * * *`.
-    #[schemars(length(min = 9, max = 64))]
+    /// Cron schedule in UTC, such as `0 */6 * * *` or `@daily`.
+    #[schemars(length(min = 1, max = 64))]
     pub schedule: String,
     /// Location where backups are written.
     pub destination: Destination,

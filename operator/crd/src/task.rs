@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::BackupSource;
+use crate::destination::default_revision_bump;
 
 /// A one-time operation on a cluster. The spec contains exactly one.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -40,8 +41,8 @@ use crate::BackupSource;
 #[x_kube(
     validation = Rule::new("self == oldSelf").message("a task is done once; create another one"),
     validation = Rule::new("[has(self.defragment), has(self.compact), has(self.moveLeader), has(self.replaceMember), \
-        has(self.restore), has(self.recoverQuorum)].filter(named, named).size() == 1")
-        .message("name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum"),
+        has(self.restore), has(self.recoverQuorum), has(self.detachCopy)].filter(named, named).size() == 1")
+        .message("name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MetaStoreTaskSpec {
@@ -67,6 +68,9 @@ pub struct MetaStoreTaskSpec {
     /// received are lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recover_quorum: Option<RecoverQuorum>,
+    /// Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and the data of its first member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detach_copy: Option<DetachCopy>,
     /// Seconds after which the finished task is deleted.
     #[serde(default = "default_ttl_seconds")]
     #[schemars(range(min = 0))]
@@ -138,6 +142,17 @@ pub struct RecoverQuorum {
     /// UID of the cluster, so that no other cluster is recovered by mistake.
     #[schemars(length(min = 1, max = 64))]
     pub confirm: String,
+}
+
+/// How a copy of another cluster becomes independent.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct DetachCopy {
+    /// Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
+    /// revision and the history.
+    #[serde(default = "default_revision_bump")]
+    #[schemars(range(min = 0))]
+    pub revision_bump: i64,
 }
 
 /// Result of a task.

@@ -116,6 +116,7 @@ fn specs() -> [(Value, Read); 6] {
         "clusterName": "orders",
         "replaceMember": { "ordinal": 1 },
         "restore": { "source": destinations, "confirm": "6f1c" },
+        "detachCopy": {},
         "recoverQuorum": { "survivor": 1, "confirm": "6f1c" },
     });
     let user = json!({ "clusterName": "orders", "passwordSecret": { "name": "ann" } });

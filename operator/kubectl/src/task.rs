@@ -61,6 +61,11 @@ pub(crate) enum TaskCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Make a cluster on copied volumes independent of the original: it gets new IDs and keys, and keeps the copied data.
+    DetachCopy {
+        #[command(flatten)]
+        cluster_args: ClusterArgs,
+    },
     /// Replace all data with a backup.
     Restore {
         #[command(flatten)]
@@ -114,6 +119,7 @@ impl TaskCommand {
             | Self::MoveLeader { cluster_args, .. }
             | Self::Replace { cluster_args, .. }
             | Self::Recover { cluster_args, .. }
+            | Self::DetachCopy { cluster_args }
             | Self::Restore { cluster_args, .. } => cluster_args,
         }
     }
@@ -139,6 +145,7 @@ impl TaskCommand {
                 let survivor = ordinal(cluster, survivor)?;
                 json!({ "recoverQuorum": { "survivor": survivor, "dryRun": !yes, "confirm": uid } })
             }
+            Self::DetachCopy { .. } => json!({ "detachCopy": {} }),
             Self::Restore {
                 backup,
                 bucket,
@@ -292,6 +299,12 @@ mod tests {
             "replace orders 1 --fenced",
             expect![[
                 r#"{"clusterName":"orders","replaceMember":{"fenced":true,"ordinal":1},"ttlSecondsAfterFinished":604800}"#
+            ]],
+        );
+        check(
+            "detach-copy orders",
+            expect![[
+                r#"{"clusterName":"orders","detachCopy":{"revisionBump":1000000000},"ttlSecondsAfterFinished":604800}"#
             ]],
         );
         check(

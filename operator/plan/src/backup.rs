@@ -2,20 +2,25 @@
 
 mod managed;
 mod search;
+mod superseded;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
-use metastore_crd::{BackupRetention, BackupStatus, ConditionType, Destination, RecoveryTarget};
+use metastore_crd::{
+    BackupRetention, BackupStatus, ConditionType, Destination, MetaStoreBackup, RecoveryTarget,
+};
 use serde::Deserialize;
 
 use crate::change_archive::ChangeArchive;
 use crate::{ConditionUpdate, Reason};
 
+pub use crate::job::{BackupJob, ContainerResult};
 pub use managed::{is_needed_for_former_cluster, is_recreated, scheduled_name};
 pub use search::{BackupSearch, backup_origin};
+pub use superseded::{is_superseded, retry_time};
 
 /// Name of the container that creates a backup.
 pub const SAVE_CONTAINER: &str = "save";
@@ -25,11 +30,13 @@ pub const VERIFY_CONTAINER: &str = "verify";
 pub const FETCH_CONTAINER: &str = "bring";
 /// Name of the container that finds the newest backup of a cluster before it is restored.
 pub const FIND_CONTAINER: &str = "find";
+/// Name of the container that restores a backup, or migrates the data of another cluster.
+pub const RESTORE_CONTAINER: &str = "restore";
+/// Name of the container that deletes a backup's file.
+pub const REMOVE_CONTAINER: &str = "remove";
 
 /// Suffix of a backup's file, which is compressed.
 pub const COMPRESSED_SUFFIX: &str = ".db.gz";
-/// Suffix of files that older operators wrote without compression.
-pub const UNCOMPRESSED_SUFFIX: &str = ".db";
 /// Suffix of the name of a copy.
 pub(crate) const COPY_SUFFIX: &str = "-copy";
 
@@ -48,28 +55,6 @@ pub struct BackupFile {
     pub sha256: Option<String>,
     /// Recovery target in the change archive, if that is to be used.
     pub until: Option<RecoveryTarget>,
-}
-
-/// State of a Job that works with backups.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BackupJob {
-    /// Its result, if it has finished: an error has the cause.
-    pub result: Option<Result<(), String>>,
-    /// Results of its terminated containers by name, from the newest pod that has one.
-    pub container_results: BTreeMap<String, ContainerResult>,
-    /// Whether a pod is ready, for a Job that runs continuously.
-    pub ready: bool,
-    /// What prevents it from starting, if known.
-    pub pending_reason: Option<String>,
-}
-
-/// Result of a terminated container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ContainerResult {
-    /// Whether it succeeded.
-    pub succeeded: bool,
-    /// Its termination message.
-    pub message: String,
 }
 
 /// Result of [`SAVE_CONTAINER`], which it reports as JSON.
@@ -102,6 +87,13 @@ impl BackupJob {
         serde_json::from_str(&result.message).ok()
     }
 
+    /// Returns the name of the file that [`FIND_CONTAINER`] has found, and its note about skipped files.
+    pub fn found_backup(&self) -> Option<(&str, Option<&str>)> {
+        let result = self.container_results.get(FIND_CONTAINER);
+        let mut lines = result.filter(|result| result.succeeded)?.message.lines();
+        Some((lines.next()?, lines.next()))
+    }
+
     /// Returns why the restored file could not be compared, if that is so.
     fn unverifiable_reason(&self) -> Option<String> {
         let result = self
@@ -113,11 +105,13 @@ impl BackupJob {
     }
 }
 
-/// Returns the file of the backup with this name and UID in the requested directory. The name is unique. `suffix` is
-/// [`COMPRESSED_SUFFIX`] or [`UNCOMPRESSED_SUFFIX`].
-pub fn backup_file(name: &str, uid: &str, directory: &Destination, suffix: &str) -> Destination {
+/// Returns the file of the backup with this name and UID in the requested directory. The name is unique.
+pub fn backup_file(name: &str, uid: &str, directory: &Destination) -> Destination {
     let uid_prefix = uid.get(..8).unwrap_or(uid);
-    file_in(directory, &format!("{name}-{uid_prefix}{suffix}"))
+    file_in(
+        directory,
+        &format!("{name}-{uid_prefix}{COMPRESSED_SUFFIX}"),
+    )
 }
 
 /// Returns the location of a file in a directory.
@@ -205,15 +199,14 @@ fn container_condition(
         | (None, Some(Ok(()))) => (Some(true), Reason::AsWanted, success_message.to_owned()),
         (Some(result), Some(_)) => (Some(false), Reason::BackupFailed, result.message.clone()),
         (None, Some(Err(error))) => (Some(false), Reason::BackupFailed, error.clone()),
-        (Some(result), None) => {
-            let message = format!("retrying after an error: {}", result.message);
-            (None, Reason::BackingUp, message)
-        }
-        (None, None) => {
-            let default_message = || Reason::BackingUp.sentence().to_owned();
-            let message = job.pending_reason.clone().unwrap_or_else(default_message);
-            (None, Reason::BackingUp, message)
-        }
+        (result, None) => match (&job.pending_reason, result) {
+            (Some(message), _) => (None, Reason::JobBlocked, message.clone()),
+            (None, Some(result)) => {
+                let message = format!("retrying after an error: {}", result.message);
+                (None, Reason::BackingUp, message)
+            }
+            (None, None) => (None, Reason::BackingUp, Reason::BackingUp.sentence().into()),
+        },
     };
     ConditionUpdate {
         condition,
@@ -227,6 +220,34 @@ fn container_condition(
 pub fn has_succeeded(status: Option<&BackupStatus>) -> Option<bool> {
     let status = status.filter(|status| status.completed_at.is_some())?;
     Some(file_conditions(status).all(|condition| condition.status != "False"))
+}
+
+/// Returns the status from which a backup continues. One that has failed without a file starts again when its spec is corrected.
+pub fn status_for_spec(backup: &MetaStoreBackup) -> BackupStatus {
+    let generation = backup.metadata.generation;
+    let is_outdated = |status: &BackupStatus| {
+        let observed = status.observed_generation.or(Some(1));
+        observed < generation && status.location.is_none() && !is_restorable(Some(status))
+    };
+    let status = backup.status.clone();
+    status
+        .filter(|status| !is_outdated(status))
+        .unwrap_or_default()
+}
+
+/// Returns whether a backup can be restored: its file is written, and was not found corrupt. Its verification may still run.
+pub fn is_restorable(status: Option<&BackupStatus>) -> bool {
+    status.is_some_and(|status| {
+        ConditionType::Succeeded.is_true_in(&status.conditions) == Some(true)
+            && file_conditions(status).all(|condition| condition.status != "False")
+    })
+}
+
+/// Returns why the Job of a backup cannot start, according to the backup's status.
+pub fn blocked_message(status: &BackupStatus) -> Option<&str> {
+    let mut conditions = file_conditions(status);
+    let blocked = conditions.find(|condition| condition.reason == Reason::JobBlocked.name())?;
+    Some(&blocked.message)
 }
 
 /// Returns the conditions about the file of a backup: `Succeeded` and `Verified`.
@@ -408,6 +429,23 @@ pub fn schedule_condition(backups: &[ScheduledBackup], now: i64) -> ConditionUpd
         }
     };
     backup_condition(status, reason, message)
+}
+
+/// Returns the condition of a schedule with the cause for which one of its `backups` cannot start. Its status changes only when
+/// that backup is stalled: the cause may be a node that is being added.
+pub fn with_blocked_backup<'a>(
+    condition: ConditionUpdate,
+    backups: impl IntoIterator<Item = &'a MetaStoreBackup>,
+) -> ConditionUpdate {
+    let blocked = backups.into_iter().find_map(|backup| {
+        let name = backup.metadata.name.as_deref()?;
+        let message = blocked_message(backup.status.as_ref()?)?;
+        Some(format!("{name} waits: {message}"))
+    });
+    match blocked.filter(|_| condition.reason != Reason::BackupStalled) {
+        Some(message) => backup_condition(condition.status, Reason::JobBlocked, message),
+        None => condition,
+    }
 }
 
 /// Returns the condition for a stalled backup. Each may take twice as long as the slowest one before.

@@ -34,18 +34,20 @@ pub use certificate::{
     client_secret_source, secrets, trust_secret,
 };
 pub use claim_annotations::{
-    KEPT_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION, claim_annotation_patches,
+    HOST_ANNOTATION, KEPT_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION,
+    claim_annotation_patches, own_host_patch,
 };
 pub(crate) use extra_metadata::metadata_patch;
 pub use extra_metadata::{EXTRA_METADATA_ANNOTATION, add_extra_metadata, recorded_metadata};
 pub use isolation::{isolation_pod, isolation_pod_name};
 pub use monitoring::monitoring_objects;
+pub(crate) use ownership::owner_patch;
 pub use ownership::{expected_objects, is_owned_by, is_same_object, ownership_conflict};
 pub use password_port::PASSWORD_PORT_LABEL;
 pub use pod::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INCARNATION_ANNOTATION,
     INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, MEMBER_CONTAINER, TEMPLATE_ANNOTATION,
-    VERSION_LABEL, ZONE_LABEL, initial_cluster,
+    VERSION_LABEL, VOLUME_CONTAINER, ZONE_LABEL, initial_cluster,
 };
 pub use pod_patch::patch_error;
 pub use security_context::USER_ID;
@@ -261,6 +263,11 @@ fn peer_domain(cluster: &ClusterObject) -> String {
         &cluster.spec.cluster_domain,
     );
     format!("{service}.{namespace}.svc.{domain}")
+}
+
+/// Returns the DNS name of the member with this ordinal.
+pub fn member_host(cluster: &ClusterObject, ordinal: Ordinal) -> String {
+    format!("{}.{}", cluster.name_of(ordinal), peer_domain(cluster))
 }
 
 fn url(cluster: &ClusterObject, name: &str, is_secure: bool, port: u16) -> String {

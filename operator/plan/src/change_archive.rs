@@ -96,13 +96,18 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
             let message = "changes since the backup are archived continuously";
             (Some(true), Reason::AsWanted, message.into())
         }
-        None => {
-            let cause =
-                last_message.map(|last_message| format!("retrying after an error: {last_message}"));
-            let cause = cause.or_else(|| job.pending_reason.clone());
-            let message = "not all changes are archived yet".to_owned();
-            (None, Reason::BackingUp, cause.unwrap_or(message))
-        }
+        None => match (job.pending_reason.clone(), last_message) {
+            (Some(message), _) => (None, Reason::JobBlocked, message),
+            (None, Some(error)) => {
+                let message = format!("retrying after an error: {error}");
+                (None, Reason::BackingUp, message)
+            }
+            (None, None) => (
+                None,
+                Reason::BackingUp,
+                "not all changes are archived yet".into(),
+            ),
+        },
     };
     continuous_condition(status, reason, message)
 }

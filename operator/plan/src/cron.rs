@@ -1,11 +1,24 @@
-//! Cron schedules, in UTC.
+//! Cron schedules in UTC, with the syntax of a CronJob.
 
 use cronexpr::{FallbackTimezoneOption, MakeTimestamp, ParseOptions};
+use k8s_openapi::jiff::SignedDuration;
 
 /// Seconds after which a missed time is skipped: a job for the night should not start in the morning.
 const STARTING_DEADLINE_SECONDS: i64 = 3600;
 /// Expected maximum duration of a scheduled job, in seconds.
 const RUN_ALLOWANCE_SECONDS: i64 = 3600;
+/// Shortest interval of `@every`, in seconds: backups are named after their minute.
+const MIN_INTERVAL_SECONDS: i64 = 60;
+/// The descriptors that stand for an expression.
+const DESCRIPTORS: [(&str, &str); 7] = [
+    ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+];
 
 /// Returns whether a scheduled time has passed since `last`, but not long ago. Times are seconds since 1970. An invalid
 /// schedule is never due ([`schedule_error`]).
@@ -20,7 +33,11 @@ pub fn is_due(schedule: &str, last: Option<i64>, now: i64) -> bool {
 ///
 /// The schedule is invalid, or names a day that does not exist.
 pub fn next(schedule: &str, after: i64) -> Result<i64, String> {
-    next_time(schedule, after).map_err(|error| {
+    let schedule = schedule.trim();
+    if let Some(interval) = schedule.strip_prefix("@every ") {
+        return next_multiple(interval.trim(), after);
+    }
+    next_time(&expression(schedule)?, after).map_err(|error| {
         // The library's message includes an arrow that points into the schedule, which only helps in a terminal.
         let message = error.to_string();
         let reason = message.lines().last().unwrap_or_default();
@@ -39,6 +56,33 @@ pub fn deadline(schedule: &str, last: i64) -> Option<i64> {
 /// Returns why a schedule is invalid, if it is.
 pub fn schedule_error(schedule: &str) -> Option<String> {
     next(schedule, 0).err()
+}
+
+/// Intervals are counted from 1970, so that the times do not depend on when a job ran.
+fn next_multiple(interval: &str, after: i64) -> Result<i64, String> {
+    let duration = interval.parse::<SignedDuration>().ok();
+    let seconds = duration.map(|duration| duration.as_secs());
+    let seconds = seconds.filter(|seconds| *seconds >= MIN_INTERVAL_SECONDS);
+    let seconds = seconds.filter(|seconds| i32::try_from(*seconds).is_ok());
+    let seconds = seconds.ok_or("@every needs a duration of a minute or more, such as 1h30m")?;
+    Ok(after - after.rem_euclid(seconds) + seconds)
+}
+
+/// Returns a schedule as the library expects it: without a descriptor, with names in upper case, and with `*` for `?`.
+fn expression(schedule: &str) -> Result<String, String> {
+    if schedule.starts_with('@') {
+        let known = DESCRIPTORS.iter().find(|(name, _)| *name == schedule);
+        let names = DESCRIPTORS.map(|(name, _)| name).join(", ");
+        let expression = known.map(|(_, expression)| (*expression).to_owned());
+        return expression
+            .ok_or_else(|| format!("the descriptors are {names} and @every <duration>"));
+    }
+    let mut fields: Vec<_> = schedule.split_whitespace().map(str::to_owned).collect();
+    // A time zone may follow.
+    for field in fields.iter_mut().take(5) {
+        *field = field.to_ascii_uppercase().replace('?', "*");
+    }
+    Ok(fields.join(" "))
 }
 
 fn next_time(schedule: &str, after: i64) -> Result<i64, cronexpr::Error> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metastore_crd::{MetaStoreClusterSpec, Metadata, RolloutStatus, TaskRecord};
 
 use crate::backup::BackupFile;
+use crate::job::BackupJob;
 use crate::migration::MigrationPod;
 use crate::{
     IssuerChange, MaintenanceState, ObjectConflict, PeerScheme, PodProblem, Task, TlsRollout,
@@ -39,8 +40,10 @@ pub struct ObservedCluster {
     pub isolation_pod: Option<IsolationPod>,
     /// Progress of restoring or migrating the initial data; `None` if the cluster has none, or is bootstrapped already.
     pub restoration: Option<RestoreProgress>,
-    /// Progress of an in-place restore; `None` unless a task has started one.
+    /// Progress of an in-place restore; `None` unless a task has started one, or the Job that detaches a copy.
     pub in_place_restore: Option<InPlaceRestore>,
+    /// The existing Jobs of both.
+    pub restore_jobs: Vec<BackupJob>,
     /// Location of the backup that is being restored, if it was found by the name of its cluster.
     pub selected_backup: Option<String>,
     /// UID of the pod whose node a user declared as shut down.
@@ -222,7 +225,7 @@ impl Pod {
     /// Returns whether the pod's volume contains a member's data, as far as is known.
     pub fn has_data(&self) -> bool {
         match &self.volume {
-            VolumeContent::Unknown => false,
+            VolumeContent::Unknown | VolumeContent::Copied(_) => false,
             // The volume was empty when the pod started, and has been assigned to a member since.
             VolumeContent::Blank(volume) => self.assigned_volume.as_ref() == Some(volume),
             VolumeContent::Member(_) => true,
@@ -296,6 +299,8 @@ pub enum VolumeContent {
     Blank(String),
     /// The data of the member with this ID.
     Member(u64),
+    /// The data of a member with this DNS name, which is not the pod's.
+    Copied(String),
 }
 
 /// The PersistentVolumeClaim of a member.
@@ -332,6 +337,8 @@ pub struct Claim {
     pub has_kept_annotation: bool,
     /// Whether its annotation records that a member of this cluster uses it.
     pub has_used_by_annotation: bool,
+    /// DNS name of the member for which its volume was made, according to its annotation.
+    pub host: Option<String>,
 }
 
 /// A member according to the cluster.

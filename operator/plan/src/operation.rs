@@ -59,7 +59,10 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         Reason::Updating
         | Reason::Restoring
         | Reason::Recovering
+        | Reason::Detaching
         | Reason::Migrating
+        // A node or a volume may be being created for the Job.
+        | Reason::JobBlocked
         | Reason::GrowingVolumes
         | Reason::ReplacingVolumes
         | Reason::ChangingIssuer

@@ -11,14 +11,15 @@ use crate::build::backup_jobs::restore_name;
 use crate::build::{patch_error, token_secret};
 use crate::cause::first_cause;
 use crate::restart::restart_message;
+use crate::restore_jobs::{blocked_message, retry_message, skipped_files_note};
 use crate::rollout::{outdated_pods, proceed_value, rejected_change};
 use crate::safety_rules::Rule;
 use crate::task::{REPLACE_MEMBER_PRIORITY, priority};
 use crate::user_annotations::APPROVE_ROLLOUT;
 use crate::{
     AlarmKind, DatabaseSize, ObservedCluster, Ordinal, Pod, Reason, RestoreProgress, Step,
-    VolumeContent, halted_member, issuer_change, migration, object_conflict, terminating_volumes,
-    tls_rollout, volumes,
+    VolumeContent, copied_volumes, halted_member, issuer_change, migration, object_conflict,
+    terminating_volumes, tls_rollout, volumes,
 };
 
 /// The members' default quota in bytes, which is also etcd's.
@@ -80,6 +81,11 @@ pub(crate) const PRECONDITIONS: &[Rule] = &[
         allows: object_conflict::starts_on_own_volume,
     },
     Rule {
+        name: "no member starts on a volume that was made for another address",
+        reason: Reason::VolumeCopied,
+        allows: copied_volumes::avoids_copied_volume,
+    },
+    Rule {
         name: "no member starts on a terminating volume",
         reason: Reason::VolumeLeaving,
         allows: terminating_volumes::avoids_terminating_volume,
@@ -134,10 +140,13 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
         Reason::Updating => restart_message(observed),
         Reason::WaitingForProceed => proceed_prompt(observed),
         Reason::DataKept => leftover_claims_message(observed),
-        Reason::Migrating => migration::migration_message(observed),
-        Reason::Restoring => selected_backup_message(observed),
+        Reason::Migrating => retry_message(observed).or(migration::migration_message(observed)),
+        Reason::Restoring => retry_message(observed).or(selected_backup_message(observed)),
+        Reason::JobBlocked => blocked_message(observed),
+        Reason::BackupAwaited => awaited_backup_message(observed),
         Reason::RestoreFailed => failed_restore_message(observed),
         Reason::MemberHalted => halted_member::halt_message(observed),
+        Reason::VolumeCopied => copied_volumes::copied_volume_message(observed),
         Reason::VolumeInUse => used_volumes_message(observed),
         Reason::VolumeLeaving => terminating_volumes::terminating_volume_message(observed),
         Reason::SecretMissing => missing_key(observed)
@@ -154,7 +163,17 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
 fn selected_backup_message(observed: &ObservedCluster) -> Option<String> {
     let backup = observed.selected_backup.as_ref()?;
     Some(format!(
-        "restoring the newest backup that was found: {backup}"
+        "restoring the newest backup that was found: {backup}{}",
+        skipped_files_note(observed),
+    ))
+}
+
+fn awaited_backup_message(observed: &ObservedCluster) -> Option<String> {
+    let source = observed.cluster.spec.bootstrap.as_ref()?.restore.as_ref()?;
+    let name = source.backup_name.as_ref()?;
+    Some(format!(
+        "the backup {name} does not exist or has not succeeded: see `kubectl get metastorebackup {name}`, or correct \
+         `bootstrap.restore.backupName`"
     ))
 }
 
@@ -163,7 +182,7 @@ fn failed_restore_message(observed: &ObservedCluster) -> Option<String> {
         return None;
     };
     Some(format!(
-        "the data could not be restored: {error}. To try again: `kubectl delete job {}`",
+        "the data could not be restored: {error}. Correct the spec, or try again: `kubectl delete job {}`",
         restore_name(&observed.cluster),
     ))
 }
@@ -172,7 +191,10 @@ fn failed_restore_message(observed: &ObservedCluster) -> Option<String> {
 fn uses_spec_template(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::CreateStatefulSet { .. } => observed.record.rollout.template.is_none(),
-        Step::TryRestore { .. } | Step::PrepareRestore { .. } => true,
+        Step::TryRestore { .. }
+        | Step::PrepareRestore { .. }
+        | Step::PrepareDetach { .. }
+        | Step::DetachVolumes => true,
         _ => changes_template(step),
     }
 }

@@ -3,11 +3,11 @@
 
 use metastore_crd::{BackupStatus, ConditionType};
 
-use crate::backup::{file_conditions, has_succeeded};
+use crate::backup::{blocked_message, file_conditions, has_succeeded};
 use crate::cause::first_cause;
 use crate::object_conflict::{ConflictCause, conflict_message, has_refused_pods};
 use crate::operation::is_in_progress;
-use crate::{ConditionUpdate, ObjectConflict, ObservedCluster, Plan, Reason};
+use crate::{ConditionUpdate, ObjectConflict, ObservedCluster, Plan, Reason, reason_details};
 
 /// How far the spec of an object is fulfilled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,7 @@ impl Readiness {
             reason: match succeeded {
                 Some(true) => Reason::AsWanted,
                 Some(false) => Reason::BackupFailed,
+                None if blocked_message(status).is_some() => Reason::JobBlocked,
                 None => Reason::BackingUp,
             },
             message: last
@@ -103,6 +104,9 @@ impl Readiness {
     ) -> Self {
         if observed.cluster.spec.hibernated {
             return hibernated(observed);
+        }
+        if let Some(readiness) = copied(observed, plan) {
+            return readiness;
         }
         let normal = [
             (ConditionType::Available, true),
@@ -142,6 +146,21 @@ impl Readiness {
             message,
         }
     }
+}
+
+/// Returns the readiness of a cluster with copied volumes. The other conditions show only the consequences.
+fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
+    let progress = match plan.reason {
+        Reason::VolumeCopied => Progress::Waiting,
+        Reason::Detaching => Progress::Reconciling,
+        _ => return None,
+    };
+    let details = reason_details(observed, plan.reason);
+    Some(Readiness {
+        progress,
+        reason: plan.reason,
+        message: details.unwrap_or_else(|| plan.reason.sentence().into()),
+    })
 }
 
 /// A hibernated cluster is as requested when no pod is left.

@@ -1,6 +1,7 @@
 //! Safety rules for all steps, whichever stage proposed them. The simulation fails if any of them is removed.
 
 use crate::alarm::is_corrupt_member;
+use crate::copied_volumes::is_copy;
 use crate::recovery::{lost_members, recovery_blocker};
 use crate::rollout;
 use crate::volumes::has_no_data;
@@ -295,7 +296,7 @@ pub(crate) fn is_data_being_replaced(observed: &ObservedCluster) -> bool {
 
 fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
-        Step::Scale { to: 0, .. } if is_data_being_replaced(observed) => true,
+        Step::Scale { to: 0, .. } if is_data_being_replaced(observed) || is_copy(observed) => true,
         Step::Scale { from, to } if to < from && !observed.cluster.spec.hibernated => {
             match &observed.members {
                 Some(members) => members.iter().all(|member| member.ordinal < *to),

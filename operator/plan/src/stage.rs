@@ -18,12 +18,13 @@ mod restore;
 mod restored_data;
 mod rolling_update;
 mod scale;
+mod stop_copy;
 
 pub(crate) use defragment::defragment_one;
 pub(crate) use replace::{delete_volume, remove};
 pub(crate) use restored_data::stop_pods;
 
-use crate::{ObservedCluster, Plan, task};
+use crate::{ObservedCluster, Plan, restore_jobs, task};
 
 /// A stage proposes steps for one kind of work, the best first. The rules select one.
 pub type Stage = fn(&ObservedCluster) -> Vec<Plan>;
@@ -34,7 +35,10 @@ pub const STAGES: &[Stage] = &[
     bootstrap::respect_pause,
     pod_settings::wait_for_valid_patch,
     bootstrap::wait_for_domain,
+    stop_copy::stop_copy,
     recover::recover_quorum,
+    // Must run before the stages that use the result of a Job.
+    restore_jobs::change_jobs,
     restored_data::restart_on_restored_data,
     // Must run before stages that would restart the members that it stops.
     task::urgent_steps,
@@ -69,6 +73,7 @@ pub const STAGES: &[Stage] = &[
     claim_metadata::update_claim_template,
     leader_zone::move_leader_to_preferred_zone,
     // The remaining stages only report what the cluster waits for.
+    stop_copy::explain_copied_volumes,
     rolling_update::explain_held_rollout,
     halt::explain_halt,
     replace::explain_terminating_volumes,

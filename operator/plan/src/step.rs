@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use metastore_crd::{FailedTemplate, IssuerPhase};
 
+use crate::job::JobChange;
 use crate::{Alarm, Ordinal};
 
 /// The next step for a cluster.
@@ -194,6 +195,11 @@ pub enum Step {
     },
     /// Create the first member's claim, and the Job that restores or migrates data into it.
     Restore,
+    /// Replace or stop a Job that restores or migrates data.
+    ChangeJob {
+        /// The change.
+        change: JobChange,
+    },
     /// Inform the migration pod that the source's clients are stopped.
     SwitchOver {
         /// The pod's unique name.
@@ -226,6 +232,13 @@ pub enum Step {
         /// Number of the pods.
         replicas: i32,
     },
+    /// Create the Job that gives the data on the first member's copied volume a new identity, next to the present data.
+    PrepareDetach {
+        /// Number of the new data.
+        incarnation: i64,
+    },
+    /// Give a copy whose data are replaced its own keys and pod template, and mark its claims as its own.
+    DetachVolumes,
     /// Defragment a member.
     Defragment {
         /// The member's ordinal.
@@ -311,6 +324,7 @@ step_names! {
     RecordRecovery => "Settle",
     DeleteIsolationPod => "EndIsolation",
     Restore => "Restore",
+    ChangeJob => "ChangeJob",
     RecordRestoredVolume => "Inherit",
     Defragment => "Defragment",
     Compact => "Compact",
@@ -325,6 +339,8 @@ step_names! {
     ChangeIssuer => "ChangeIssuer",
     SetHaltedMember => "Halt",
     SwitchOver => "SwitchOver",
+    PrepareDetach => "PrepareDetach",
+    DetachVolumes => "DetachVolumes",
 }
 
 /// Prints the step's name and values, for logs. Users read [`Step::description`].
@@ -425,6 +441,10 @@ reasons! {
         "The volume of a member is lost.";
     VolumeLeaving => "VolumeLeaving",
         "A claim is terminating, and its volume will be deleted with the pod that still uses it.";
+    VolumeCopied => "VolumeCopied",
+        "A volume was made for another namespace, name or domain. No member starts on it, because it would join the original cluster.";
+    Detaching => "Detaching",
+        "A copy of another cluster gets an identity of its own.";
     DataUnreadable => "DataUnreadable",
         "The data of a member are corrupt.";
     CatchingUp => "CatchingUp",
@@ -469,6 +489,8 @@ reasons! {
         "The data of another cluster are being migrated.";
     RestoreFailed => "RestoreFailed",
         "The data could not be restored. The logs of the Job `<cluster>-restore` have the cause; delete the Job to try again.";
+    JobBlocked => "JobBlocked",
+        "The Job of a backup, a restore or a migration cannot start.";
     BackingUp => "BackingUp",
         "A backup is being written or verified.";
     BackupFailed => "BackupFailed",

@@ -2,6 +2,7 @@
 
 use metastore_crd::IssuerPhase;
 
+use crate::restore_jobs::skipped_files_note;
 use crate::{AlarmKind, ObservedCluster, Ordinal, StartMode, Step};
 
 impl Step {
@@ -78,14 +79,18 @@ impl Step {
             Self::RecordRecovery { survivor } => format!("recording that {} is the only member", name(survivor)),
             Self::DeleteIsolationPod { .. } => "deleting the pod in which the survivor became the only member".into(),
             Self::Restore => format!("creating the Job that writes the initial data to the volume of {first}"),
+            Self::ChangeJob { change } => change.description(),
             Self::SwitchOver { .. } => "finishing the migration, because the clients of its source are stopped".into(),
             Self::RecordRestoredVolume { .. } => {
-                format!("recording that the cluster starts with the data on the volume of {first}")
+                let note = skipped_files_note(observed);
+                format!("recording that the cluster starts with the data on the volume of {first}{note}")
             }
             Self::TryRestore { .. } => "testing with a Job whether the backup can be restored".into(),
             Self::PrepareRestore { .. } => format!("restoring the backup next to the data of {first}"),
             Self::RecordRestoredData { .. } => "recording that the restored data replace the present ones".into(),
             Self::StartOnRestoredData { replicas } => format!("starting {} on the restored data", pods(*replicas)),
+            Self::PrepareDetach { .. } => format!("creating the Job that gives the copied data of {first} a new identity"),
+            Self::DetachVolumes => "taking over the copied volumes, whose data are replaced at the next start".into(),
             Self::Defragment { ordinal } => format!("defragmenting {}", name(ordinal)),
             Self::Compact { revision } => format!("compacting the history up to revision {revision}"),
             Self::DisarmAlarm { alarm } => match alarm.kind {

@@ -12,6 +12,7 @@
 
 mod compact;
 mod defragment;
+mod detach_copy;
 pub mod history;
 mod move_leader;
 pub mod recover_quorum;
@@ -126,7 +127,7 @@ pub fn priority(task: &MetaStoreTaskSpec) -> u8 {
 }
 
 fn is_emergency(task: &MetaStoreTaskSpec) -> bool {
-    task.recover_quorum.is_some() || task.restore.is_some()
+    task.recover_quorum.is_some() || task.restore.is_some() || task.detach_copy.is_some()
 }
 
 /// Returns the condition of a task without a matching cluster: there is none with this name, or it was created after
@@ -256,6 +257,8 @@ fn state_by_kind(observed: &ObservedCluster, task: &Task) -> State {
         recover_quorum::state(observed, request)
     } else if let Some(request) = &spec.restore {
         restore::state(observed, task, request)
+    } else if spec.detach_copy.is_some() {
+        detach_copy::state(observed, task)
     } else if let Some(request) = &spec.defragment {
         defragment::state(observed, task, request)
     } else if let Some(request) = &spec.compact {

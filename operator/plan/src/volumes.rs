@@ -1,6 +1,9 @@
 //! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the spec.
 
-use crate::{Claim, ClusterObject, ObservedCluster, Ordinal, StatefulSetState, VolumeContent};
+use crate::{
+    Claim, ClusterObject, ObservedCluster, Ordinal, PodProblem, RestoreProgress, StatefulSetState,
+    VolumeContent,
+};
 
 /// Disk space in bytes that a member needs for its log, besides twice the size of its data.
 const LOG_RESERVE_BYTES: i64 = 256 << 20;
@@ -89,19 +92,24 @@ pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bo
     observed.set.as_ref().is_some_and(is_affected) && claim.recorded_size != Some(claim.requested)
 }
 
+/// Returns whether a claim requests more than the spec, and cannot be corrected by another expansion.
 fn is_oversized(observed: &ObservedCluster, claim: &Claim) -> bool {
     let desired = desired_bytes(&observed.cluster);
     let follows_spec = has_former_size(observed, claim) || needs_size_record(observed, claim);
-    follows_spec && claim.requested.min(claim.capacity) > desired
+    follows_spec && claim.requested > desired && claim.capacity >= desired
 }
 
 /// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member needs their size again for a
 /// snapshot or a defragmentation.
 pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     let desired = desired_bytes(&observed.cluster);
-    let set = observed.set.as_ref();
-    let is_reduced = set.is_some_and(|set| set.storage > desired)
-        || claims_in_use(observed).any(|(_, claim)| is_oversized(observed, claim));
+    let is_set_reduced = observed
+        .set
+        .as_ref()
+        .is_some_and(|set| set.storage > desired);
+    let is_reduced = claims_in_use(observed).any(|(_, claim)| {
+        claim.capacity > desired && (is_set_reduced || is_oversized(observed, claim))
+    });
     let mut sizes = observed.maintenance.database_sizes.iter();
     let (ordinal, _) =
         sizes.find(|(_, size)| is_reduced && 2 * size.total + LOG_RESERVE_BYTES > desired)?;
@@ -112,18 +120,49 @@ pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     ))
 }
 
-/// Returns whether a claim is known to have no data: it never had a volume, or the volume of a new cluster is still empty.
+/// Returns whether a claim is known to have no data that a member needs.
 pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let Some(claim) = observed.claims.get(&ordinal) else {
         return false;
     };
-    let pod = observed.pods.get(&ordinal);
     let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
-    let is_empty = match pod.map(|pod| (&pod.volume, pod.has_data())) {
-        None | Some((VolumeContent::Unknown, _)) => claim.capacity == 0,
-        Some((_, has_data)) => is_new && !has_data,
+    let is_empty = match observed.pods.get(&ordinal) {
+        None => claim.capacity == 0 || awaits_initial_data(observed, claim),
+        Some(pod) => match pod.volume {
+            VolumeContent::Unknown => {
+                let cannot_mount = matches!(
+                    pod.problem,
+                    Some(PodProblem::NotStarted(_) | PodProblem::Unschedulable(_))
+                );
+                let has_no_member =
+                    observed.members.is_some() && observed.member(ordinal).is_none();
+                let is_free = (is_new || has_no_member) && is_unused(observed, claim);
+                claim.capacity == 0 || cannot_mount && is_free
+            }
+            VolumeContent::Copied(_) => false,
+            VolumeContent::Blank(_) | VolumeContent::Member(_) => is_new && !pod.has_data(),
+        },
     };
     is_empty && !claim.has_source
+}
+
+/// Returns whether a claim was created for this cluster, and nothing shows that a member has ever run on it.
+fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
+    let is_marked =
+        claim.host.is_some() || claim.has_used_by_annotation || claim.has_kept_annotation;
+    claim.created >= observed.cluster.created && !is_marked
+}
+
+/// Returns whether the operator has created a claim for the initial data, and the next Job would write them from the start.
+fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
+    let has_no_job = matches!(
+        observed.restoration,
+        Some(RestoreProgress::Ready(_) | RestoreProgress::MigrationPending)
+    );
+    has_no_job
+        && observed.set.is_none()
+        && claim.recorded_size.is_some()
+        && is_unused(observed, claim)
 }
 
 /// Returns the claims without data that were created for an earlier spec, by ordinal.

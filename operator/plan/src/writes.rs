@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::build::{
     Certificate, ca_secret, certificate_objects, certificates, claim_annotation_patches,
     claim_owner_patches, competing_certificate_objects, desired_objects, metadata_patch,
-    monitoring_objects, obsolete_objects, secrets, token_secret,
+    monitoring_objects, obsolete_objects, owner_patch, secrets, token_secret,
 };
 use crate::ca_rotation::{self, CaState, RotationPhase};
 use crate::certificates_condition::{CaRotation, issues_certificates};
@@ -68,7 +68,7 @@ pub enum Write {
         /// The merge patch. It contains the claim's UID.
         patch: Value,
     },
-    /// Change the labels and annotations of a Secret.
+    /// Change the metadata of a Secret.
     PatchSecret {
         /// Its name.
         secret: String,
@@ -133,7 +133,7 @@ pub struct ObservedObjects {
     pub may_have_obsolete: bool,
     /// The metadata of the claims, by ordinal.
     pub claim_metadata: BTreeMap<Ordinal, ObjectMeta>,
-    /// The metadata of the Secrets that the operator has created; none if `extraMetadata` cannot concern them.
+    /// The metadata of the Secrets that the operator has created; none unless their owners or `extraMetadata` may be outdated.
     pub secret_metadata: Vec<ObjectMeta>,
     /// Whether the StatefulSet is known to be as the operator has written it.
     pub is_template_verified: bool,
@@ -303,6 +303,10 @@ fn propose_objects(
     let patches = patches.chain(claim_annotation_patches(observed));
     writes.extend(patches.map(|(ordinal, patch)| Write::PatchClaim { ordinal, patch }));
     writes.extend(propose_extra_metadata(observed, objects));
+    writes.extend(objects.secret_metadata.iter().filter_map(|metadata| {
+        let (secret, patch) = (metadata.name.clone()?, owner_patch(cluster, metadata)?);
+        Some(Write::PatchSecret { secret, patch })
+    }));
     let monitoring = monitoring_objects(cluster, runbooks).into_iter();
     writes.extend(monitoring.filter(is_outdated).map(Write::ApplyIfKnown));
     if !objects.is_template_verified {

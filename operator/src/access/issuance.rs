@@ -9,16 +9,20 @@ use kube::{Api, Client, Resource as _, ResourceExt as _};
 use metastore_crd::MetaStoreUser;
 use metastore_plan::access::{inactive_condition, not_ready_condition, secret_missing_condition};
 use metastore_plan::build::{
-    Certificate, add_extra_metadata, ca_secret, certificate_issuer, user_certificate_object,
+    CLUSTER_LABEL, Certificate, add_extra_metadata, ca_secret, certificate_issuer,
+    user_certificate_object,
 };
 use metastore_plan::{ClusterObject, ConditionUpdate, Reason};
 use serde_json::{Value, json};
 
 use super::application_secrets::{ApplicationSecrets, check_consent};
 use crate::apply::apply;
-use crate::observe::{Reader, is_issued_by, missing_secret};
+use crate::observe::{Reader, api_and_name, is_issued_by, missing_secret};
 use crate::secret::{has_values, new_secret, text_value};
-use crate::tls::{CertificateAuthority, TLS_SECRET_TYPE, is_still_valid, new_certificate};
+use crate::tls::{
+    CertificateAuthority, NAMES_ANNOTATION, TLS_SECRET_TYPE, common_name, is_still_valid,
+    new_certificate,
+};
 
 /// Annotation with which cert-manager names the `Certificate` of a Secret.
 const CERTIFICATE_NAME_ANNOTATION: &str = "cert-manager.io/certificate-name";
@@ -66,6 +70,8 @@ impl Issuance<'_> {
         let existing = self.existing.as_ref();
         if self.user.application_namespace().is_some() {
             check_consent(self.user, existing).map_err(Error::Unready)?;
+        } else if let Some(restored) = existing.filter(|existing| self.is_restored(existing)) {
+            self.adopt(restored).await?;
         } else if existing.is_some_and(|existing| !self.is_owner(&existing.metadata)) {
             return Err(name_taken(self.secret_name()));
         }
@@ -111,7 +117,10 @@ impl Issuance<'_> {
     /// Secret of this name and does not delete it, so the user becomes an owner of that Secret.
     async fn request(&self, object: &Value) -> Result<Option<Secret>, Error> {
         let requested = self.issuer.reader.metadata(object).await?;
-        let is_requested = requested.is_some_and(|requested| self.is_owner(&requested));
+        let is_requested = match requested {
+            Some(requested) if self.is_owner(&requested) => true,
+            requested => self.adopt_restored_request(object, requested).await?,
+        };
         let name = &self.desired.secret;
         let is_owned = |issued: &Secret| {
             let certificate_name = issued.annotations().get(CERTIFICATE_NAME_ANNOTATION);
@@ -160,7 +169,47 @@ impl Issuance<'_> {
         Ok(Some(copy))
     }
 
-    /// Makes the user an owner of the Secret that cert-manager has created.
+    /// Returns whether a Secret has a certificate that was issued for this user, and has lost its owner: tools such as Velero
+    /// restore objects without their owners. The Secrets of a cluster have its label.
+    fn is_restored(&self, secret: &Secret) -> bool {
+        let certificate = text_value(secret, "tls.crt");
+        let is_from_cert_manager = self.issued.as_ref().is_some_and(|issued| {
+            let name = issued.annotations().get(CERTIFICATE_NAME_ANNOTATION);
+            name == Some(&self.desired.secret) && text_value(issued, "tls.crt") == certificate
+        });
+        let user = certificate.and_then(|certificate| common_name(&certificate));
+        secret.owner_references().is_empty()
+            && !secret.labels().contains_key(CLUSTER_LABEL)
+            && user.as_ref() == Some(&self.desired.common_name)
+            && (is_from_cert_manager || secret.annotations().contains_key(NAMES_ANNOTATION))
+    }
+
+    /// Makes the user the owner of the `Certificate`, if there is one and it was restored with its Secret. Returns whether that
+    /// Secret is the user's.
+    async fn adopt_restored_request(
+        &self,
+        object: &Value,
+        requested: Option<ObjectMeta>,
+    ) -> kube::Result<bool> {
+        let mut owners = requested
+            .iter()
+            .flat_map(|requested| &requested.owner_references);
+        let has_owner = owners.any(|owners| !owners.is_empty());
+        let issued = self.issued.as_ref();
+        if has_owner || !issued.is_some_and(|issued| self.is_restored(issued)) {
+            return Ok(false);
+        }
+        if let Some(requested) = requested {
+            let owners = &object["metadata"]["ownerReferences"];
+            let patch = json!({ "metadata": { "uid": requested.uid, "ownerReferences": owners } });
+            let (api, name) = api_and_name(self.issuer.client.clone(), object);
+            api.patch(name, &PatchParams::default(), &Patch::Merge(patch))
+                .await?;
+        }
+        Ok(true)
+    }
+
+    /// Makes the user an owner of a Secret that cert-manager has created, or that was restored.
     async fn adopt(&self, issued: &Secret) -> kube::Result<()> {
         if self.is_owner(&issued.metadata) {
             return Ok(());
@@ -255,7 +304,6 @@ mod tests {
     use crate::access::certificates::renewal_time;
     use crate::access::test_api::api_with;
     use crate::observe;
-    use crate::tls::common_name;
 
     fn cluster(tls: &Value) -> ClusterObject {
         let object = json!({
@@ -396,6 +444,34 @@ mod tests {
             let result = issue(&cluster(&tls), Some(&ca), Some(existing.clone()), None).await;
             assert_eq!(result, (Vec::new(), Some(Reason::ObjectInTheWay)));
         }
+    }
+
+    #[tokio::test]
+    async fn a_restored_secret_gets_its_owner_back_only_with_the_certificate_of_the_user() {
+        let ca = CertificateAuthority::create("orders-ca", false, None, SystemTime::now());
+        let (ca, cluster) = (ca.unwrap(), cluster(&json!({})));
+        let (mut written, _) = issue(&cluster, Some(&ca), None, None).await;
+        let mut restored: Secret = serde_json::from_value(written.remove(0)).unwrap();
+        restored.metadata.owner_references = None;
+        let (written, reason) = issue(&cluster, Some(&ca), Some(restored.clone()), None).await;
+        assert_eq!((written.len(), reason), (1, None));
+        assert_eq!(written[0]["metadata"]["ownerReferences"][0]["uid"], "7a2d");
+
+        let mut other = user();
+        other.spec.user_name = Some("bob".into());
+        let result = issue_for(
+            &other,
+            &cluster,
+            Some(&ca),
+            (Some(restored.clone()), None),
+            None,
+        )
+        .await;
+        assert_eq!(result, (Vec::new(), Some(Reason::ObjectInTheWay)));
+        // A certificate with the same name that the operator has not issued.
+        restored.metadata.annotations = None;
+        let result = issue(&cluster, Some(&ca), Some(restored), None).await;
+        assert_eq!(result, (Vec::new(), Some(Reason::ObjectInTheWay)));
     }
 
     #[tokio::test]

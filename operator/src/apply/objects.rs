@@ -78,7 +78,7 @@ pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result
     Ok(stored.metadata)
 }
 
-/// Changes the metadata of a Secret.
+/// Changes a Secret with a merge patch.
 pub(super) async fn patch_secret(
     client: Client,
     namespace: &str,

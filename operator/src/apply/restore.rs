@@ -5,12 +5,14 @@ use kube::api::{Patch, PatchParams};
 use kube::core::Status;
 use kube::{Api, Client};
 use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus, VolumeStatus};
-use metastore_plan::RestoreProgress;
 use metastore_plan::build::INCARNATION_ANNOTATION;
 use metastore_plan::build::backup_jobs::{first_claim, restore_job, restore_trial_job};
+use metastore_plan::copied_volumes::is_copy;
 use metastore_plan::migration::SWITCH_OVER_ANNOTATION;
+use metastore_plan::{ClusterObject, RestoreProgress};
 use serde_json::{Value, json};
 
+use super::jobs::create_job;
 use super::objects::apply;
 use super::status::update_status;
 use super::{Error, stateful_set};
@@ -22,11 +24,11 @@ pub(super) async fn restore_initial_data(
     observation: &Observation,
 ) -> kube::Result<()> {
     let objects = initial_data_objects(&observation.observed, &operator_user(observation)?);
-    apply_all(client, &objects).await
+    apply_all(client, &observation.observed.cluster, &objects).await
 }
 
 /// Returns the user as which members authenticate the operator, or an error if its certificate has no name.
-fn operator_user(observation: &Observation) -> kube::Result<String> {
+pub(super) fn operator_user(observation: &Observation) -> kube::Result<String> {
     observation.restored_operator_user().map_err(|error| {
         let status = Status::failure(&error, "Invalid").with_code(422);
         kube::Error::Api(status.boxed())
@@ -65,7 +67,7 @@ pub(super) async fn try_restore(
     };
     let source = (&restore.source, backup);
     let job = restore_trial_job(observed, task, source, incarnation, &operator);
-    Ok(apply(client, &job).await?)
+    Ok(create_job(client, &observed.cluster, &job).await?)
 }
 
 /// Creates the Job that restores a backup next to the first member's data, and the first member's claim if that is
@@ -90,12 +92,15 @@ pub(super) async fn prepare_restore(
     let source = (&restore.source, backup);
     let job = restore_job(observed, task, source, incarnation, &operator);
     let objects: Vec<Value> = claim.into_iter().chain([job]).collect();
-    Ok(apply_all(client, &objects).await?)
+    Ok(apply_all(client, &observed.cluster, &objects).await?)
 }
 
-async fn apply_all(client: Client, objects: &[Value]) -> kube::Result<()> {
+async fn apply_all(client: Client, cluster: &ClusterObject, objects: &[Value]) -> kube::Result<()> {
     for object in objects {
-        apply(client.clone(), object).await?;
+        match object["kind"] == "Job" {
+            true => create_job(client.clone(), cluster, object).await?,
+            false => apply(client.clone(), object).await?,
+        }
     }
     Ok(())
 }
@@ -104,11 +109,16 @@ async fn apply_all(client: Client, objects: &[Value]) -> kube::Result<()> {
 pub(super) async fn record_restored_data(
     client: Client,
     object: &MetaStoreCluster,
+    observation: &Observation,
     incarnation: i64,
     volume: &str,
 ) -> kube::Result<()> {
     update_status(client, object, |status| {
         reset_status(status, incarnation, volume);
+        // A copied status refers to the pod templates of the original, to which no change must be reverted.
+        if is_copy(&observation.observed) {
+            status.rollout = None;
+        }
     })
     .await
 }

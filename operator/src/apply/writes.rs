@@ -145,9 +145,13 @@ async fn write_certificate(
     }
 }
 
+/// Returns a new key for JWTs.
+pub(super) fn random_token_key() -> String {
+    Alphanumeric.sample_string(&mut rand::rng(), TOKEN_KEY_LENGTH)
+}
+
 async fn create_token_key(client: Client, cluster: &ClusterObject, name: &str) -> kube::Result<()> {
-    let key = Alphanumeric.sample_string(&mut rand::rng(), TOKEN_KEY_LENGTH);
-    let secret = new_secret(cluster, name, "Opaque", [(TOKEN_KEY, key)]);
+    let secret = new_secret(cluster, name, "Opaque", [(TOKEN_KEY, random_token_key())]);
     let secrets: Api<Secret> = Api::namespaced(client, &cluster.namespace);
     let created = secrets.create(&PostParams::default(), &secret).await;
     created.map(drop)

@@ -39,7 +39,9 @@ fn changed_object(observation: &Observation, step: &Step) -> Option<(&'static st
         Step::CreateIsolationPod { .. } => Some(("Pod", isolation_pod_name(cluster))),
         Step::Restore => Some(("Job", restore_name(cluster))),
         Step::TryRestore { .. } => Some(("Job", restore_trial_job_name(&task()?))),
-        Step::PrepareRestore { .. } => Some(("Job", restore_job_name(&task()?))),
+        Step::PrepareRestore { .. } | Step::PrepareDetach { .. } => {
+            Some(("Job", restore_job_name(&task()?)))
+        }
         _ => None,
     }
 }

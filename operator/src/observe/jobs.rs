@@ -1,14 +1,20 @@
-//! Jobs that work with backups: their state, and the results of their containers.
-
-use std::collections::BTreeMap;
+//! Jobs that work with backups: reads their state, and why they do not start.
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use metastore_plan::backup::{BackupJob, ContainerResult};
+use kube::api::ObjectMeta;
+use metastore_plan::job::BackupJob;
 
-use super::kubelet;
+use super::cluster::created;
 use super::reader::Reader;
+use super::{kubelet, warnings};
+
+/// Seconds for which a new Job or pod may wait without a cause being reported: a new claim needs a moment to be bound.
+const START_GRACE_SECONDS: i64 = 5;
+/// Seconds after which a pod that has not started is reported although its status has no cause.
+const UNEXPLAINED_WAIT_SECONDS: i64 = 120;
 
 /// Returns the state of a Job; `None` if it does not exist.
 pub(crate) async fn job_state(
@@ -20,17 +26,18 @@ pub(crate) async fn job_state(
         return Ok(None);
     };
     let mut pods = pods_of(reader, namespace, name).await?;
+    // The pods of a former Job with this name may still exist.
+    pods.retain(|pod| {
+        let mut owners = pod.owner_references().iter();
+        owners.any(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
+    });
     pods.sort_by_key(|pod| pod.creation_timestamp());
-    let pending_reason = pods.last().and_then(kubelet::pending_reason);
-    let mut results = pods.iter().rev().map(termination_messages);
-    Ok(Some(BackupJob {
-        result: job_result(&job),
-        container_results: results
-            .find(|results| !results.is_empty())
-            .unwrap_or_default(),
-        ready: job.status.is_some_and(|status| status.ready > Some(0)),
-        pending_reason: pending_reason.map(|reason| format!("its pod does not run: {reason}")),
-    }))
+    let mut state = BackupJob::new(&job, &pods);
+    let is_waiting = state.result.is_none() && !state.is_working && !state.is_terminating;
+    if is_waiting && let Some(cause) = pending_cause(reader, &job, &pods).await? {
+        state.set_pending_cause(&cause);
+    }
+    Ok(Some(state))
 }
 
 /// Returns the existing pods of a Job.
@@ -43,96 +50,45 @@ pub(crate) async fn pods_of(
     reader.list(namespace, &labels).await
 }
 
-fn job_result(job: &Job) -> Option<Result<(), String>> {
-    let conditions = job.status.as_ref()?.conditions.as_ref()?;
-    let mut active = conditions
-        .iter()
-        .filter(|condition| condition.status == "True");
-    active.find_map(|condition| match condition.type_.as_str() {
-        "Complete" => Some(Ok(())),
-        "Failed" => Some(Err(condition.message.clone().unwrap_or_default())),
-        _ => None,
-    })
-}
-
-fn termination_messages(pod: &Pod) -> BTreeMap<String, ContainerResult> {
-    let Some(status) = &pod.status else {
-        return BTreeMap::new();
-    };
-    let first = status.init_container_statuses.iter().flatten();
-    let containers = first.chain(status.container_statuses.iter().flatten());
-    let result = |container: &ContainerStatus| {
-        // A restarted container still has the result of its last run.
-        let states = [&container.state, &container.last_state];
-        let terminated = states
-            .into_iter()
-            .find_map(|state| state.as_ref()?.terminated.as_ref())?;
-        let result = ContainerResult {
-            succeeded: terminated.exit_code == 0,
-            message: termination_message(
-                terminated.message.as_deref(),
-                terminated.reason.as_deref(),
-                terminated.exit_code,
-            ),
-        };
-        Some((container.name.clone(), result))
-    };
-    containers.filter_map(result).collect()
-}
-
-/// A killed container leaves no termination message; use its reason and exit code.
-fn termination_message(message: Option<&str>, reason: Option<&str>, code: i32) -> String {
-    let message = message.map(str::trim).filter(|message| !message.is_empty());
-    message.map_or_else(
-        || format!("{} (exit code {code})", reason.unwrap_or("ended")),
-        str::to_owned,
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn reads_the_result_of_a_job_from_its_conditions() {
-        let job = |conditions: serde_json::Value| -> Job {
-            serde_json::from_value(json!({ "status": { "conditions": conditions } })).unwrap()
-        };
-        assert_eq!(job_result(&Job::default()), None);
-        assert_eq!(
-            job_result(&job(json!([{ "type": "Suspended", "status": "True" }]))),
-            None
-        );
-        assert_eq!(
-            job_result(&job(json!([{ "type": "Complete", "status": "True" }]))),
-            Some(Ok(()))
-        );
-        let failed = json!([{ "type": "Failed", "status": "True", "message": "too late" }]);
-        assert_eq!(job_result(&job(failed)), Some(Err("too late".into())));
+/// Returns the pod that a Job with this metadata and template would create, with all that quotas and policies evaluate.
+pub(crate) fn next_pod(job: &ObjectMeta, template: PodTemplateSpec) -> Pod {
+    Pod {
+        metadata: ObjectMeta {
+            // The responses of the API server contain the name, and must not change by themselves.
+            name: job.name.as_ref().map(|name| format!("{name}-pod")),
+            namespace: job.namespace.clone(),
+            ..template.metadata.unwrap_or_default()
+        },
+        spec: template.spec,
+        status: None,
     }
+}
 
-    #[test]
-    fn reads_results_of_init_and_other_containers() {
-        let end = |name: &str, code: i32, message: Option<&str>| {
-            let end = json!({ "exitCode": code, "reason": "OOMKilled", "message": message });
-            json!({ "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": { "terminated": end } })
+/// Returns the first cause for which no container of a Job runs.
+async fn pending_cause(reader: &Reader, job: &Job, pods: &[Pod]) -> kube::Result<Option<String>> {
+    let now = Timestamp::now().as_second();
+    let Some(pod) = BackupJob::active_pod(pods) else {
+        // Only the Job controller receives the response of the API server.
+        let spec = job.spec.as_ref();
+        return match spec.filter(|_| now - created(job) >= START_GRACE_SECONDS) {
+            Some(spec) => {
+                let pod = next_pod(&job.metadata, spec.template.clone());
+                reader.pod_rejection(&pod).await
+            }
+            None => Ok(None),
         };
-        let status = json!({
-            "initContainerStatuses": [end("save", 0, Some("{}\n"))],
-            "containerStatuses": [end("verify", 137, None)],
-        });
-        let pod: Pod = serde_json::from_value(json!({ "status": status })).unwrap();
-        let results = termination_messages(&pod);
-        let result = |succeeded, message: &str| ContainerResult {
-            succeeded,
-            message: message.into(),
-        };
-        assert_eq!(results["save"], result(true, "{}"));
-        assert_eq!(
-            results["verify"],
-            result(false, "OOMKilled (exit code 137)")
-        );
+    };
+    let (age, status) = (now - created(pod), pod.status.as_ref());
+    let is_pending = status.is_some_and(|status| status.phase.as_deref() == Some("Pending"));
+    if !is_pending || age < START_GRACE_SECONDS {
+        return Ok(None);
     }
+    if let Some(cause) = kubelet::pending_reason(pod) {
+        return Ok(Some(cause));
+    }
+    let unexplained = (age >= UNEXPLAINED_WAIT_SECONDS).then(|| {
+        let name = pod.name_any();
+        format!("its containers are not created; `kubectl describe pod {name}` has the cause")
+    });
+    Ok(warnings::pod_warning(reader, pod).await.or(unexplained))
 }

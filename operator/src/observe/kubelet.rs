@@ -172,8 +172,7 @@ fn crash_message(container: &ContainerStatus, now: Timestamp) -> Option<String> 
     let last = container.last_state.as_ref()?.terminated.as_ref()?;
     // After the first crash the kubelet restarts a container immediately.
     let is_crashing = waits_for(container) == CRASH_LOOP_BACK_OFF || container.restart_count > 1;
-    let message = last.message.as_deref().unwrap_or_default().trim();
-    let message = message.lines().last().unwrap_or_default();
+    let message = last_error(last.message.as_deref().unwrap_or_default());
     (is_recent(last, now) && is_crashing).then(|| {
         let summary = format!("{} crashes, exit code {}", container.name, last.exit_code);
         if message.is_empty() {
@@ -182,6 +181,19 @@ fn crash_message(container: &ContainerStatus, now: Timestamp) -> Option<String> 
             format!("{summary}: {message}")
         }
     })
+}
+
+/// Returns the error at the end of a container's output: without the usage that follows a wrong flag, and without the other
+/// fields of a log line.
+fn last_error(output: &str) -> String {
+    let lines = output.trim().lines();
+    let line = lines.take_while(|line| *line != "Usage:").last();
+    let line = line.unwrap_or_default();
+    let entry: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+    match (entry["msg"].as_str(), entry["error"].as_str()) {
+        (Some(message), Some(error)) => format!("{message}: {error}"),
+        _ => line.to_owned(),
+    }
 }
 
 /// Returns the dependency that a container has been waiting for.
@@ -332,6 +344,15 @@ mod tests {
         assert_eq!(classify(waiting("PodInitializing", 0)), None);
         // A new member may exit once, if it starts before it has its annotations.
         assert_eq!(classify(container(json!({ "running": {} }), 1)), None);
+    }
+
+    #[test]
+    fn finds_the_error_in_the_output_of_a_member() {
+        let usage = "flag provided but not defined: -x\nUsage:\n\n  metastore [flags]\n";
+        assert_eq!(last_error(usage), "flag provided but not defined: -x");
+        let log = r#"{"msg":"Running"}
+{"level":"warn","msg":"failed to verify flags","error":"too short"}"#;
+        assert_eq!(last_error(log), "failed to verify flags: too short");
     }
 
     #[test]

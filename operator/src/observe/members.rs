@@ -8,6 +8,7 @@ use metastore_plan::build::client_url;
 use metastore_plan::{ClusterObject, Health, Member, Ordinal, PeerScheme, RecordedState};
 use metastore_proto::etcdserverpb::{self as pb, StatusResponse};
 
+use super::addresses::{ForeignHosts, foreign_hosts};
 use super::certificates::Certificates;
 use super::cluster::{incarnation, ordinal};
 use super::reader::Reader;
@@ -25,6 +26,8 @@ pub(super) struct MemberResponses {
     /// The same list in the form that the plan needs.
     pub(super) named: Option<Vec<Member>>,
     pub(super) statuses: BTreeMap<Ordinal, StatusResponse>,
+    /// The members that responded instead, if they are those of another cluster.
+    pub(super) foreign: ForeignHosts,
 }
 
 /// Queries the members with these ordinals. Their responses also determine the progress of enabling TLS.
@@ -45,7 +48,13 @@ pub(super) async fn query_members(
     let list = list.inspect_err(
         |status| tracing::debug!(cluster = cluster.name, %status, "no quorum of members is reachable"),
     );
-    let list = list.ok().filter(|list| is_expected_cluster(record, list));
+    let foreign = list
+        .as_ref()
+        .map(|list| foreign_hosts(cluster, &list.members));
+    let foreign = foreign.unwrap_or_default();
+    let list = list
+        .ok()
+        .filter(|list| foreign.is_empty() && is_expected_cluster(record, list));
     let states = |list: &pb::MemberListResponse| member_states(cluster, &list.members, &statuses);
     let mut named = list.as_ref().map(states);
     let observed = named.as_deref_mut();
@@ -55,6 +64,7 @@ pub(super) async fn query_members(
         list,
         named,
         statuses,
+        foreign,
     }
 }
 
@@ -66,9 +76,15 @@ fn is_expected_cluster(record: &RecordedState, list: &pb::MemberListResponse) ->
     record.members.is_empty() || record.cluster_id.is_none() || record.cluster_id == cluster_id
 }
 
+/// Returns the ID of the cluster that has responded.
+pub(super) fn cluster_id(list: pb::MemberListResponse) -> Option<u64> {
+    Some(list.header?.cluster_id)
+}
+
 /// Returns the pods to query. This excludes pods on data that an in-place restore has replaced. Before the bootstrap it
 /// also excludes terminating pods: they may belong to a deleted cluster of the same name, which would be mistaken for
-/// this one.
+/// this one. The same applies to pods that have not started: in a copy with the domain of the original, their names may be
+/// those of the original's members.
 pub(super) fn member_ordinals(
     pods: &BTreeMap<Ordinal, Pod>,
     terminating: &BTreeSet<Ordinal>,
@@ -76,7 +92,12 @@ pub(super) fn member_ordinals(
 ) -> Vec<Ordinal> {
     let is_queried = |(ordinal, pod): &(&Ordinal, &Pod)| {
         let is_current = incarnation(pod.annotations()) >= record.incarnation;
-        is_current && (record.is_bootstrapped() || !terminating.contains(*ordinal))
+        let phase = pod
+            .status
+            .as_ref()
+            .and_then(|status| status.phase.as_deref());
+        let runs = !terminating.contains(*ordinal) && phase != Some("Pending");
+        is_current && (record.is_bootstrapped() || runs)
     };
     let queried = pods.iter().filter(is_queried);
     queried.map(|(ordinal, _)| *ordinal).collect()
@@ -172,6 +193,13 @@ mod tests {
         assert!(!is_expected_cluster(&record, &list(8)));
         record.members.clear();
         assert!(is_expected_cluster(&record, &list(8)));
+    }
+
+    #[test]
+    fn a_new_cluster_does_not_query_pods_that_have_not_started() {
+        let pending = serde_json::json!({ "status": { "phase": "Pending" } });
+        let pods = BTreeMap::from([(0, serde_json::from_value(pending).unwrap())]);
+        assert!(member_ordinals(&pods, &BTreeSet::new(), &RecordedState::default()).is_empty());
     }
 
     #[test]

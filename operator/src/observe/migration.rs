@@ -2,15 +2,13 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
+use metastore_plan::backup::RESTORE_CONTAINER;
 use metastore_plan::migration::{MigrationPod, MigrationReport};
 use serde_json::Value;
 
 use super::cluster::is_switch_over_requested;
 use super::jobs::pods_of;
 use super::reader::Reader;
-
-/// Name of the container that runs the migration.
-const MIGRATION_CONTAINER: &str = "restore";
 
 /// Returns the state of a Job's running pod.
 pub(crate) async fn migration_pod(
@@ -23,7 +21,7 @@ pub(crate) async fn migration_pod(
         return Ok(MigrationPod::default());
     };
     let name = pod.name_any();
-    let line = reader.last_log_line(namespace, &name, MIGRATION_CONTAINER);
+    let line = reader.last_log_line(namespace, &name, RESTORE_CONTAINER);
     // An unreadable log must not prevent the switch-over.
     let line = line.await.unwrap_or_default();
     Ok(MigrationPod {

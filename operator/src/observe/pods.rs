@@ -31,7 +31,7 @@ pub(super) fn pod_states(
 }
 
 /// `deadline` is the time in seconds within which a member must become ready. It does not apply to halted members and
-/// to those on an empty volume.
+/// to those on an empty or copied volume.
 fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
     let (status, now) = (pod.status.clone().unwrap_or_default(), Timestamp::now());
     let volume = volume(
@@ -42,7 +42,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
     );
     let halted = pod.annotations().get(HALTED_ANNOTATION) == Some(&pod.name_any());
     let deadline = match volume {
-        VolumeContent::Blank(_) => i64::MAX,
+        VolumeContent::Blank(_) | VolumeContent::Copied(_) => i64::MAX,
         _ if halted => i64::MAX,
         _ => deadline,
     };
@@ -121,6 +121,7 @@ fn parse_volume_report(message: &str) -> Option<VolumeContent> {
     match message.split_once(' ')? {
         ("used", member) => Some(VolumeContent::Member(u64::from_str_radix(member, 16).ok()?)),
         ("blank", volume) => Some(VolumeContent::Blank(volume.to_owned())),
+        ("copied", host) => Some(VolumeContent::Copied(host.to_owned())),
         _ => None,
     }
 }
@@ -154,6 +155,10 @@ mod tests {
         assert_eq!(
             content("blank 0123456789abcdef"),
             VolumeContent::Blank("0123456789abcdef".into())
+        );
+        assert_eq!(
+            content("copied a.b.svc.c"),
+            VolumeContent::Copied("a.b.svc.c".into())
         );
         assert_eq!(content("killed"), VolumeContent::Unknown);
         assert_eq!(volume(&[]), VolumeContent::Unknown);

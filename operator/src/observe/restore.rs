@@ -6,17 +6,19 @@ mod in_place;
 use kube::ResourceExt as _;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, MetaStoreTask, RecoveryTarget};
 use metastore_plan::backup::{
-    BackupFile, BackupJob, BackupSearch, FIND_CONTAINER, file_in, has_succeeded, location,
+    BackupFile, BackupJob, BackupSearch, FIND_CONTAINER, RESTORE_CONTAINER, file_in, has_succeeded,
+    is_restorable, location,
 };
 use metastore_plan::build::backup_jobs::{
-    backup_destination, migration_objects, restore, restore_name, restore_trial_job_name,
+    backup_destination, migration_objects, restore, restore_job_name, restore_name,
+    restore_trial_job_name,
 };
 use metastore_plan::change_archive::ChangeArchive;
 use metastore_plan::{ClusterObject, ObservedCluster, RecordedState, RestoreProgress};
 use serde_json::Value;
 
 use super::reader::Reader;
-use super::{jobs, migration};
+use super::{active_task, jobs, migration};
 pub(crate) use in_place::{in_place_restore, restore_task};
 
 /// Returns the progress; `None` for a cluster without initial data, or after the bootstrap.
@@ -78,7 +80,7 @@ fn progress(job: &BackupJob) -> RestoreProgress {
     // If no backup was found, the next container has not started.
     let search = job.container_results.get(FIND_CONTAINER);
     let search = search.filter(|result| !result.succeeded);
-    let container_result = job.container_results.get("restore").or(search);
+    let container_result = job.container_results.get(RESTORE_CONTAINER).or(search);
     match (container_result, &job.result) {
         (Some(result), Some(Ok(()))) if result.succeeded => {
             RestoreProgress::Done(result.message.clone())
@@ -104,10 +106,11 @@ async fn source_backup_file(
             until: source.until.clone(),
         }));
     };
-    let file = completed_backup_file(reader, namespace, name).await?;
-    Ok(file.map(|file| BackupFile {
+    let backup = reader.get::<MetaStoreBackup>(namespace, name).await?;
+    let restorable = backup.filter(|backup| is_restorable(backup.status.as_ref()));
+    Ok(restorable.map(|backup| BackupFile {
         until: source.until.clone(),
-        ..file
+        ..file_of(backup)
     }))
 }
 
@@ -121,25 +124,44 @@ fn source_location(source: &BackupSource) -> Destination {
     }
 }
 
-/// Returns the location of the backup that is being restored, if it was found by the name of its cluster.
-pub(crate) async fn selected_backup(
+/// Returns the existing Jobs for the initial data and for the active task. The caller reads them after their progress, so that
+/// the plan never uses the result of a Job that it does not know to linger.
+pub(crate) async fn restore_jobs(
     reader: &Reader,
     cluster: &ClusterObject,
     record: &RecordedState,
     tasks: &[MetaStoreTask],
-) -> kube::Result<Option<String>> {
-    let bootstrap = cluster.spec.bootstrap.as_ref();
-    let initial = bootstrap.and_then(|bootstrap| bootstrap.restore.as_ref());
-    let (job, source) = match (initial, restore_task(tasks)) {
-        (Some(source), _) if !record.is_bootstrapped() => (restore_name(cluster), source),
-        (_, Some((task, restore))) => {
-            let uid = task.uid().unwrap_or_default();
-            (restore_trial_job_name(&uid), &restore.source)
-        }
-        _ => return Ok(None),
-    };
-    let file = selected_file(reader, &cluster.namespace, &job, source).await?;
-    Ok(file.as_ref().map(location))
+) -> kube::Result<Vec<BackupJob>> {
+    let mut names = Vec::new();
+    if cluster.spec.bootstrap.is_some() && !record.is_bootstrapped() {
+        names.push(restore_name(cluster));
+    }
+    let task = active_task(tasks)
+        .filter(|task| task.spec.restore.is_some() || task.spec.detach_copy.is_some());
+    if let Some(uid) = task.and_then(MetaStoreTask::uid) {
+        names.extend([restore_trial_job_name(&uid), restore_job_name(&uid)]);
+    }
+    let mut existing = Vec::new();
+    for name in names {
+        existing.extend(jobs::job_state(reader, &cluster.namespace, &name).await?);
+    }
+    Ok(existing)
+}
+
+/// Returns the location of the backup that is being restored, if one of the `jobs` has found it by the name of its cluster.
+pub(crate) fn selected_backup(
+    cluster: &ClusterObject,
+    jobs: &[BackupJob],
+    tasks: &[MetaStoreTask],
+) -> Option<String> {
+    jobs.iter().find_map(|job| {
+        let (file, _) = job.found_backup()?;
+        let source = match job.name == restore_name(cluster) {
+            true => cluster.spec.bootstrap.as_ref()?.restore.as_ref()?,
+            false => &restore_task(tasks)?.1.source,
+        };
+        Some(location(&file_in(&source_location(source), file)))
+    })
 }
 
 /// Returns the file that a Job has found for a source; `None` if it did not search for one, or has not found it yet.
@@ -153,9 +175,8 @@ async fn selected_file(
         return Ok(None);
     }
     let state = jobs::job_state(reader, namespace, job).await?;
-    let result = state.and_then(|mut state| state.container_results.remove(FIND_CONTAINER));
-    let result = result.filter(|result| result.succeeded);
-    Ok(result.map(|result| file_in(&source_location(source), &result.message)))
+    let found = state.as_ref().and_then(BackupJob::found_backup);
+    Ok(found.map(|(file, _)| file_in(&source_location(source), file)))
 }
 
 /// Returns the file of a backup, with all archived changes, if it is complete and was not found corrupt.
@@ -166,12 +187,16 @@ pub(crate) async fn completed_backup_file(
 ) -> kube::Result<Option<BackupFile>> {
     let backup = reader.get::<MetaStoreBackup>(namespace, name).await?;
     let completed = backup.filter(|backup| has_succeeded(backup.status.as_ref()) == Some(true));
-    Ok(completed.map(|backup| BackupFile {
+    Ok(completed.map(file_of))
+}
+
+fn file_of(backup: MetaStoreBackup) -> BackupFile {
+    BackupFile {
         file: backup_destination(&backup),
         search: None,
         until: ChangeArchive::may_have_changes(&backup).then(RecoveryTarget::default),
         sha256: backup.status.and_then(|status| status.sha256),
-    }))
+    }
 }
 
 /// Returns the Job that restores a backup or migrates another cluster's data, and the claim for the first member unless

@@ -9,8 +9,8 @@ use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use metastore_crd::Metadata;
 use metastore_plan::build::{
-    CLUSTER_KIND, KEPT_ANNOTATION, SIZE_ANNOTATION, STORAGE_CLASS_ANNOTATION, USED_BY_ANNOTATION,
-    recorded_metadata,
+    CLUSTER_KIND, HOST_ANNOTATION, KEPT_ANNOTATION, SIZE_ANNOTATION, STORAGE_CLASS_ANNOTATION,
+    USED_BY_ANNOTATION, recorded_metadata,
 };
 use metastore_plan::{Claim, ClusterObject, Ordinal, volumes};
 
@@ -63,6 +63,9 @@ pub(super) fn claim_metadata(
     claims.into_iter().filter_map(numbered).collect()
 }
 
+/// Annotation of a claim whose volume Kubernetes has chosen.
+const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+
 /// Returns the state of a claim; `cluster` is the cluster's UID.
 fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     let owners = claim.owner_references().iter();
@@ -88,7 +91,8 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
             .and_then(|size| volumes::parse_quantity(size)),
         has_source: claim.spec.as_ref().is_some_and(|spec| {
             // Kubernetes sets the name of the volume when it binds any claim.
-            let names_volume = spec.volume_name.is_some() && capacity == 0;
+            let names_volume =
+                spec.volume_name.is_some() && !annotations.contains_key(BOUND_BY_CONTROLLER);
             let has_data = spec.data_source.is_some() || spec.data_source_ref.is_some();
             names_volume || has_data || spec.selector.is_some()
         }),
@@ -103,6 +107,7 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
         has_used_by_annotation: annotations
             .get(USED_BY_ANNOTATION)
             .is_some_and(|uid| uid == cluster),
+        host: annotations.get(HOST_ANNOTATION).cloned(),
     })
 }
 
@@ -170,6 +175,7 @@ mod tests {
             owned: false,
             has_kept_annotation: false,
             has_used_by_annotation: false,
+            host: None,
         };
         assert_eq!(claim_state(&claim.unwrap(), "6f1c"), Some(expected));
     }

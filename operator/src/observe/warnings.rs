@@ -51,6 +51,13 @@ pub(super) async fn observe_warnings(
     }
 }
 
+/// Returns why the kubelet cannot prepare a pod, if an event says so.
+pub(super) async fn pod_warning(reader: &Reader, pod: &Pod) -> Option<String> {
+    let metadata = &pod.metadata;
+    let events = reader.events(metadata.namespace.as_ref()?, metadata.uid.as_ref()?);
+    message(&events.await, &POD_REASONS)
+}
+
 /// Returns the message of the newest event with the first of these reasons that occurs.
 fn message(events: &[Event], reasons: &[&str]) -> Option<String> {
     let newest = |reason: &&str| {

@@ -207,11 +207,12 @@ impl CertificateAuthority {
     pub(crate) fn patch(&self) -> Value {
         let part = |text: &String| ByteString(text.clone().into_bytes());
         let other = self.other.as_ref();
+        let mut metadata = json!({ "annotations": self.annotations() });
+        if let Some(version) = &self.version {
+            metadata["resourceVersion"] = json!(version);
+        }
         json!({
-            "metadata": {
-                "resourceVersion": self.version,
-                "annotations": self.annotations(),
-            },
+            "metadata": metadata,
             "data": {
                 "tls.crt": part(&self.signer.certificate),
                 "tls.key": part(&self.signer.key),

@@ -15,7 +15,7 @@ use crate::secret::{new_secret, text_value};
 /// Type of Secrets with a certificate and its key.
 pub(crate) const TLS_SECRET_TYPE: &str = "kubernetes.io/tls";
 /// Annotation with the names in an issued certificate.
-const NAMES_ANNOTATION: &str = "metastore.io/names";
+pub(crate) const NAMES_ANNOTATION: &str = "metastore.io/names";
 
 /// Returns the Secret with a new certificate and a new key.
 pub(crate) fn new_certificate(

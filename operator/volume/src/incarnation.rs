@@ -14,6 +14,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use super::address::forget_host;
 use super::{with_path, write_volume_id};
 
 const INCARNATION_FILE: &str = "INCARNATION";
@@ -33,6 +34,7 @@ pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
                 &volume.join(format!("{FORMER_DATA_PREFIX}{incarnation}")),
             )?;
         }
+        forget_host(volume)?;
         write_volume_id(
             volume,
             &volume.join(INCARNATION_FILE),

@@ -1,7 +1,7 @@
 //! Runs twice as an init container of a member's pod:
 //!
 //! ```text
-//! metastore-volume look VOLUME REPORT   writes `used <member ID>` or `blank <volume ID>` into the file REPORT
+//! metastore-volume look VOLUME REPORT   writes `used <member ID>`, `blank <volume ID>` or `copied <host>` into the file REPORT
 //! metastore-volume wait VOLUME ASSIGNED exits when VOLUME contains a member's data, or when the file ASSIGNED has its ID
 //! metastore-volume forget VOLUME        deletes the data that in-place restores have replaced; for users
 //! ```
@@ -15,12 +15,15 @@
 //! other volume can use the identity, nor can this one after its content was deleted. A volume with a member's data needs no
 //! assignment: pods restart even if no operator runs.
 //!
+//! If the data on the volume were made for a pod with another DNS name, `look` reports that name, and `wait` does not exit.
+//!
 //! If the file with the member's identity is corrupt, both commands exit with the same code as a member with corrupt data, and the
 //! operator replaces the volume.
 //!
 //! The program only reads and writes files: the kubelet copies REPORT into the pod's status, and an annotation of the pod into
 //! ASSIGNED.
 
+mod address;
 mod incarnation;
 
 use std::fs::{self, File};
@@ -79,10 +82,25 @@ fn inspect_volume(volume: &Path, report: &Path) -> io::Result<()> {
         incarnation::switch_data(volume, incarnation)?;
     }
     let state = match member(volume)? {
-        Some(member) => format!("used {member}"),
-        None => format!("blank {}", id(volume)?),
+        Some(member) => inspect_data(volume, &member),
+        None => {
+            address::record_host(volume)?;
+            format!("blank {}", id(volume)?)
+        }
     };
     fs::write(report, state).map_err(|error| with_path(report, &error))
+}
+
+/// Returns the report about a volume with a member's data.
+fn inspect_data(volume: &Path, member: &str) -> String {
+    if let Some(host) = address::original_host(volume) {
+        return format!("copied {host}");
+    }
+    // A member starts on a full disk, too.
+    if let Err(error) = address::record_host(volume) {
+        eprintln!("metastore-volume: {error}; the next pod tries again");
+    }
+    format!("used {member}")
 }
 
 fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
@@ -91,11 +109,15 @@ fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
     register_conditional_shutdown(SIGTERM, EXIT_SIGTERM, is_enabled)?;
     if is_halted() {
         eprintln!("this member is halted: its volume is {}", volume.display());
-        loop {
-            sleep(POLL_INTERVAL);
-        }
+        wait_for_sigterm();
     }
     if member(volume)?.is_some() {
+        if let Some(host) = address::original_host(volume) {
+            eprintln!(
+                "this volume was made for {host}: its member would join the original cluster, and does not start"
+            );
+            wait_for_sigterm();
+        }
         return Ok(());
     }
     let id = id(volume)?;
@@ -108,6 +130,12 @@ fn wait_for_assignment(volume: &Path, assigned: &Path) -> io::Result<()> {
             }
             _ => sleep(POLL_INTERVAL),
         }
+    }
+}
+
+fn wait_for_sigterm() -> ! {
+    loop {
+        sleep(POLL_INTERVAL);
     }
 }
 

@@ -231,3 +231,131 @@ fn an_invalid_command_prints_the_usage() {
        metastore-volume forget VOLUME\n"
     );
 }
+
+const ORIGINAL: &str = "orders-1.orders-peer.live.svc.cluster.local";
+const COPY: &str = "orders-1.orders-peer.staging.svc.cluster.local";
+
+/// A pod with a DNS name.
+struct Pod {
+    /// Its `/etc/hosts`, and the files of the kubelet.
+    files: tempfile::TempDir,
+}
+
+impl Pod {
+    fn new(host: &str) -> Self {
+        let files = tempfile::tempdir().unwrap();
+        let hosts = format!(
+            "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n10.0.0.7\t{host}\torders-1\n\n\
+             # Entries added by HostAliases.\n10.0.0.9\tvault.vault.tools.svc.cluster.local\n"
+        );
+        fs::write(files.path().join("hosts"), hosts).unwrap();
+        Self { files }
+    }
+
+    fn command(&self, verb: &str, volume: &Path) -> Command {
+        let mut program = Command::new(env!("CARGO_BIN_EXE_metastore-volume"));
+        program.env("METASTORE_HOSTS_FILE", self.files.path().join("hosts"));
+        program
+            .arg(verb)
+            .arg(volume)
+            .arg(self.files.path().join(verb));
+        program
+    }
+
+    fn look(&self, volume: &Path) -> String {
+        self.look_with_incarnation("", volume)
+    }
+
+    fn look_with_incarnation(&self, incarnation: &str, volume: &Path) -> String {
+        let status = self
+            .command("look", volume)
+            .env("INCARNATION", incarnation)
+            .status();
+        assert!(status.unwrap().success());
+        fs::read_to_string(self.files.path().join("look")).unwrap()
+    }
+}
+
+/// Returns a volume on which a member has run in a pod with this name.
+fn volume_of(host: &str) -> tempfile::TempDir {
+    let volume = tempfile::tempdir().unwrap();
+    Pod::new(host).look(volume.path());
+    create_data(&volume.path().join("data"), "fa");
+    volume
+}
+
+#[test]
+fn no_member_starts_on_a_volume_that_was_made_for_another_address() {
+    let volume = volume_of(ORIGINAL);
+    let volume = volume.path();
+    let renamed = "invoices-1.invoices-peer.live.svc.cluster.local";
+    for host in [COPY, renamed, "orders-1.orders-peer.live.svc.west.example"] {
+        let pod = Pod::new(host);
+        assert_eq!(pod.look(volume), format!("copied {ORIGINAL}"));
+        let mut waiting = pod
+            .command("wait", volume)
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        assert!(first_line(&mut waiting).contains(ORIGINAL));
+        check_exits_on_sigterm(waiting);
+    }
+    let original = Pod::new(ORIGINAL);
+    assert_eq!(original.look(volume), "used 00000000000000fa");
+    wait_for_success(&mut original.command("wait", volume).spawn().unwrap());
+    // The pod of a Job has no DNS name, whatever its aliases.
+    assert_eq!(Pod::new("restore-x7").look(volume), "used 00000000000000fa");
+}
+
+#[test]
+fn a_volume_of_an_earlier_version_is_recognized_by_its_peer_url() {
+    let report = |members: &[&str], host: &str| {
+        let volume = tempfile::tempdir().unwrap();
+        let member = |id: &&str| serde_json::json!({ "id": id, "peer_urls": [format!("https://{ORIGINAL}:2380")] });
+        let members: Vec<_> = members.iter().map(member).collect();
+        let identity = serde_json::json!({ "member_id": "fa", "founders": members });
+        let directory = volume.path().join("data/member");
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join("IDENTITY"), identity.to_string()).unwrap();
+        let report = Pod::new(host).look(volume.path());
+        (report, fs::read_to_string(volume.path().join("HOST")).ok())
+    };
+    assert_eq!(
+        report(&["f9", "fa"], COPY),
+        (format!("copied {ORIGINAL}"), None)
+    );
+    // The original, also if the spec has an alias of the kubelet's domain, and a single member that was moved by hand.
+    let alias = "orders-1.orders-peer.live.svc.alias.example";
+    for (members, host) in [
+        (&["f9", "fa"][..], ORIGINAL),
+        (&["f9", "fa"][..], alias),
+        (&["fa"][..], COPY),
+    ] {
+        let used = ("used 00000000000000fa".to_owned(), Some(host.to_owned()));
+        assert_eq!(report(members, host), used);
+    }
+}
+
+#[test]
+fn a_copy_of_a_blank_volume_gets_another_id() {
+    let volume = tempfile::tempdir().unwrap();
+    let original = Pod::new(ORIGINAL).look(volume.path());
+    assert_eq!(Pod::new(ORIGINAL).look(volume.path()), original);
+    let copy = Pod::new(COPY).look(volume.path());
+    assert!(copy.starts_with("blank ") && copy != original, "{copy}");
+}
+
+#[test]
+fn a_copied_volume_belongs_to_its_pod_after_its_data_are_replaced() {
+    let (first, other, pod) = (volume_of(ORIGINAL), volume_of(ORIGINAL), Pod::new(COPY));
+    let (first, other) = (first.path(), other.path());
+    let id = fs::read(first.join("VOLUME")).unwrap();
+    create_data(&first.join("data.restored-7"), "fb");
+    assert_eq!(
+        pod.look_with_incarnation("7", first),
+        "used 00000000000000fb"
+    );
+    assert_eq!(fs::read(first.join("VOLUME")).unwrap(), id);
+    assert_eq!(Pod::new(ORIGINAL).look(first), format!("copied {COPY}"));
+    assert!(pod.look_with_incarnation("7", other).starts_with("blank "));
+}

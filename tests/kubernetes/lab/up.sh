@@ -136,6 +136,7 @@ start_control_plane() {
     --service-account-issuer=https://kubernetes.default.svc.cluster.local \
     --service-account-key-file="$LAB/pki/accounts.key" --service-account-signing-key-file="$LAB/pki/accounts.key" \
     --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction --allow-privileged=true \
+    --feature-gates=MutatingAdmissionPolicy=true --runtime-config=admissionregistration.k8s.io/v1beta1=true \
     --kubelet-client-certificate="$LAB/pki/apiserver-kubelet.crt" --kubelet-client-key="$LAB/pki/apiserver-kubelet.key" \
     --kubelet-certificate-authority="$LAB/pki/ca.crt" --kubelet-preferred-address-types=InternalIP \
     --requestheader-client-ca-file="$LAB/pki/ca.crt" --requestheader-allowed-names=front-proxy-client \

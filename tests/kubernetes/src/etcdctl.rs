@@ -57,9 +57,13 @@ pub(crate) fn run_etcdctl(
 
 /// Returns the output of etcdctl, which trusts the CA in this file.
 fn run_trusting(endpoint: &str, ca: &Path, arguments: &[&str]) -> Result<String> {
+    let ca = format!("--cacert={}", ca.display());
+    run_at(endpoint, &[&[&*ca], arguments].concat())
+}
+
+fn run_at(endpoint: &str, arguments: &[&str]) -> Result<String> {
     let output = Command::new("etcdctl")
         .arg(format!("--endpoints={endpoint}"))
-        .arg(format!("--cacert={}", ca.display()))
         .args(timeout_flags())
         .args(arguments)
         .output()
@@ -114,6 +118,12 @@ impl Cluster {
             ..self.credentials()?
         };
         self.etcdctl_with(&credentials, arguments)
+    }
+
+    /// Returns the output of etcdctl outside of Kubernetes, for a cluster without TLS.
+    pub fn etcdctl_in_plaintext(&self, arguments: &[&str]) -> Result<String> {
+        let endpoint = self.external_url()?.replace("https:", "http:");
+        run_at(&endpoint, arguments)
     }
 
     /// Returns the output of etcdctl at a port of the node, without a client certificate.

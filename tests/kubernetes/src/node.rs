@@ -4,8 +4,9 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
 
-use crate::kubectl::get;
+use crate::kubectl::{NAMESPACE, apply, get};
 
 /// A suspended kubelet. It continues when this is dropped.
 pub struct PausedKubelet(());
@@ -82,6 +83,24 @@ impl Drop for NetworkPartition {
             eprintln!("two pods stay apart: {error}");
         }
     }
+}
+
+/// Copies a PersistentVolume with its files, as a snapshot does. Returns the name of the copy, which is reserved for the
+/// claim with this name.
+pub fn copy_volume(volume: &str, claim: &str) -> Result<String> {
+    let original = get(&format!("pv/{volume}"))?;
+    let path = original["spec"]["local"]["path"].as_str();
+    let path = path.context("the volume is no directory of the node")?;
+    let (name, copied_path) = (format!("{volume}-copy"), format!("{path}-copy"));
+    lab("node.sh", &["cp", "--archive", path, &copied_path])?;
+    let mut spec = original["spec"].clone();
+    spec["local"]["path"] = json!(copied_path);
+    spec["claimRef"] = json!({ "namespace": NAMESPACE, "name": claim });
+    let metadata = json!({ "name": name, "annotations": original["metadata"]["annotations"] });
+    apply(
+        &json!({ "apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec }),
+    )?;
+    Ok(name)
 }
 
 /// Kills the process of a container with SIGKILL. The ID is in the pod's status.

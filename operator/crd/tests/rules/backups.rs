@@ -1,11 +1,13 @@
 //! Backups, their locations, and restores.
 
 use expect_test::expect;
+use kube_cel::{Validator, apply_defaults};
+use serde_json::{Value, json};
 
 use crate::{check, validate};
 
 #[test]
-fn a_backup_has_one_location_and_is_immutable() {
+fn a_backup_has_one_location() {
     check(
         "MetaStoreBackup",
         "{clusterName: orders, destination: {claim: {name: backups, path: orders/daily}}}",
@@ -35,11 +37,31 @@ fn a_backup_has_one_location_and_is_immutable() {
         "{clusterName: orders, destination: {claim: {name: backups, path: ../other}}}",
         expect!["spec.destination.claim.path: a path within the volume, without .."],
     );
-    check(
-        "MetaStoreBackup",
-        "{clusterName: orders, destination: {claim: {name: a}}}\n---\n{clusterName: orders, destination: {claim: {name: b}}}",
-        expect!["spec: a backup is taken once; create another one"],
-    );
+}
+
+#[test]
+fn a_backup_can_be_corrected_until_its_file_is_written() {
+    let definitions = metastore_crd::definitions().into_iter();
+    let mut definitions = definitions.map(|(_, definition)| definition);
+    let definition = definitions
+        .find(|definition| definition["spec"]["names"]["kind"] == "MetaStoreBackup")
+        .unwrap();
+    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let accepts = |claim: &str, status: Value| {
+        let [old, new] = ["wrong", claim].map(|claim| {
+            let spec =
+                json!({ "clusterName": "orders", "destination": { "claim": { "name": claim } } });
+            apply_defaults(
+                schema,
+                &json!({ "metadata": { "name": "monday" }, "spec": spec, "status": status }),
+            )
+        });
+        Validator::new().validate(schema, &new, Some(&old)).is_ok()
+    };
+    let written = || json!({ "location": "claim://wrong/monday.db.gz" });
+    assert!(accepts("backups", json!({ "observedGeneration": 1 })));
+    assert!(accepts("wrong", written()));
+    assert!(!accepts("backups", written()));
 }
 
 #[test]

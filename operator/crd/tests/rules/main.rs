@@ -198,7 +198,7 @@ fn a_retention_is_accepted_only_if_members_accept_it() {
 }
 
 #[test]
-fn the_bootstrap_data_of_a_cluster_cannot_be_changed() {
+fn the_bootstrap_data_can_only_be_corrected_until_they_are_complete() {
     let restored = "{version: 1.4.2, bootstrap: {restore: {backupName: monday}}}";
     check(
         "MetaStoreCluster",
@@ -220,10 +220,15 @@ fn the_bootstrap_data_of_a_cluster_cannot_be_changed() {
     check(
         "MetaStoreCluster",
         &format!("{restored}\n---\n{}", restored.replace("monday", "friday")),
-        expect![
-            "spec.bootstrap: bootstrap belongs to the beginning of a cluster; restore a backup into a new one"
-        ],
+        expect!["accepted"],
     );
+    let recorded = json!({ "volumes": [{ "ordinal": 0, "id": "a" }] });
+    expect!["bootstrap belongs to the beginning of a cluster; restore a backup into a new one"]
+        .assert_eq(&validate_with_status(
+            restored,
+            &restored.replace("monday", "friday"),
+            &recorded,
+        ));
 }
 
 /// Otherwise its manifest could not create the cluster again with its retained volumes.
@@ -585,14 +590,26 @@ fn a_task_has_one_action_and_is_immutable() {
         "MetaStoreTask",
         "{clusterName: orders}",
         expect![
-            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum"
+            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"
         ],
     );
     check(
         "MetaStoreTask",
         "{clusterName: orders, defragment: {}, compact: {keepRevisions: 10}}",
         expect![
-            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum"
+            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"
+        ],
+    );
+    check(
+        "MetaStoreTask",
+        "{clusterName: orders, detachCopy: {}}",
+        expect!["accepted"],
+    );
+    check(
+        "MetaStoreTask",
+        "{clusterName: orders, detachCopy: {}, defragment: {}}",
+        expect![
+            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"
         ],
     );
     check(

@@ -16,7 +16,7 @@ pub fn scheduled_name(schedule: &str, time: i64) -> String {
 }
 
 /// Returns the time in the name of a schedule's backup, or of its copy.
-fn scheduled_time(backup: &str) -> Option<i64> {
+pub(super) fn scheduled_time(backup: &str) -> Option<i64> {
     let original = backup.strip_suffix(COPY_SUFFIX).unwrap_or(backup);
     let (_, minutes) = original.rsplit_once('-')?;
     minutes.parse::<i64>().ok()?.checked_mul(60)

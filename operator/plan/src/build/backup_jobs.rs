@@ -9,31 +9,34 @@ mod change_archive;
 mod copy;
 mod in_place_restore;
 mod migration;
+mod resources;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, RecoveryTarget};
 use serde_json::{Value, json};
 
-use super::pod::{VOLUME_MOUNT, image, template, volume_container};
+use super::pod::{VOLUME_CONTAINER, VOLUME_MOUNT, image, template, volume_container};
 use super::security_context::restricted_security_context;
 use super::{
     NAME_LABEL, client_url, cluster_object, engine, peer_url, secrets, stateful_set, trust_secret,
 };
 use crate::backup::{
-    BackupFile, COMPRESSED_SUFFIX, FIND_CONTAINER, SAVE_CONTAINER, UNCOMPRESSED_SUFFIX,
-    VERIFY_CONTAINER, backup_file, backup_origin,
+    BackupFile, FIND_CONTAINER, REMOVE_CONTAINER, RESTORE_CONTAINER, SAVE_CONTAINER,
+    VERIFY_CONTAINER, backup_file, backup_origin, file_in,
 };
 use crate::change_archive::ChangeArchive;
-use crate::volumes::parse_quantity;
+use crate::job::{JobInputs, REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
 use crate::{ClusterObject, Ordinal};
 
 use access::{BackupAccess, backup_access};
 pub use change_archive::{change_archive_job, change_archive_job_name, has_former_certificate};
 pub use copy::copy_job;
 pub use in_place_restore::{
-    restore_job, restore_job_name, restore_trial_job, restore_trial_job_name,
+    detach_job, restore_job, restore_job_name, restore_trial_job, restore_trial_job_name,
 };
 pub use migration::migration_objects;
+use resources::small_resources;
+pub use resources::{needs_member_resources, with_member_resources};
 
 /// Value of the label [`NAME_LABEL`] on pods of these Jobs.
 pub(super) const ARCHIVE_NAME: &str = "metastore-archive";
@@ -52,8 +55,6 @@ const JOB_LABELS: [&str; 2] = ["job-name", "controller-uid"];
 const JOB_LABEL_PREFIX: &str = "batch.kubernetes.io/";
 /// Prefix of annotations that name a container. Kubernetes rejects them in a pod without this container.
 const APPARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
-/// Lowest memory limit of a container. Members with little data can have a lower one.
-const MIN_MEMORY_LIMIT: &str = "512Mi";
 /// A condition that the pods of Jobs never have.
 const SERVES_CONDITION: &str = "metastore.io/serves-clients";
 /// Ordinal of the member that restores a backup for its cluster.
@@ -143,20 +144,22 @@ pub fn save(cluster: &ClusterObject, backup: &MetaStoreBackup, members: &[String
         Some(verify) => (vec![save], verify),
         None => (Vec::new(), save),
     };
-    let name = save_name(&uid_of(backup));
     let pod = pod(cluster, &init_containers, &main_container, &access);
-    owned_job(
-        "MetaStoreBackup",
-        &backup.metadata,
-        job(cluster, &name, &pod),
-    )
+    save_job(cluster, backup, &pod)
+}
+
+/// Returns the Job that writes the file of a backup or a copy with this pod.
+fn save_job(cluster: &ClusterObject, backup: &MetaStoreBackup, pod: &Value) -> Value {
+    let job = job(cluster, &save_name(&uid_of(backup)), pod);
+    let job = with_inputs(job, JobInputs::for_backup(Some(cluster), backup));
+    owned_job("MetaStoreBackup", &backup.metadata, job)
 }
 
 /// Returns the Job that deletes a backup's file and change archive.
 pub fn remove(cluster: &ClusterObject, backup: &MetaStoreBackup) -> Value {
     let mut access = backup_access(&backup_destination(backup));
     access.add_changes(ChangeArchive::may_have_changes(backup));
-    let remove = container(cluster, "remove", ["remove".to_owned()], &access);
+    let remove = container(cluster, REMOVE_CONTAINER, ["remove".to_owned()], &access);
     let pod = pod(cluster, &[], &remove, &access);
     let name = remove_name(&uid_of(backup));
     owned_job(
@@ -174,11 +177,23 @@ pub fn restore(
     archive: &BackupFile,
     operator: &str,
 ) -> [Value; 2] {
-    let fetch = ["fetch".to_owned(), format!("--cluster={}", cluster.uid)];
+    let fetch = ["fetch".to_owned(), marker_argument(cluster)];
     let flags = restore_flags(cluster, &cluster.uid, source.revision_bump, operator);
     let pod = restore_pod(cluster, &fetch, archive, flags);
-    let job = job(cluster, &restore_name(cluster), &pod);
-    [first_claim(cluster), job]
+    [first_claim(cluster), bootstrap_job(cluster, &pod)]
+}
+
+/// Returns the Job that writes the initial data of a cluster with this pod.
+fn bootstrap_job(cluster: &ClusterObject, pod: &Value) -> Value {
+    let job = job(cluster, &restore_name(cluster), pod);
+    with_inputs(job, JobInputs::for_bootstrap(cluster))
+}
+
+/// Returns the argument with which that Job marks the volume. It identifies the source, too: the complete data of a former
+/// source must not count as those of the present one.
+fn marker_argument(cluster: &ClusterObject) -> String {
+    let request = JobInputs::for_bootstrap(cluster).request;
+    format!("--cluster={}/{}", cluster.uid, request.unwrap_or_default())
 }
 
 /// Returns the claim of the first member, identical to the one that the StatefulSet would create.
@@ -221,14 +236,20 @@ fn find_container(
         format!("--origin={}", search.origin),
     ];
     let arguments = arguments.into_iter().chain(before);
-    Some(container(cluster, FIND_CONTAINER, arguments, access))
+    let mut container = container(cluster, FIND_CONTAINER, arguments, access);
+    // An environment variable for the same reason as in `add_changes`.
+    if let Some(env) = container["env"].as_array_mut() {
+        env.push(json!({ "name": "METASTORE_REPORT_SKIPPED", "value": "true" }));
+    }
+    Some(container)
 }
 
 /// Mounts the first member's volume, and returns the container that first gives this volume an ID.
 fn first_volume(cluster: &ClusterObject, access: &mut BackupAccess) -> Value {
     let data = json!({ "name": "data", "mountPath": VOLUME_MOUNT });
-    let mut container = volume_container(cluster, "volume", "look", "/dev/termination-log");
+    let mut container = volume_container(cluster, VOLUME_CONTAINER, "look", "/dev/termination-log");
     container["volumeMounts"] = json!([data]);
+    container["resources"] = small_resources(cluster);
     access.mounts.push(data);
     let claim = json!({ "claimName": format!("data-{}", cluster.name_of(FIRST_ORDINAL)) });
     access
@@ -252,7 +273,7 @@ fn restore_container(
     access
         .arguments
         .extend(archive.until.iter().filter_map(recovery_target_flag));
-    container(cluster, "restore", arguments, access)
+    container(cluster, RESTORE_CONTAINER, arguments, access)
 }
 
 /// Returns the flag with the recovery target; none to restore all changes.
@@ -312,29 +333,11 @@ fn container(
         "env": env,
         "envFrom": access.env_from,
         "securityContext": restricted_security_context(),
-        "resources": resources(cluster),
+        "resources": small_resources(cluster),
         // The operator reads the result from the termination message. After a crash this is the end of the log.
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": access.mounts,
     })
-}
-
-/// Returns the resources of a container. Its memory limit is that of the members: namespaces with a quota or a policy for limits accept no
-/// pod without one.
-fn resources(cluster: &ClusterObject) -> Value {
-    let mut resources = json!({ "requests": { "cpu": "100m", "memory": "128Mi" } });
-    let members = cluster.spec.resources.as_ref();
-    let limits = members.and_then(|members| members.limits.as_ref());
-    if let Some(limit) = limits.and_then(|limits| limits.get("memory")) {
-        let bytes = parse_quantity(&limit.0);
-        let is_too_low = bytes.is_some() && bytes < parse_quantity(MIN_MEMORY_LIMIT);
-        let limit = match is_too_low {
-            true => MIN_MEMORY_LIMIT,
-            false => limit.0.as_str(),
-        };
-        resources["limits"] = json!({ "memory": limit });
-    }
-    resources
 }
 
 /// Returns the members' environment variables that name a proxy. The program uses it for buckets.
@@ -400,7 +403,18 @@ fn job(cluster: &ClusterObject, name: &str, pod: &Value) -> Value {
         "ttlSecondsAfterFinished": DAY_SECONDS,
         "template": pod,
     }});
-    cluster_object(cluster, "batch/v1", "Job", name, body)
+    let job = cluster_object(cluster, "batch/v1", "Job", name, body);
+    with_inputs(job, JobInputs::for_cluster(cluster))
+}
+
+/// Records in a Job what it is created from.
+fn with_inputs(mut job: Value, inputs: JobInputs) -> Value {
+    let annotations = &mut job["metadata"]["annotations"];
+    annotations[SETTINGS_ANNOTATION] = json!(inputs.settings);
+    if let Some(request) = inputs.request {
+        annotations[REQUEST_ANNOTATION] = json!(request);
+    }
+    job
 }
 
 /// Makes `owner` the owner of the Job, instead of the cluster.
@@ -424,11 +438,9 @@ pub fn backup_destination(backup: &MetaStoreBackup) -> Destination {
     let name = backup.metadata.name.as_deref().unwrap_or_default();
     let status = backup.status.as_ref();
     let location = status.and_then(|status| status.location.as_deref());
-    let is_plain = location.is_some_and(|location| location.ends_with(UNCOMPRESSED_SUFFIX));
-    let suffix = if is_plain {
-        UNCOMPRESSED_SUFFIX
-    } else {
-        COMPRESSED_SUFFIX
-    };
-    backup_file(name, &uid_of(backup), &backup.spec.destination, suffix)
+    // The recorded name may be that of an uncompressed file, or have the UID from before the object was restored.
+    match location.and_then(|location| location.rsplit('/').next()) {
+        Some(file) => file_in(&backup.spec.destination, file),
+        None => backup_file(name, &uid_of(backup), &backup.spec.destination),
+    }
 }

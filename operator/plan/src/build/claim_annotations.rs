@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::volumes::needs_size_record;
+use super::member_host;
+use crate::copied_volumes::reported_host;
+use crate::volumes::{needs_size_record, too_small_message};
 use crate::{Claim, ObservedCluster, Ordinal, VolumeContent};
 
 /// Annotation of a claim with data from before a recovery.
@@ -15,6 +17,8 @@ pub const USED_BY_ANNOTATION: &str = "metastore.io/taken-up-by";
 /// Annotation of a claim with the size that a spec has requested for it. The operator replaces such a claim if the spec requests a
 /// smaller size later.
 pub const SIZE_ANNOTATION: &str = "metastore.io/storage-size";
+/// Annotation of a claim with the DNS name of the member for which its volume was made. A copy of the claim keeps it.
+pub const HOST_ANNOTATION: &str = "metastore.io/host";
 
 /// Returns patches, by ordinal, for claims without the annotations that they should have.
 pub fn claim_annotation_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> {
@@ -36,11 +40,35 @@ fn patch(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<
         annotations.insert(USED_BY_ANNOTATION, cluster.uid.as_str());
     }
     let size = claim.requested.to_string();
-    if needs_size_record(observed, claim) {
+    // A size that is refused and taken back leaves no trace.
+    if needs_size_record(observed, claim) && too_small_message(observed).is_none() {
         annotations.insert(SIZE_ANNOTATION, &size);
     }
+    let host = new_host(observed, ordinal, claim);
+    annotations.extend(host.as_deref().map(|host| (HOST_ANNOTATION, host)));
     let patch = json!({ "metadata": { "uid": claim.uid, "annotations": annotations } });
     (!annotations.is_empty()).then_some(patch)
+}
+
+/// Returns the patch that marks a copied claim as the cluster's own; `None` if the ordinal has no claim.
+pub fn own_host_patch(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Value> {
+    let uid = &observed.claims.get(&ordinal)?.uid;
+    let annotations = json!({ HOST_ANNOTATION: member_host(&observed.cluster, ordinal) });
+    Some(json!({ "metadata": { "uid": uid, "annotations": annotations } }))
+}
+
+/// Returns the host with which a claim has to be annotated. What a pod has found on a copied volume must outlive the pod.
+fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<String> {
+    if let Some(host) = reported_host(observed, ordinal) {
+        return (claim.host.as_deref() != Some(host)).then(|| host.to_owned());
+    }
+    let cluster = &observed.cluster;
+    // An earlier operator may have hibernated the cluster. Then only the record shows which volumes are the members'.
+    let is_hibernated_member = cluster.spec.hibernated
+        && observed.record.members.contains(&ordinal)
+        && (claim.created >= cluster.created || claim.has_used_by_annotation);
+    let is_own = is_in_use(observed, ordinal) || is_hibernated_member;
+    (claim.host.is_none() && is_own).then(|| member_host(cluster, ordinal))
 }
 
 /// Returns whether the volume contains the data of the present member with this ordinal, not those of another cluster.
@@ -49,6 +77,8 @@ fn is_in_use(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let pod = observed.pods.get(&ordinal).filter(|_| member.is_some());
     pod.is_some_and(|pod| match pod.volume {
         VolumeContent::Member(id) => Some(id) == member,
-        VolumeContent::Blank(_) | VolumeContent::Unknown => pod.has_data(),
+        VolumeContent::Blank(_) | VolumeContent::Unknown | VolumeContent::Copied(_) => {
+            pod.has_data()
+        }
     })
 }

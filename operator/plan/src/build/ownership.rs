@@ -43,6 +43,15 @@ pub fn is_owned_by(cluster: &ClusterObject, actual: &ObjectMeta) -> bool {
     is_same_object(&json!({ "metadata": object_meta(cluster, "") }), actual)
 }
 
+/// Returns the merge patch that makes the cluster the owner of one of its objects; `None` if that has an owner. Tools such as
+/// Velero restore objects without their owners.
+pub(crate) fn owner_patch(cluster: &ClusterObject, actual: &ObjectMeta) -> Option<Value> {
+    let has_owner = actual.owner_references.iter().flatten().next().is_some();
+    let owners = object_meta(cluster, "").owner_references;
+    let patch = json!({ "metadata": { "uid": actual.uid, "ownerReferences": owners } });
+    (!has_owner && is_owned_by(cluster, actual)).then_some(patch)
+}
+
 /// Returns the objects that a new cluster, or its StatefulSet, is about to create, without their contents. None of
 /// these names may be in use.
 pub fn expected_objects(cluster: &ClusterObject) -> Vec<Value> {

@@ -37,8 +37,10 @@ pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Name of the container that runs the member.
 pub const MEMBER_CONTAINER: &str = "metastore";
+/// Name of the init container that gives a volume its ID and reports its content.
+pub const VOLUME_CONTAINER: &str = "volume";
 /// Names of the operator's init containers.
-pub(super) const INIT_CONTAINERS: [&str; 2] = ["volume", "identity"];
+pub(super) const INIT_CONTAINERS: [&str; 2] = [VOLUME_CONTAINER, "identity"];
 
 pub(super) const VOLUME_MOUNT: &str = "/var/lib/metastore";
 const DATA_DIR: &str = "/var/lib/metastore/data";
@@ -158,7 +160,7 @@ fn zones(cluster: &ClusterObject) -> Value {
 
 /// Returns the container that reports the volume's content, after it switched the volume to the pod's incarnation.
 fn inspect_volume_container(cluster: &ClusterObject) -> Value {
-    let mut container = volume_container(cluster, "volume", "look", "/dev/termination-log");
+    let mut container = volume_container(cluster, VOLUME_CONTAINER, "look", "/dev/termination-log");
     let incarnation = format!("metadata.annotations['{INCARNATION_ANNOTATION}']");
     container["env"] = json!([field("INCARNATION", &incarnation)]);
     container

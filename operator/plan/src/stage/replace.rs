@@ -49,7 +49,7 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
         _ if observed.is_volume_terminating(ordinal) => {
             delete_terminating_volume(observed, ordinal)
         }
-        VolumeContent::Unknown | VolumeContent::Member(_) => Vec::new(),
+        VolumeContent::Unknown | VolumeContent::Member(_) | VolumeContent::Copied(_) => Vec::new(),
         // The volume was empty when the pod started, and has been used by its member since.
         VolumeContent::Blank(_) if pod.has_data() => {
             let unused = delete_volume(observed, ordinal).filter(|_| member.is_none());

@@ -30,7 +30,8 @@ pub(super) fn correct_empty_claims(observed: &ObservedCluster) -> Vec<Plan> {
             let has_run = observed.record.rollout.template.is_some();
             let can_recreate = !has_run || can_recreate_stateful_set(observed, set);
             let is_needed = is_waiting || !observed.record.is_bootstrapped();
-            (is_needed && can_recreate).then_some(Step::OrphanPods)
+            (is_needed && can_recreate && too_small_message(observed).is_none())
+                .then_some(Step::OrphanPods)
         }
         None => outdated_empty_claims(observed)
             .next()

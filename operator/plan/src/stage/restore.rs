@@ -4,6 +4,7 @@
 
 use super::force_delete::wait_for_termination;
 use crate::migration::MigrationPod;
+use crate::restore_jobs::blocked_message;
 use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step};
 
 /// Fills the first member's volume with the data that the spec names.
@@ -35,6 +36,11 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
         RestoreProgress::WaitingForBackup => Plan::wait(Reason::BackupAwaited),
         RestoreProgress::Ready(_) => start(Reason::Restoring),
         RestoreProgress::MigrationPending => start(Reason::Migrating),
+        RestoreProgress::Migrating(_) | RestoreProgress::Running
+            if blocked_message(observed).is_some() =>
+        {
+            Plan::wait(Reason::JobBlocked)
+        }
         RestoreProgress::Migrating(migration) => switch_over(observed, migration),
         RestoreProgress::Running => Plan::wait(Reason::Restoring),
         RestoreProgress::Failed(_) => Plan::wait(Reason::RestoreFailed),

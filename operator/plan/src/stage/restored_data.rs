@@ -12,22 +12,26 @@ pub(super) fn restart_on_restored_data(observed: &ObservedCluster) -> Vec<Plan> 
         return Vec::new();
     }
     let replicas = observed.desired_members();
-    let restart = Plan::new(Step::StartOnRestoredData { replicas }, Reason::Restoring);
+    let reason = match &observed.task {
+        Some(task) if task.spec.detach_copy.is_some() => Reason::Detaching,
+        _ => Reason::Restoring,
+    };
+    let restart = Plan::new(Step::StartOnRestoredData { replicas }, reason);
     std::iter::once(restart)
-        .chain(stop_pods(observed))
+        .chain(stop_pods(observed, reason))
         .collect()
 }
 
 /// Returns the step, or the wait, until no pod runs; `None` if none runs and none can start.
-pub(crate) fn stop_pods(observed: &ObservedCluster) -> Option<Plan> {
-    let plan = |step| Some(Plan::new(step, Reason::Restoring));
+pub(crate) fn stop_pods(observed: &ObservedCluster, reason: Reason) -> Option<Plan> {
+    let plan = |step| Some(Plan::new(step, reason));
     match &observed.set {
         Some(set) if set.replicas > 0 => plan(Step::Scale {
             from: set.replicas,
             to: 0,
         }),
         _ if observed.pods.is_empty() => None,
-        Some(_) => Some(wait_for_termination(observed, Reason::Restoring)),
+        Some(_) => Some(wait_for_termination(observed, reason)),
         // Pods whose StatefulSet was deleted are deleted by a new one.
         None => plan(Step::CreateStatefulSet { replicas: 0 }),
     }

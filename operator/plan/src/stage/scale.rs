@@ -1,6 +1,7 @@
 //! Adjusts the number of members, one at a time.
 
 use super::replace::{delete_volume, remove};
+use crate::copied_volumes::copied_volumes;
 use crate::{ObservedCluster, Plan, Reason, Step};
 
 /// Creates missing pods of existing members: after hibernation, or if a user scaled the StatefulSet.
@@ -8,7 +9,9 @@ pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
-    let size = observed.record.required_pods();
+    // The members below a copied volume may have a quorum without it.
+    let copied = copied_volumes(observed).map(|(ordinal, _)| ordinal);
+    let size = copied.fold(observed.record.required_pods(), Ord::min);
     if set.replicas >= size || observed.members.is_some() {
         return Vec::new();
     }
@@ -65,8 +68,8 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
     );
     // A claim of a former member must not be reused. It cannot be renamed and the other members have its data, so it is
     // deleted. Whether its volume is retained depends on the storage class.
-    delete_volume(observed, next)
-        .into_iter()
-        .chain([scale])
-        .collect()
+    let is_copied = copied_volumes(observed).any(|(ordinal, _)| ordinal == next);
+    let delete =
+        delete_volume(observed, next).filter(|_| !is_copied || observed.member(next).is_none());
+    delete.into_iter().chain([scale]).collect()
 }

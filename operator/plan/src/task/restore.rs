@@ -13,8 +13,11 @@ use std::cmp::Ordering;
 use metastore_crd::RestoreInPlace;
 
 use super::{State, Task};
+use crate::restore_jobs::{blocked_message, retry_message, skipped_files_note};
 use crate::stage::stop_pods;
 use crate::{InPlaceRestore, ObservedCluster, Plan, Reason, RestoreProgress, Step};
+
+const WRONG_SOURCE: &str = ". If the task names a wrong source, delete the task";
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreInPlace) -> State {
     let cluster = &observed.cluster.name;
@@ -25,16 +28,41 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
         return trial_running(observed, Vec::new());
     };
     match observed.record.incarnation.cmp(&incarnation) {
-        Ordering::Less => replace(observed, incarnation),
+        Ordering::Less => with_job_problem(observed, replace(observed, incarnation), WRONG_SOURCE),
         Ordering::Equal if observed.members.is_none() => {
             in_progress("members restart on the restored data", Vec::new())
         }
         Ordering::Equal => State::succeeded(format!(
-            "{cluster} uses the restored data{}; the former data remain as data.before-{incarnation} on each volume",
+            "{cluster} uses the restored data{}; the former data remain as data.before-{incarnation} on each volume{}",
             selected_backup(observed, " of "),
+            skipped_files_note(observed),
         )),
         Ordering::Greater => State::rejected("a later restore has replaced the data"),
     }
+}
+
+/// Reports why a Job of a running task cannot start, or tries again. `advice` ends the message about a blocked Job.
+pub(super) fn with_job_problem(
+    observed: &ObservedCluster,
+    mut state: State,
+    advice: &str,
+) -> State {
+    if let State::Running {
+        reason,
+        message,
+        steps,
+    } = &mut state
+    {
+        if let Some(blocked) = blocked_message(observed) {
+            *reason = Reason::JobBlocked;
+            *message = format!("{blocked} of the cluster{advice}");
+            let waits = steps.iter_mut().filter(|plan| plan.step == Step::NoOp);
+            waits.for_each(|plan| plan.reason = Reason::JobBlocked);
+        } else if let Some(retry) = retry_message(observed) {
+            *message = format!("{message}; {retry}");
+        }
+    }
+    state
 }
 
 fn in_progress(message: &str, steps: Vec<Plan>) -> State {
@@ -98,7 +126,7 @@ fn replace_data(
     restoration: &RestoreProgress,
     incarnation: i64,
 ) -> State {
-    if let Some(step) = stop_pods(observed) {
+    if let Some(step) = stop_pods(observed, Reason::Restoring) {
         return in_progress("members are being stopped", vec![step]);
     }
     let plan = |step| vec![Plan::new(step, Reason::Restoring)];

@@ -5,9 +5,9 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{BackupRetention, Destination, MetaStoreBackup};
 use metastore_plan::backup::{
-    BackupJob, BackupPhase, COMPRESSED_SUFFIX, ContainerResult, SAVE_CONTAINER, ScheduledBackup,
-    VERIFY_CONTAINER, backup_file, cluster_backup_condition, conditions, expired, has_succeeded,
-    location, schedule_condition,
+    BackupJob, BackupPhase, ContainerResult, SAVE_CONTAINER, ScheduledBackup, VERIFY_CONTAINER,
+    backup_file, cluster_backup_condition, conditions, expired, has_succeeded, location,
+    schedule_condition,
 };
 use metastore_plan::build::backup_jobs::{backup_destination, remove, save};
 use metastore_plan::change_archive::ChangeArchive;
@@ -34,7 +34,7 @@ fn backup(destination: &Value) -> MetaStoreBackup {
 fn two_backups_never_have_the_same_file() {
     let location_of = |uid: &str, text: &str| {
         let directory: Destination = serde_yaml::from_str(text).unwrap();
-        location(&backup_file("monday", uid, &directory, COMPRESSED_SUFFIX))
+        location(&backup_file("monday", uid, &directory))
     };
     let bucket = "{s3: {bucket: backups, path: /orders/daily/, credentialsSecretName: s3}}";
     expect!["s3://backups/orders/daily/monday-6f1c2a3b.db.gz"]
@@ -55,13 +55,14 @@ fn two_backups_never_have_the_same_file() {
 }
 
 #[test]
-fn uncompressed_backups_keep_their_file_name() {
+fn a_backup_keeps_the_file_name_in_its_status() {
     let mut backup = backup(&json!({ "claim": { "name": "backups" } }));
     expect!["claim://backups/monday-6f1c2a3b.db.gz"]
         .assert_eq(&location(&backup_destination(&backup)));
     for recorded in [
         "claim://backups/monday-6f1c2a3b.db",
         "claim://backups/monday-6f1c2a3b.db.gz",
+        "claim://backups/monday-0a0a0a0a.db.gz",
     ] {
         let status = json!({ "location": recorded });
         backup.status = serde_json::from_value(status).unwrap();
@@ -192,7 +193,7 @@ fn pods_use_the_proxy_of_the_members() {
 
 /// Otherwise policies and quotas that the members satisfy would block every backup.
 #[test]
-fn pods_have_the_labels_annotations_and_memory_limit_of_the_members() {
+fn pods_have_the_labels_annotations_and_limits_of_the_members() {
     let job = |spec: &str| {
         let cluster = cluster(&format!("{{version: 1.0.0, {spec}}}"));
         let backup = backup(&json!({ "claim": { "name": "backups" } }));
@@ -235,7 +236,7 @@ fn pods_have_the_labels_annotations_and_memory_limit_of_the_members() {
     check_limit("memory: 2Gi", json!({ "memory": "2Gi" }));
     // A backup can need more than a small member.
     check_limit("memory: 64Mi", json!({ "memory": "512Mi" }));
-    check_limit("cpu: '2'", Value::Null);
+    check_limit("cpu: '2'", json!({ "cpu": "2" }));
 }
 
 #[test]

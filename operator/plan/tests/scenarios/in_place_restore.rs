@@ -16,7 +16,7 @@ const TASK: &str = "restore: {source: {backupName: monday}, confirm: 6f1c}";
 const STOPPED: &str = "replicas 3 bootstrapped no-quorum set=0\n0 no-pod\n1 no-pod\n2 no-pod";
 
 /// Returns a cluster with this progress of testing and restoring a backup.
-fn with_progress(text: &str, trial: &str, prepared: &str) -> ObservedCluster {
+pub(crate) fn with_progress(text: &str, trial: &str, prepared: &str) -> ObservedCluster {
     let mut observed = with_task(text, TASK);
     observed.in_place_restore = Some(InPlaceRestore {
         trial: restore_progress(trial),

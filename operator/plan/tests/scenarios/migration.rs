@@ -110,7 +110,7 @@ fn the_job_migrates_to_a_cluster_of_one_with_the_same_revisions() {
     assert!(job["spec"]["activeDeadlineSeconds"].is_null());
     expect![[r#"
         take-over
-        --cluster=6f1c
+        --cluster=6f1c/53644e18ae96c99f
         --volume=/var/lib/metastore
         --tls=/etc/metastore/source
         --

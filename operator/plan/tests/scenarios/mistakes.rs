@@ -5,7 +5,8 @@ use metastore_crd::ConditionType;
 use metastore_plan::build::claim_annotation_patches;
 use metastore_plan::object_conflict::ConflictCause;
 use metastore_plan::{
-    DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, TlsRollout, tls_rollout,
+    DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, PodProblem, Step, TlsRollout, plan,
+    tls_rollout,
 };
 
 use crate::observed;
@@ -43,7 +44,7 @@ fn a_member_without_a_node_gets_the_corrected_template_at_once() {
         );
         corrected.set.as_mut().unwrap().template = "right".into();
         let last = corrected.desired_members() - 1;
-        let step = metastore_plan::plan(&corrected).step.to_string();
+        let step = plan(&corrected).step.to_string();
         assert_eq!(
             step,
             format!("Restart {{ ordinal: {last}, pod: \"pod-{last}\" }}")
@@ -90,7 +91,7 @@ fn a_claim_without_a_volume_gets_the_corrected_class() {
             // A cluster that was deleted and created again starts here.
             cluster.set.as_mut().unwrap().class = desired.map(str::to_owned);
             let last = cluster.desired_members() - 1;
-            let step = metastore_plan::plan(&cluster).step.to_string();
+            let step = plan(&cluster).step.to_string();
             assert_eq!(
                 step,
                 format!("Discard {{ ordinal: {last}, claim: \"claim-{last}\" }}")
@@ -134,6 +135,59 @@ fn a_claim_that_has_or_will_get_data_is_not_deleted_before_the_bootstrap() {
 }
 
 #[test]
+fn a_new_volume_that_cannot_be_mounted_gets_the_corrected_class() {
+    for text in [
+        "replicas 1 unrecorded\n0 unknown unready unmarked",
+        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 unknown unready unmarked",
+    ] {
+        let mut cluster = with_missing_class(text, Some("fast"));
+        cluster.set.as_mut().unwrap().class = Some("fast".into());
+        let last = cluster.desired_members() - 1;
+        cluster.claims.get_mut(&last).unwrap().capacity = STORAGE;
+        cluster.pods.get_mut(&last).unwrap().problem =
+            Some(PodProblem::NotStarted("no driver".into()));
+        let is_deleted =
+            |cluster: &ObservedCluster| matches!(plan(cluster).step, Step::DeleteVolume { .. });
+        assert!(is_deleted(&cluster), "{text}");
+        cluster
+            .claims
+            .get_mut(&last)
+            .unwrap()
+            .has_used_by_annotation = true;
+        assert!(!is_deleted(&cluster), "{text}");
+    }
+}
+
+#[test]
+fn a_restore_that_did_not_fit_gets_a_larger_volume() {
+    let mut cluster = observed("replicas 3 no-set backup=ready\n0 no-pod unmarked");
+    cluster.cluster.spec.storage.size = "16Gi".into();
+    // A user has prepared this claim.
+    check_observed(&cluster, expect!["Restore (Restoring)"]);
+    cluster.claims.get_mut(&0).unwrap().recorded_size = Some(STORAGE);
+    check_observed(
+        &cluster,
+        expect![[r#"Discard { ordinal: 0, claim: "claim-0" } (ReplacingVolumes)"#]],
+    );
+}
+
+#[test]
+fn a_size_that_is_too_small_changes_nothing() {
+    let text = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unknown unschedulable";
+    let mut cluster = observed(text);
+    cluster.cluster.spec.storage.size = "8Mi".into();
+    cluster.claims.get_mut(&2).unwrap().capacity = 0;
+    let size = DatabaseSize {
+        total: 0,
+        in_use: 0,
+        quota: None,
+    };
+    cluster.maintenance.database_sizes.insert(0, size);
+    assert!(claim_annotation_patches(&cluster).is_empty());
+    check_observed(&cluster, expect!["(VolumeTooSmall)"]);
+}
+
+#[test]
 fn a_size_that_a_quota_refuses_can_be_corrected() {
     let mut new = observed("replicas 1 set=1 unrecorded");
     new.set.as_mut().unwrap().storage = 100 * STORAGE;
@@ -154,7 +208,11 @@ fn an_expansion_that_the_storage_cannot_provide_is_repeated_with_the_corrected_s
     let mut cluster = observed(STABLE);
     let claim = cluster.claims.get_mut(&0).unwrap();
     (claim.requested, claim.recorded_size) = (1 << 50, Some(1 << 50));
-    check_observed(&cluster, expect!["(AsWanted)"]);
+    // Kubernetes does not let a claim return to the size of its volume.
+    check_observed(
+        &cluster,
+        expect!["MoveLeader { from: 100, to: 101 } (ReplacingVolumes)"],
+    );
     cluster.cluster.spec.storage.size = "16Gi".into();
     check_observed(
         &cluster,

@@ -6,7 +6,7 @@ use metastore_plan::ca_rotation::RotationPhase;
 use metastore_plan::user_annotations::{
     APPROVE_ISSUER, APPROVE_ROLLOUT, FINISH_MIGRATION, ROTATE_CA,
 };
-use metastore_plan::{Reason, Step, backup, build, change_archive};
+use metastore_plan::{Reason, Step, backup, build, change_archive, job};
 
 use crate::monitoring::rules;
 
@@ -29,7 +29,7 @@ const PHASES: [RotationPhase; 4] = [
     RotationPhase::ReissueCertificates,
     RotationPhase::TrustNewOnly,
 ];
-const ANNOTATIONS: [&str; 18] = [
+const ANNOTATIONS: [&str; 22] = [
     build::CLUSTER_LABEL,
     build::ASSIGNED_VOLUME_ANNOTATION,
     build::INITIAL_CLUSTER_ANNOTATION,
@@ -41,6 +41,7 @@ const ANNOTATIONS: [&str; 18] = [
     build::SIZE_ANNOTATION,
     build::KEPT_ANNOTATION,
     build::USED_BY_ANNOTATION,
+    build::HOST_ANNOTATION,
     APPROVE_ROLLOUT.name,
     APPROVE_ROLLOUT.former_name,
     FINISH_MIGRATION.name,
@@ -48,6 +49,9 @@ const ANNOTATIONS: [&str; 18] = [
     ROTATE_CA.name,
     ROTATE_CA.former_name,
     APPROVE_ISSUER,
+    job::SETTINGS_ANNOTATION,
+    job::REQUEST_ANNOTATION,
+    job::RESULTS_ANNOTATION,
 ];
 const CONTAINERS: [&str; 5] = [
     backup::SAVE_CONTAINER,

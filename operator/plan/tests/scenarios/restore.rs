@@ -89,7 +89,7 @@ fn the_job_restores_for_a_cluster_of_one_and_raises_the_revision() {
     assert_eq!(claim["metadata"]["name"], "data-orders-0");
     expect![[r#"
         fetch
-        --cluster=6f1c
+        --cluster=6f1c/e82908c02ee2aadb
         --volume=/var/lib/metastore
         --sha256=ab
         --place=/backups/monday.db
@@ -176,7 +176,7 @@ fn conditions_name_the_selected_backup_or_the_cause_of_a_failure() {
     .assert_eq(&reason_details(&observed, Reason::Restoring).unwrap());
     let failed = crate::observed("replicas 3 no-set backup=failed");
     expect![
-        "the data could not be restored: no space left. To try again: `kubectl delete job orders-restore`"
+        "the data could not be restored: no space left. Correct the spec, or try again: `kubectl delete job orders-restore`"
     ]
     .assert_eq(&reason_details(&failed, Reason::RestoreFailed).unwrap());
 }

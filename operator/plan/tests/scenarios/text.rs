@@ -16,13 +16,15 @@
 //!                              members have changed since. A claim with data from before a recovery is `retained`, a terminating one
 //!                              `deleted`. A pod is `recent` if it has just become ready, `failing` if it does not run, `overdue` if its
 //!                              node is unreachable, `corrupt` if it crashes on corrupt data, and `halted` if it does not start its
-//!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node.
+//!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node. The annotation of a
+//!                              claim names its own host, unless it is `unmarked` or a `copied-claim`; a pod reports `copied-data`.
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::{FailedTemplate, MetaStoreClusterSpec, Metadata};
 use metastore_plan::backup::BackupFile;
+use metastore_plan::build::member_host;
 use metastore_plan::{
     Claim, ClusterObject, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
     ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress,
@@ -112,6 +114,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
         isolation_pod: value("isolation=").map(isolation_pod),
         restoration: value("backup=").map(restore_progress),
         in_place_restore: None,
+        restore_jobs: Vec::new(),
         selected_backup: None,
         fenced: None,
         task: None,
@@ -123,12 +126,8 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     observed.record.survivor = number("survivor=");
     for line in lines {
         let words: Vec<&str> = line.split_whitespace().collect();
-        add_ordinal(
-            &mut observed,
-            words[0].parse().unwrap(),
-            &words[1..],
-            desired,
-        );
+        let ordinal = words[0].parse().unwrap();
+        add_ordinal(&mut observed, ordinal, &words[1..], desired);
     }
     let pods = i32::try_from(observed.pods.len()).unwrap();
     let replicas = number("set=").unwrap_or(pods);
@@ -226,6 +225,7 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         is_terminating: has("deleted"),
         requested: STORAGE,
         capacity: STORAGE,
+        host: claim_host(&observed.cluster, ordinal, words),
         ..Claim::default()
     };
     observed.claims.insert(ordinal, claim);
@@ -234,6 +234,18 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
     }
     let pod = pod(ordinal, words, health);
     observed.pods.insert(ordinal, pod);
+}
+
+/// Returns the DNS name of a member of the cluster from which volumes are copied.
+pub(crate) fn original_host(ordinal: Ordinal) -> String {
+    format!("orders-{ordinal}.orders-peer.live.svc.cluster.local")
+}
+
+fn claim_host(cluster: &ClusterObject, ordinal: Ordinal, words: &[&str]) -> Option<String> {
+    match words.contains(&"copied-claim") {
+        true => Some(original_host(ordinal)),
+        false => (!words.contains(&"unmarked")).then(|| member_host(cluster, ordinal)),
+    }
 }
 
 fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
@@ -248,9 +260,16 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
         halted: has("halted"),
         is_terminating: has("terminating"),
         ready: health == Health::Healthy
-            && !["empty", "unready", "corrupt", "halted", "unschedulable"]
-                .into_iter()
-                .any(has),
+            && ![
+                "empty",
+                "unready",
+                "corrupt",
+                "halted",
+                "unschedulable",
+                "copied-data",
+            ]
+            .into_iter()
+            .any(has),
         is_available: !has("recent"),
         failure: has("failing").then(|| "no such flag".into()),
         problem: has("unschedulable")
@@ -267,6 +286,7 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
         volume: match (has("empty"), has("unknown")) {
             (true, _) => VolumeContent::Blank(volume),
             (_, true) => VolumeContent::Unknown,
+            _ if has("copied-data") => VolumeContent::Copied(original_host(ordinal)),
             _ if has("foreign") => VolumeContent::Member(1),
             _ => VolumeContent::Member(100 + u64::try_from(ordinal).unwrap()),
         },

@@ -2,6 +2,7 @@
 //! requested state.
 
 mod claims;
+mod copied_volumes;
 mod faults;
 mod interruption;
 pub(crate) mod mistakes;
@@ -11,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::MetaStoreClusterSpec;
 use metastore_plan::budget::min_available;
+use metastore_plan::build::backup_jobs::restore_name;
+use metastore_plan::job::BackupJob;
 use metastore_plan::safety_rules::{Rule, quorum_size};
 use metastore_plan::{
     ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
@@ -112,6 +115,7 @@ fn initial_observation() -> ObservedCluster {
         isolation_pod: None,
         restoration: None,
         in_place_restore: None,
+        restore_jobs: Vec::new(),
         selected_backup: None,
         fenced: None,
         task: None,
@@ -146,6 +150,10 @@ impl<'a> Episode<'a> {
     }
 
     fn run_all(&mut self, rounds: u64) -> Result<(), Violation> {
+        let has_initial_data = self.observed.cluster.spec.bootstrap.is_some();
+        if has_initial_data && self.conditions == Conditions::Interrupted {
+            self.misspell_source()?;
+        }
         for _ in 0..rounds {
             self.cause_event()?;
             self.reconcile()?;
@@ -154,6 +162,7 @@ impl<'a> Episode<'a> {
         self.replace()?;
         self.recover()?;
         self.recreate_with_volumes()?;
+        self.copy_and_detach()?;
         self.delete_all_volumes()?;
         self.recreate_without_volumes()
     }
@@ -381,13 +390,28 @@ impl<'a> Episode<'a> {
             ready: isolation.up,
             is_terminating: false,
         });
-        let is_restored =
-            self.observed.cluster.spec.bootstrap.is_some() && !world.record.is_bootstrapped();
+        self.observe_jobs();
+    }
+
+    fn observe_jobs(&mut self) {
+        let (world, cluster) = (&self.world, &self.observed.cluster);
+        let is_restored = cluster.spec.bootstrap.is_some() && !world.record.is_bootstrapped();
         self.observed.restoration = is_restored.then(|| world.restoration());
+        let blocked = world.initial_job.blocked.iter().map(|inputs| BackupJob {
+            name: restore_name(cluster),
+            inputs: inputs.clone(),
+            pending_reason: Some("it cannot start".into()),
+            ..BackupJob::default()
+        });
+        self.observed.restore_jobs = blocked.collect();
         let task = self.observed.task.as_ref();
-        let started = task.filter(|task| task.spec.restore.is_some() && task.started_at.is_some());
-        let is_replaced = started.is_some() && world.record.incarnation == 0;
-        self.observed.in_place_restore = is_replaced.then(|| world.in_place_restore());
+        let started =
+            task.filter(|task| task.started_at.is_some() && world.record.incarnation == 0);
+        self.observed.in_place_restore = match started.map(|task| &task.spec) {
+            Some(task) if task.restore.is_some() => Some(world.in_place_restore()),
+            Some(task) if task.detach_copy.is_some() => world.detach_job(),
+            _ => None,
+        };
     }
 }
 

@@ -68,6 +68,7 @@ fn the_operator_can_crash_at_any_point_of_a_step() {
     let steps_with_several_changes = BTreeSet::from([
         "Compact",
         "Defragment",
+        "DetachVolumes",
         "Discard",
         "Remember",
         "Restore",

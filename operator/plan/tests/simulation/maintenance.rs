@@ -35,6 +35,13 @@ impl World {
         }
     }
 
+    /// Reduces the requested size of volumes to the initial one, or raises it. Returns the new size.
+    pub(crate) fn resize(&mut self, is_reduced: bool) -> i64 {
+        let raised = self.storage + (1 << 30);
+        self.storage = if is_reduced { STORAGE } else { raised };
+        self.storage
+    }
+
     /// Executes a maintenance step.
     pub(crate) fn maintain(&mut self, step: &Step) -> Result<(), Violation> {
         match step {

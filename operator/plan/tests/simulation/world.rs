@@ -1,6 +1,7 @@
 //! A simulation of Kubernetes and of a raft cluster, reduced to what the plan depends on.
 
 pub(crate) mod claims;
+mod copied_volumes;
 mod evictions;
 mod in_place_restore;
 pub(crate) mod initial_restore;
@@ -56,6 +57,10 @@ pub(crate) struct Disk {
     /// The size in the annotation of its claim.
     pub(crate) recorded_size: Option<i64>,
     pub(crate) class: Option<String>,
+    /// Whether its data were made for another cluster.
+    has_copied_data: bool,
+    /// Whether the annotation of its claim names a member of another cluster.
+    pub(crate) has_foreign_host: bool,
     /// Number of writes in its log.
     log: u64,
 }
@@ -104,6 +109,8 @@ pub(crate) struct World {
     restored: Option<u64>,
     /// The initial data.
     pub(crate) origin: initial_restore::Origin,
+    /// The Job that restores the initial data.
+    pub(crate) initial_job: initial_restore::InitialJob,
     /// Results of the Jobs for an in-place restore.
     restore_jobs: in_place_restore::Jobs,
     /// State of a change to another issuer of certificates.
@@ -248,6 +255,7 @@ impl World {
             pod.up = !pod.is_off && pod.run.advance(&pod.template, pod.up);
             self.start(ordinal)?;
         }
+        self.check_copied_data()?;
         self.check_certificates()
     }
 
@@ -411,6 +419,8 @@ impl World {
             step if step.changes_record() && observed_at.record_version != self.record_version => {}
             Step::ChangeIssuer { phase } => self.change_issuer(*phase),
             Step::Restore => self.restore(),
+            Step::ChangeJob { .. } => self.initial_job.blocked = None,
+            Step::DetachVolumes => self.detach_volumes(usize::MAX),
             Step::SwitchOver { .. } => self.fill_first_volume(),
             Step::RecordRestoredVolume { volume } => self.record_restored_volume(volume),
             Step::RecordTemplate { .. } | Step::RevertTemplate { .. } => {
@@ -430,6 +440,7 @@ impl World {
                 if observed_at.set_version != self.set_version => {}
             Step::TryRestore { .. }
             | Step::PrepareRestore { .. }
+            | Step::PrepareDetach { .. }
             | Step::RecordRestoredData { .. }
             | Step::StartOnRestoredData { .. } => self.replace(step)?,
             Step::Defragment { .. }

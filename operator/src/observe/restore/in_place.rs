@@ -6,8 +6,8 @@ use metastore_plan::build::backup_jobs::{restore_job_name, restore_trial_job_nam
 use metastore_plan::{ClusterObject, InPlaceRestore, RecordedState, RestoreProgress};
 
 use super::super::reader::Reader;
-use super::super::tasks;
-use super::{job_progress, selected_file};
+use super::super::{jobs, tasks};
+use super::{job_progress, progress, selected_file};
 
 /// Returns the progress; `None` unless the active task requests an in-place restore, has started, and is not finished.
 pub(crate) async fn in_place_restore(
@@ -16,6 +16,9 @@ pub(crate) async fn in_place_restore(
     record: &RecordedState,
     tasks: &[MetaStoreTask],
 ) -> kube::Result<Option<InPlaceRestore>> {
+    if let Some(task) = tasks::active_task(tasks).filter(|task| task.spec.detach_copy.is_some()) {
+        return detach_progress(reader, cluster, record, task).await;
+    }
     let Some((task, restore)) =
         restore_task(tasks).filter(|(_, restore)| restore.confirm == cluster.uid)
     else {
@@ -38,6 +41,26 @@ pub(crate) async fn in_place_restore(
         (backup.file, backup.search) = (file, None);
     }
     Ok(Some(InPlaceRestore { trial, restoration }))
+}
+
+/// Returns the progress of the Job that detaches a copy; `None` before it exists, and after its result is recorded.
+async fn detach_progress(
+    reader: &Reader,
+    cluster: &ClusterObject,
+    record: &RecordedState,
+    task: &MetaStoreTask,
+) -> kube::Result<Option<InPlaceRestore>> {
+    let started_at = tasks::task_state(task).started_at;
+    if started_at.is_none_or(|started_at| started_at <= record.incarnation) {
+        return Ok(None);
+    }
+    let name = restore_job_name(&task.uid().unwrap_or_default());
+    let job = jobs::job_state(reader, &cluster.namespace, &name).await?;
+    // The members of a copy are stopped anyway, so the Job is its own trial.
+    Ok(job.map(|job| InPlaceRestore {
+        trial: progress(&job),
+        restoration: progress(&job),
+    }))
 }
 
 /// Returns the active task if it requests an in-place restore.

@@ -23,8 +23,8 @@ import (
 	"time"
 )
 
-// The storage classes in storage.yaml. The API server rejects expansions of claims of the second one.
-var labClasses = map[string]bool{"lab": true, "lab-fixed": true}
+// The storage classes in storage.yaml. The API server rejects expansions of claims of the second one. The third one is for a quota.
+var labClasses = map[string]bool{"lab": true, "lab-fixed": true, "lab-rationed": true}
 
 const (
 	provisionerName         = "metastore.io/lab"

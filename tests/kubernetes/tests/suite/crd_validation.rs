@@ -106,8 +106,8 @@ fn both_versions_have_the_same_objects_and_rules() -> Result<()> {
             read["apiVersion"] == expected["apiVersion"] && read["spec"] == expected["spec"],
             "{object} is {read}"
         );
-        let other = json!({ "clusterName": "other" });
-        expect_rejection(try_change(&object, &other), "a role keeps its cluster")?;
+        let empty = json!({ "permissions": [{ "grant": "Read" }] });
+        expect_rejection(try_change(&object, &empty), "name a key or a prefix")?;
     }
     kubectl(&["delete", "metastorerole/versioned", "--wait=false"]).map(drop)
 }

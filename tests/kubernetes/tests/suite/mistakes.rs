@@ -77,8 +77,11 @@ fn a_new_cluster_names_each_mistake_and_starts_when_all_are_corrected() -> Resul
 
 #[test]
 fn a_member_that_is_killed_for_memory_is_reported() -> Result<()> {
-    let spec = json!({ "replicas": 1, "resources": { "limits": { "memory": "12Mi" } } });
+    let resources = json!({ "limits": { "memory": "64Mi" } });
+    let spec = json!({ "replicas": 1, "engine": "Memory", "resources": resources });
     let cluster = Cluster::create("starved", spec)?;
+    cluster.wait_until_settled(1, TIMEOUT)?;
+    ensure!(cluster.fill(128).is_err(), "the member has survived");
     wait_for_cause(&cluster, "OutOfMemory", "resources.limits.memory")?;
     cluster.change(&json!({ "resources": null }))?;
     cluster.wait_until_settled(1, CORRECTION_TIMEOUT)
@@ -91,7 +94,7 @@ fn changes_of_a_running_cluster_can_be_taken_back() -> Result<()> {
         json!({ "replicas": 1, "tls": { "enabled": false } }),
     )?;
     cluster.wait_until_settled(1, TIMEOUT)?;
-    cluster.etcdctl(&["put", "greeting", "hello"])?;
+    cluster.etcdctl_in_plaintext(&["put", "greeting", "hello"])?;
 
     cluster.change(&json!({ "scheduling": { "nodeSelector": { "disk": "sdd" } } }))?;
     wait_for_cause(&cluster, "Unschedulable", "selector")?;
@@ -108,32 +111,25 @@ fn changes_of_a_running_cluster_can_be_taken_back() -> Result<()> {
     cluster.wait_for("jsonpath={.status.tlsPending}=true", TIMEOUT)?;
     cluster.change(&json!({ "tls": { "enabled": false, "client": null, "secrets": null } }))?;
     cluster.wait_for("condition=Ready", CORRECTION_TIMEOUT)?;
-    ensure!(cluster.read("greeting", TIMEOUT)?.trim() == "hello");
+    let greeting = cluster.etcdctl_in_plaintext(&["get", "greeting", "--print-value-only"])?;
+    ensure!(greeting.trim() == "hello", "the greeting is {greeting}");
     Ok(())
 }
 
 #[test]
-#[ignore = "needs the lab's storage: it creates a storage class"]
+#[ignore = "needs the lab: it uses one of its storage classes"]
 fn sizes_that_a_quota_refuses_are_corrected_and_volumes_shrink() -> Result<()> {
-    let metadata = json!({ "name": "rationed" });
-    apply(&json!({
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "StorageClass",
-        "metadata": metadata,
-        "provisioner": "metastore.io/lab",
-        "volumeBindingMode": "WaitForFirstConsumer",
-        "allowVolumeExpansion": true,
-    }))?;
-    let hard = json!({ "rationed.storageclass.storage.k8s.io/requests.storage": "10Gi" });
+    let metadata = json!({ "name": "lab-rationed" });
+    let hard = json!({ "lab-rationed.storageclass.storage.k8s.io/requests.storage": "10Gi" });
     apply(
         &json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "spec": { "hard": hard } }),
     )?;
     wait_until("the quota", TIMEOUT, || {
-        Ok(get("resourcequota/rationed")?["status"]["used"]
+        Ok(get("resourcequota/lab-rationed")?["status"]["used"]
             .as_object()
             .map(drop))
     })?;
-    let storage = json!({ "size": "5Gi", "retention": "Delete", "className": "rationed" });
+    let storage = json!({ "size": "5Gi", "retention": "Delete", "className": "lab-rationed" });
     let cluster = Cluster::create("rationed", json!({ "storage": storage }))?;
     let resize = |size: &str| cluster.change(&json!({ "storage": { "size": size } }));
     wait_for_cause(&cluster, "ObjectRefused", "exceeded quota")?;
@@ -158,5 +154,5 @@ fn sizes_that_a_quota_refuses_are_corrected_and_volumes_shrink() -> Result<()> {
         let size = claim_size(&cluster, ordinal)?;
         ensure!(size == "1Gi", "the claim of member {ordinal} has {size}");
     }
-    kubectl(&["delete", "resourcequota/rationed"]).map(drop)
+    kubectl(&["delete", "resourcequota/lab-rationed"]).map(drop)
 }

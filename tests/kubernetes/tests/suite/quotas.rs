@@ -1,4 +1,4 @@
-//! In a namespace with a LimitRange and a ResourceQuota, the members and the test of their chart are admitted.
+//! In a namespace with a LimitRange and a ResourceQuota, the members, the test of their chart and their backups are admitted.
 
 use anyhow::{Context as _, Result, ensure};
 use metastore_kubernetes_tests::{apply, helm, install_operator, kubectl};
@@ -33,6 +33,32 @@ fn install_and_test(name: &str, resources: &Value) -> Result<()> {
     })
 }
 
+/// Backs up the cluster `guaranteed` to a claim.
+fn back_up(name: &str) -> Result<()> {
+    let namespace = format!("--namespace={NAMESPACE}");
+    let size = json!({ "requests": { "storage": "1Gi" } });
+    create(
+        "PersistentVolumeClaim",
+        &json!({ "accessModes": ["ReadWriteOnce"], "resources": size }),
+    )?;
+    apply(&json!({
+        "apiVersion": "metastore.io/v1beta1",
+        "kind": "MetaStoreBackup",
+        "metadata": { "name": name, "namespace": NAMESPACE },
+        "spec": { "clusterName": "guaranteed", "destination": { "claim": { "name": "platform" } } },
+    }))?;
+    let object = format!("metastorebackup/{name}");
+    kubectl(&[
+        "wait",
+        &object,
+        &namespace,
+        "--for=condition=Ready",
+        "--timeout=300s",
+    ])
+    .map(drop)
+    .with_context(|| kubectl(&["get", &object, &namespace]).unwrap_or_default())
+}
+
 #[test]
 fn members_are_admitted_under_minimums_and_quotas_and_can_be_guaranteed() -> Result<()> {
     let namespace = format!("--namespace={NAMESPACE}");
@@ -59,6 +85,10 @@ fn members_are_admitted_under_minimums_and_quotas_and_can_be_guaranteed() -> Res
         "--output=jsonpath={.status.qosClass}",
     ])?;
     ensure!(class == "Guaranteed", "the member is {class}");
+    back_up("under-quota")?;
+    let minimum = json!({ "type": "Container", "min": { "cpu": "200m", "memory": "256Mi" } });
+    create("LimitRange", &json!({ "limits": [minimum] }))?;
+    back_up("above-minimum")?;
     // Nothing delays its deletion, so the test does not wait for it.
     kubectl(&["delete", "namespace", NAMESPACE, "--wait=false"]).map(drop)
 }

@@ -8,10 +8,7 @@ use std::iter::once;
 use metastore_crd::MetaStoreBackup;
 use serde_json::{Value, json};
 
-use super::{
-    BackupAccess, backup_access, backup_destination, container, job, owned_job, pod, save_name,
-    uid_of,
-};
+use super::{BackupAccess, backup_access, backup_destination, container, pod, save_job};
 use crate::ClusterObject;
 use crate::backup::{BackupFile, FETCH_CONTAINER, SAVE_CONTAINER};
 
@@ -32,13 +29,7 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
         &from,
     );
     let upload = container(cluster, SAVE_CONTAINER, ["put".to_owned()], &to);
-    let name = save_name(&uid_of(backup));
-    let pod = pod(cluster, &[download], &upload, &to);
-    owned_job(
-        "MetaStoreBackup",
-        &backup.metadata,
-        job(cluster, &name, &pod),
-    )
+    save_job(cluster, backup, &pod(cluster, &[download], &upload, &to))
 }
 
 /// Gives the pod that has access to `to` access to `from` as well. A pod has only one service account: if both

@@ -1,11 +1,11 @@
-//! Jobs that restore a backup into a running cluster for a MetaStoreTask, which owns them.
+//! Jobs that restore a backup into a running cluster, or detach a copy, for a MetaStoreTask, which owns them.
 
-use metastore_crd::{BackupSource, MetaStoreTask};
+use metastore_crd::{BackupSource, Destination, DetachCopy, MetaStoreTask};
 use serde_json::Value;
 
 use super::{
-    backup_access, find_container, job, owned_job, pod, restore_container, restore_flags,
-    restore_pod,
+    VOLUME_MOUNT, backup_access, container, find_container, first_volume, job, owned_job, pod,
+    restore_container, restore_flags, restore_pod,
 };
 use crate::ObservedCluster;
 use crate::backup::BackupFile;
@@ -30,7 +30,7 @@ pub fn restore_trial_job(
 ) -> Value {
     let cluster = &observed.cluster;
     let mut access = backup_access(&archive.file);
-    let flags = flags(observed, source, incarnation, operator);
+    let flags = flags(observed, source.revision_bump, incarnation, operator);
     let arguments = arguments(incarnation).into();
     let find: Vec<_> = find_container(cluster, archive, &access)
         .into_iter()
@@ -51,8 +51,37 @@ pub fn restore_job(
     operator: &str,
 ) -> Value {
     let cluster = &observed.cluster;
-    let flags = flags(observed, source, incarnation, operator);
+    let flags = flags(observed, source.revision_bump, incarnation, operator);
     let pod = restore_pod(cluster, &arguments(incarnation), archive, flags);
+    let name = restore_job_name(&uid_of(task));
+    owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
+}
+
+/// Returns the Job that gives the data on the first member's copied volume a new identity, next to the present data. It has no
+/// certificate and knows no address of the original.
+pub fn detach_job(
+    observed: &ObservedCluster,
+    (task, request): (&MetaStoreTask, &DetachCopy),
+    incarnation: i64,
+    operator: &str,
+) -> Value {
+    let cluster = &observed.cluster;
+    let mut access = backup_access(&Destination::default());
+    let init_volume = first_volume(cluster, &mut access);
+    let arguments = [
+        "detach".to_owned(),
+        format!("--incarnation={incarnation}"),
+        format!("--volume={VOLUME_MOUNT}"),
+        "--".to_owned(),
+    ];
+    let flags = flags(observed, request.revision_bump, incarnation, operator);
+    let detach = container(
+        cluster,
+        "restore",
+        arguments.into_iter().chain(flags),
+        &access,
+    );
+    let pod = pod(cluster, &[init_volume], &detach, &access);
     let name = restore_job_name(&uid_of(task));
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
 }
@@ -64,17 +93,17 @@ fn arguments(incarnation: i64) -> [String; 2] {
 /// A different token gives the cluster and its members new IDs, so no former member can join.
 fn flags(
     observed: &ObservedCluster,
-    source: &BackupSource,
+    revision_bump: i64,
     incarnation: i64,
     operator: &str,
 ) -> Vec<String> {
     let cluster = &observed.cluster;
     let token = format!("{}-{incarnation}", cluster.uid);
-    let mut flags = restore_flags(cluster, &token, source.revision_bump, operator);
+    let mut flags = restore_flags(cluster, &token, revision_bump, operator);
     // An earlier restore may have raised the revisions. Raising them from the backup's revision alone could repeat
     // revisions that clients have already seen.
     let revision = observed.last_known_revision();
-    if source.revision_bump > 0 && revision > 0 {
+    if revision_bump > 0 && revision > 0 {
         flags.push(format!("--seen-revision={revision}"));
     }
     flags

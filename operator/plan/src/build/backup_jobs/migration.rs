@@ -7,10 +7,11 @@ use metastore_crd::Migrate;
 use serde_json::{Value, json};
 
 use super::{
-    BackupAccess, VOLUME_MOUNT, container, first_claim, first_volume, job, pod, restore_flags,
-    restore_name,
+    BackupAccess, VOLUME_MOUNT, bootstrap_job, container, first_claim, first_volume,
+    marker_argument, pod, restore_flags,
 };
 use crate::ClusterObject;
+use crate::backup::RESTORE_CONTAINER;
 use crate::migration::SWITCH_OVER_ANNOTATION;
 
 /// Mount path of the Secret with the certificates for the source cluster.
@@ -49,9 +50,9 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
     if let Some(name) = &source.user_secret_name {
         access.env = user_env(name);
     }
-    let main_container = container(cluster, "restore", arguments, &access);
+    let main_container = container(cluster, RESTORE_CONTAINER, arguments, &access);
     let pod = pod(cluster, &[init_volume], &main_container, &access);
-    let mut job = job(cluster, &restore_name(cluster), &pod);
+    let mut job = bootstrap_job(cluster, &pod);
     let spec = &mut job["spec"];
     if let Some(spec) = spec.as_object_mut() {
         spec.remove("activeDeadlineSeconds");
@@ -65,7 +66,7 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
 
 /// The arguments after `--` are flags of `metastore migrate`.
 fn arguments(cluster: &ClusterObject, source: &Migrate, operator: &str) -> Vec<String> {
-    let mut arguments = vec!["take-over".to_owned(), format!("--cluster={}", cluster.uid)];
+    let mut arguments = vec!["take-over".to_owned(), marker_argument(cluster)];
     arguments.push(format!("--volume={VOLUME_MOUNT}"));
     if source.tls_secret_name.is_some() {
         arguments.push(format!("--tls={SOURCE_TLS_MOUNT}"));

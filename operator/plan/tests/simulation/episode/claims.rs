@@ -20,6 +20,9 @@ impl Episode<'_> {
             class: disk.class.clone(),
             records_class: disk.class.is_some(),
             expansion_error: (world.storage >= REFUSED_SIZE).then(|| "exceeded quota".into()),
+            host: disk
+                .has_foreign_host
+                .then(|| "orders-0.orders-peer.live.svc.cluster.local".into()),
             ..Claim::default()
         };
         let disks = world.disks.iter();

@@ -3,7 +3,6 @@
 use rand::RngExt as _;
 
 use super::{Conditions, Episode, new_task, replace_member_task};
-use crate::maintenance::STORAGE;
 use crate::world::Violation;
 
 /// Events that occur only under some conditions.
@@ -87,15 +86,10 @@ impl Episode<'_> {
             }
             // A user requests a recovery although the quorum is not lost.
             44..48 if exact => self.observed.requested_survivor = Some(ordinal),
+            // A smaller size replaces members, like another class.
             48..50 => {
-                // A smaller size replaces members, like another class.
                 let is_reduced = may_occur(RareEvent::Class) && ordinal == 0;
-                self.world.storage = if is_reduced {
-                    STORAGE
-                } else {
-                    self.world.storage + (1 << 30)
-                };
-                spec.storage.size = self.world.storage.to_string();
+                spec.storage.size = self.world.resize(is_reduced).to_string();
             }
             50..54
                 if may_occur(RareEvent::Inconsistency)

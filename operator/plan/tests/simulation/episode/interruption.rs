@@ -67,6 +67,7 @@ impl World {
             Step::DeleteVolume { claim, .. } => {
                 self.deleted_claims.insert(claim.parse().unwrap());
             }
+            Step::DetachVolumes => self.detach_volumes(1),
             // The failure is recorded, but the template was not changed yet.
             Step::RevertTemplate { .. } => self.record_rollout(step, false),
             // A revision without a reference; a claim without a Job; a completed maintenance step without a record of

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use metastore_plan::Health;
+use metastore_plan::job::JobInputs;
 use metastore_plan::safety_rules::SAFETY_RULES;
 use rand::RngExt as _;
 
@@ -22,15 +23,21 @@ pub(crate) enum Mistake {
     Template(&'static str),
     Class,
     Size,
+    /// A field of `bootstrap`, which the Job for the initial data reads.
+    Source,
+    /// A field that this Job shares with the members' pods.
+    JobSettings,
 }
 
-/// A pod has no node, is never ready, or crashes; a claim gets no volume, or is refused.
-pub(crate) const MISTAKES: [Mistake; 5] = [
+/// A pod has no node, is never ready, or crashes; a claim gets no volume, or is refused; a Job does not start.
+pub(crate) const MISTAKES: [Mistake; 7] = [
     Mistake::Template(template::UNSCHEDULABLE),
     Mistake::Template("1"),
     Mistake::Template("3"),
     Mistake::Class,
     Mistake::Size,
+    Mistake::Source,
+    Mistake::JobSettings,
 ];
 
 pub(crate) fn run(mistake: Mistake, seed: u64) -> Result<(), Violation> {
@@ -42,7 +49,8 @@ pub(crate) fn run(mistake: Mistake, seed: u64) -> Result<(), Violation> {
 impl Episode<'_> {
     fn make_and_correct(&mut self, mistake: Mistake) -> Result<(), Violation> {
         self.observed.cluster.spec.replicas = 2 * self.random.random_range(0..3) + 1;
-        let is_running = self.random.random_bool(0.7);
+        let is_in_job = matches!(mistake, Mistake::Source | Mistake::JobSettings);
+        let is_running = !is_in_job && self.random.random_bool(0.7);
         if is_running {
             self.wait_until_stable()?;
         }
@@ -74,6 +82,18 @@ impl Episode<'_> {
         {
             return Err("a volume has not become smaller".into());
         }
+        Ok(())
+    }
+
+    /// Names a backup that cannot be read for a few passes, before the source of the spec.
+    pub(super) fn misspell_source(&mut self) -> Result<(), Violation> {
+        let source = self.observed.cluster.spec.bootstrap.clone();
+        self.request(Mistake::Source, 0);
+        for _ in 0..3 {
+            self.reconcile()?;
+        }
+        self.observed.cluster.spec.bootstrap = source;
+        self.world.initial_job.mistake = None;
         Ok(())
     }
 
@@ -115,7 +135,18 @@ impl Episode<'_> {
                 self.world.storage = [REFUSED_SIZE, STORAGE, 2 * STORAGE, STORAGE / 2][value];
                 storage.size = self.world.storage.to_string();
             }
+            Mistake::Source => self.request_job(value, 0, value == 0),
+            Mistake::JobSettings => self.request_job(0, value, value == 0),
         }
+    }
+
+    /// Requests initial data from the backup with this number, and an image with that one.
+    fn request_job(&mut self, backup: usize, image: usize, is_wrong: bool) {
+        let cluster = &mut self.observed.cluster;
+        let bootstrap = format!("{{restore: {{backupName: backup-{backup}}}}}");
+        cluster.spec.bootstrap = serde_yaml::from_str(&bootstrap).unwrap();
+        cluster.default_image = format!("image-{image}");
+        self.world.initial_job.mistake = is_wrong.then(|| JobInputs::for_bootstrap(cluster));
     }
 
     fn has_wrong_value(&self, mistake: Mistake) -> bool {
@@ -132,6 +163,7 @@ impl Episode<'_> {
                 classes.any(|class| class.as_deref() == Some(MISSING_CLASS))
             }
             Mistake::Size => set.is_some_and(|set| set.storage == REFUSED_SIZE),
+            Mistake::Source | Mistake::JobSettings => world.initial_job.blocked.is_some(),
         }
     }
 }

@@ -39,6 +39,8 @@ impl World {
             size,
             recorded_size: None,
             class,
+            has_copied_data: false,
+            has_foreign_host: false,
             log: 0,
         });
     }

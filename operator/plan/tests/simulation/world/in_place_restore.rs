@@ -25,6 +25,15 @@ impl World {
         }
     }
 
+    /// Returns what the operator observes of the Job that detaches a copy; `None` before it exists.
+    pub(crate) fn detach_job(&self) -> Option<InPlaceRestore> {
+        let done = RestoreProgress::Done(self.restore_jobs.prepared?.to_string());
+        Some(InPlaceRestore {
+            trial: done.clone(),
+            restoration: done,
+        })
+    }
+
     /// Returns whether no pod uses replaced data.
     pub(crate) fn uses_recorded_data(&self) -> bool {
         let mut pods = self.pods.values();
@@ -34,13 +43,15 @@ impl World {
     pub(super) fn replace(&mut self, step: &Step) -> Result<(), Violation> {
         match step {
             Step::TryRestore { .. } => self.restore_jobs.tried = true,
-            Step::PrepareRestore { incarnation } if self.restore_jobs.prepared.is_none() => {
+            Step::PrepareRestore { incarnation } | Step::PrepareDetach { incarnation }
+                if self.restore_jobs.prepared.is_none() =>
+            {
                 self.claim(0, self.storage);
                 let disk = self.disks.get_mut(&0).unwrap();
                 disk.prepared = Some(*incarnation);
                 self.restore_jobs.prepared = Some(disk.volume);
             }
-            Step::PrepareRestore { .. } => {}
+            Step::PrepareRestore { .. } | Step::PrepareDetach { .. } => {}
             Step::RecordRestoredData {
                 incarnation,
                 volume,
@@ -73,7 +84,7 @@ impl World {
         let disk = self.disks.get_mut(&ordinal).unwrap();
         if disk.incarnation < incarnation {
             disk.incarnation = incarnation;
-            (disk.member, disk.log) = (None, 0);
+            (disk.member, disk.log, disk.has_copied_data) = (None, 0, false);
         }
         if disk.member.is_some() || disk.prepared != Some(incarnation) {
             return Ok(());

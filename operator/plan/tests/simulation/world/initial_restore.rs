@@ -2,6 +2,7 @@
 //! before the bootstrap.
 
 use metastore_plan::backup::BackupFile;
+use metastore_plan::job::JobInputs;
 use metastore_plan::migration::MigrationPod;
 use metastore_plan::{PeerScheme, RestoreProgress, VolumeIdentity};
 
@@ -17,6 +18,15 @@ pub(crate) enum Origin {
     MigrationPending,
     /// Another cluster whose migration is running.
     Migrating,
+}
+
+/// The Job that restores the initial data.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct InitialJob {
+    /// What a Job would be created from now, if the spec has a mistake that prevents it from starting.
+    pub(crate) mistake: Option<JobInputs>,
+    /// What the existing Job was created from, if it cannot start.
+    pub(crate) blocked: Option<JobInputs>,
 }
 
 /// Number of writes in the backup.
@@ -37,6 +47,7 @@ impl World {
     pub(crate) fn restoration(&self) -> RestoreProgress {
         match (self.restored, self.origin) {
             (Some(volume), _) => RestoreProgress::Done(volume.to_string()),
+            _ if self.initial_job.blocked.is_some() => RestoreProgress::Running,
             (None, Origin::Backup) => RestoreProgress::Ready(archive()),
             (None, Origin::MigrationPending) => RestoreProgress::MigrationPending,
             (None, Origin::Migrating) => RestoreProgress::Migrating(MigrationPod {
@@ -48,6 +59,12 @@ impl World {
 
     /// The Job is created once: it exists for longer than any delayed request.
     pub(super) fn restore(&mut self) {
+        let job = &mut self.initial_job;
+        job.blocked = job.blocked.take().or_else(|| job.mistake.clone());
+        if job.blocked.is_some() {
+            self.claim(0, self.storage);
+            return;
+        }
         match self.origin {
             Origin::Backup => self.fill_first_volume(),
             Origin::MigrationPending => self.origin = Origin::Migrating,

@@ -1,0 +1,32 @@
+//! Gives the data on a copied volume a new identity, next to the present data, as [`crate::prepare`] does for a backup. No member
+//! starts for that, so nothing connects to the cluster from which the volume was copied.
+
+use std::path::{Path, PathBuf};
+
+use crate::metastore;
+use crate::prepare::pending_directory;
+use crate::restore::{DATA_DIR, volume_id};
+
+/// Give the data of a stopped member a new identity, next to its present data.
+#[derive(clap::Args)]
+pub(crate) struct DetachArgs {
+    /// The member's volume.
+    #[arg(long)]
+    volume: PathBuf,
+    /// Number of the new data.
+    #[arg(long)]
+    incarnation: i64,
+    /// Flags of `metastore snapshot restore`.
+    #[arg(last = true)]
+    flags: Vec<String>,
+}
+
+/// Creates the new data. Returns the volume's ID.
+pub(crate) async fn detach(args: &DetachArgs, scratch: &Path) -> anyhow::Result<String> {
+    if let Some(data) = pending_directory(&args.volume, args.incarnation)? {
+        let snapshot = scratch.join("copy.db");
+        metastore::save(&args.volume.join(DATA_DIR), &snapshot).await?;
+        metastore::restore(&snapshot, &data, &args.flags).await?;
+    }
+    volume_id(&args.volume)
+}

@@ -1,0 +1,65 @@
+//! The resources of the containers of Jobs.
+//!
+//! They have the members' limits, but request little: a node that has room for a member rarely has room for a second one. If
+//! the namespace does not admit such a pod, they have exactly the members' resources, which it does admit.
+
+use serde_json::{Value, json};
+
+use crate::ClusterObject;
+use crate::build::MEMBER_CONTAINER;
+use crate::build::pod::template;
+use crate::volumes::parse_quantity;
+
+/// Lowest memory limit of a container. Members with little data can have a lower one.
+const MIN_MEMORY_LIMIT: &str = "512Mi";
+/// Part of the API server's response if a ResourceQuota has no room. It checks that after everything else.
+const QUOTA_EXCEEDED: &str = "exceeded quota";
+
+/// Returns the resources of a container with small requests.
+pub(super) fn small_resources(cluster: &ClusterObject) -> Value {
+    let mut resources = json!({ "requests": { "cpu": "100m", "memory": "128Mi" } });
+    let limits = &member_resources(cluster)["limits"];
+    if let Some(limit) = limits.get("cpu") {
+        resources["limits"]["cpu"] = limit.clone();
+    }
+    if let Some(limit) = limits.get("memory") {
+        let bytes = limit.as_str().and_then(parse_quantity);
+        let is_too_low = bytes.is_some() && bytes < parse_quantity(MIN_MEMORY_LIMIT);
+        resources["limits"]["memory"] = match is_too_low {
+            true => json!(MIN_MEMORY_LIMIT),
+            false => limit.clone(),
+        };
+    }
+    resources
+}
+
+/// Returns the resources of the member's container, which `pod.template` may have changed.
+fn member_resources(cluster: &ClusterObject) -> Value {
+    let template = template(cluster);
+    let mut containers = template["spec"]["containers"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let member = containers.find(|container| container["name"] == MEMBER_CONTAINER);
+    let resources = member.and_then(|member| member.get("resources"));
+    resources.cloned().unwrap_or_else(|| json!({}))
+}
+
+/// Returns the same Job with the members' resources in all containers.
+pub fn with_member_resources(cluster: &ClusterObject, job: &Value) -> Value {
+    let (mut job, resources) = (job.clone(), member_resources(cluster));
+    for list in ["initContainers", "containers"] {
+        let containers = job["spec"]["template"]["spec"][list].as_array_mut();
+        for container in containers.into_iter().flatten() {
+            container["resources"] = resources.clone();
+        }
+    }
+    job
+}
+
+/// Returns whether a Job gets the members' resources. The arguments are the reasons for which the API server refuses its pod with
+/// small requests, and with the members' resources if it does.
+pub fn needs_member_resources(small: &str, members: Option<&str>) -> bool {
+    // If both wait for room in a quota, the smaller pod gets it first.
+    members.is_none_or(|members| members != small && !small.contains(QUOTA_EXCEEDED))
+}

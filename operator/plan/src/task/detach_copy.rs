@@ -1,0 +1,89 @@
+//! Makes a copy of another cluster independent. This is an in-place restore (`restore.rs`) whose source is not a backup but the
+//! stopped first member, so the cluster and its members get new IDs and their own peer URLs.
+//!
+//! After the new data are recorded, the copy is detached without the task (`stage/stop_copy.rs`, `stage/restored_data.rs`).
+
+use std::cmp::Ordering;
+
+use super::restore::with_job_problem;
+use super::{State, Task};
+use crate::copied_volumes::{is_copy, wrong_domain_message};
+use crate::stage::stop_pods;
+use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step, VolumeContent};
+
+pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
+    let cluster = &observed.cluster.name;
+    let incarnation = task.started_at.unwrap_or(i64::MAX);
+    match observed.record.incarnation.cmp(&incarnation) {
+        Ordering::Less => match wrong_domain_message(observed) {
+            Some(message) => State::rejected(message),
+            None if is_copy(observed) => {
+                with_job_problem(observed, replace_identity(observed, incarnation), "")
+            }
+            None if are_volumes_unknown(observed) => State::running(
+                "waiting until the pods have reported the content of their volumes",
+                Vec::new(),
+            ),
+            None => State::rejected(format!(
+                "{cluster} is no copy of another cluster; nothing was changed"
+            )),
+        },
+        Ordering::Equal if observed.members.is_none() => {
+            in_progress("members start with their new identity", Vec::new())
+        }
+        Ordering::Equal => State::succeeded(format!(
+            "{cluster} is an independent cluster; the copied files remain as data.before-{incarnation} on each volume"
+        )),
+        Ordering::Greater => State::rejected("a later restore has replaced the data"),
+    }
+}
+
+/// Returns whether the cluster may still turn out to be a copy: its claims have no annotation, and its pods have not started.
+fn are_volumes_unknown(observed: &ObservedCluster) -> bool {
+    let (mut claims, mut pods) = (observed.claims.values(), observed.pods.values());
+    observed.members.is_none()
+        && claims.all(|claim| claim.host.is_none())
+        && (observed.pods.is_empty() || pods.any(|pod| pod.volume == VolumeContent::Unknown))
+}
+
+/// Returns the state before the new data are recorded.
+fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
+    let first = observed.name_of(0);
+    if !observed.claims.contains_key(&0) || observed.is_volume_terminating(0) {
+        return State::rejected(format!(
+            "the claim data-{first} is missing or terminating: restore the volume of any member under this name"
+        ));
+    }
+    if let Some(step) = stop_pods(observed, Reason::Detaching) {
+        return in_progress("members are being stopped", vec![step]);
+    }
+    let job = observed.in_place_restore.as_ref();
+    let plan = match job.map(|job| &job.restoration) {
+        None => Plan::new(Step::PrepareDetach { incarnation }, Reason::Detaching),
+        Some(RestoreProgress::Done(volume)) => {
+            let step = Step::RecordRestoredData {
+                incarnation,
+                volume: volume.clone(),
+            };
+            Plan::new(step, Reason::Detaching)
+        }
+        Some(RestoreProgress::Failed(error)) => {
+            return State::Finished {
+                succeeded: false,
+                reason: Reason::RestoreFailed,
+                message: format!("the copy remains stopped, with its data: {error}"),
+            };
+        }
+        Some(_) => Plan::wait(Reason::Detaching),
+    };
+    let message = format!("a Job gives the data of {first} a new identity");
+    in_progress(&message, vec![plan])
+}
+
+fn in_progress(message: &str, steps: Vec<Plan>) -> State {
+    State::Running {
+        reason: Reason::Detaching,
+        message: message.to_owned(),
+        steps,
+    }
+}
