@@ -6,7 +6,7 @@
 #   <!-- not tested: REASON -->
 
 # The pages that scripts/test-pages.sh runs, and those that tests/kubernetes/lab/pages.sh runs, in this order.
-member_pages=(getting-started operations)
+member_pages=(getting-started members snapshots migration failures)
 operator_pages=(operator clients backups maintenance runbooks)
 
 # tested_commands PAGE MANIFESTS: prints the page with an empty line in the place of each line that is not to be executed, so that the
@@ -39,6 +39,14 @@ all_commands() {
     sed -E 's/(^| )#( .*|$)//; s/ +$//; /^$/d'
 }
 
+# compare_commands PAGE [MANIFESTS]: fails if the languages have different commands.
+compare_commands() {
+  local language
+  for language in en zh; do all_commands "$root/docs/$language/$1.md" "${2:-0}" >"$scratch/$language"; done
+  diff -U1 --label "docs/en/$1.md" --label "docs/zh/$1.md" "$scratch/en" "$scratch/zh" >&2 ||
+    die "the commands of $1.md differ between the languages"
+}
+
 # extract_commands PAGE...: writes the commands of each page to $scratch/docs/LANGUAGE/PAGE.md. Fails if the languages have other ones.
 extract_commands() {
   local page language manifests
@@ -48,10 +56,8 @@ extract_commands() {
     for language in en zh; do
       mkdir -p "$scratch/docs/$language"
       (cd "$root" && tested_commands "docs/$language/$page.md" "$manifests") >"$scratch/docs/$language/$page.md"
-      all_commands "$root/docs/$language/$page.md" "$manifests" >"$scratch/$language"
     done
-    diff -U1 --label "docs/en/$page.md" --label "docs/zh/$page.md" "$scratch/en" "$scratch/zh" >&2 ||
-      die "the commands of $page.md differ between the languages"
+    compare_commands "$page" "$manifests"
     grep -q '[^ ]' "$scratch/docs/en/$page.md" || die "docs/en/$page.md has no commands to test"
   done
 }

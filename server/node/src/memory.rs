@@ -1,6 +1,6 @@
 //! How much memory a member needs.
 //!
-//! The formula is also in `docs/*/operations.md`. A test compares the constants, and another one in `tests/cluster` compares
+//! The formula is also in `docs/*/sizing.md`. A test compares the constants, and another one in `tests/cluster` compares
 //! the result with the memory of members.
 
 use metastore_engine::Kind;
@@ -107,8 +107,8 @@ mod tests {
             format!("| {} KiB |", CONNECTION_BYTES >> 10),
         ];
         for (page, unit) in [
-            (include_str!("../../../docs/en/operations.md"), "bytes"),
-            (include_str!("../../../docs/zh/operations.md"), "字节"),
+            (include_str!("../../../docs/en/sizing.md"), "bytes"),
+            (include_str!("../../../docs/zh/sizing.md"), "字节"),
         ] {
             for number in &numbers {
                 let number = number.replace("bytes", unit);

@@ -1,4 +1,4 @@
-//! A request that changes many keys or bytes needs little more memory than the formula in `docs/en/operations.md` gives for the
+//! A request that changes many keys or bytes needs little more memory than the formula in `docs/en/sizing.md` gives for the
 //! content of the store, and the memory is released afterwards.
 
 use std::time::Duration;

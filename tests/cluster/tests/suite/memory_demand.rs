@@ -1,4 +1,4 @@
-//! The memory that a member reports as required must be enough for it, and not much more than it uses. `docs/en/operations.md`
+//! The memory that a member reports as required must be enough for it, and not much more than it uses. `docs/en/sizing.md`
 //! has the formula.
 
 use anyhow::{Context, Result, ensure};
