@@ -2,8 +2,8 @@
 //! read index, snapshots.
 //!
 //! Guarantees: a command with a successful response is on the disks of a quorum and applied on the member that
-//! responded. A linearizable read sees all writes that were acknowledged before it started. Does not depend on the
-//! content of etcd's requests, on users, nor on the client API.
+//! responded. A linearizable read sees all writes that were acknowledged before it started. Does not depend on how
+//! requests are executed, on users, nor on the client API. Only `visible_state` looks at the kind of a request.
 
 mod append;
 mod bootstrap;
