@@ -130,7 +130,7 @@ operator:
 
 ### Tier 3: `make soak`, which takes hours and draws new seeds
 
-## soak: run the lines of tests/soak/list.txt, and write docs/soak.md; SOAK=<pattern> selects some
+## soak: run the lines of tests/soak/list.txt, and write results.md beside it; SOAK=<pattern> selects some
 soak:
 	@tests/soak/run.sh
 

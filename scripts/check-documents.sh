@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$root"
 
 failed=0
-links="$(grep -oH ']([^)]*)' -- *.md docs/*.md docs/*/*.md)" || die "the links of the pages cannot be read"
+links="$(grep -oH ']([^)]*)' -- *.md docs/*.md docs/*/*.md benches/load/results/*.md)" || die "the links of the pages cannot be read"
 complain() { echo "$*" >&2; failed=1; }
 diff <(ls docs/en) <(ls docs/zh) >&2 || complain "docs/en and docs/zh have different pages"
 

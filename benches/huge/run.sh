@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures a huge store whose members have 8 GiB of memory (tests/cluster/tests/suite/huge.rs), and writes docs/performance/huge.md, which
+# Measures a huge store whose members have 8 GiB of memory (tests/cluster/tests/suite/huge.rs), and writes results.md, which
 # is a part of docs/performance.md.
 #   KEYS          number of keys, by default 10000000
 #   VALUE_BYTES   size of each value, by default 5000
@@ -21,14 +21,16 @@ free="$(df --output=avail --block-size=1GB "${TMPDIR:-/tmp}" | tail -n 1)"
 
 "$root/scripts/cargo.sh" build --locked --release --package metastore
 commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-[ -z "$(git -C "$root" status --porcelain -- . ':!docs')" ] || commit="$commit, changed"
+[ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
 output="$(mktemp)"
 trap 'rm -f "$output"' EXIT
 METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore" "$root/tests/cluster/run.sh" --ignored --nocapture huge:: 2>&1 | tee "$output"
+with_commas() { sed -E ':again; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; t again' <<<"$1"; }
 {
-  echo "\`make bench-huge\` writes $KEYS keys with $VALUE_BYTES random bytes each to one member, in transactions of at most 1 MiB."
+  echo "\`make bench-huge\` writes $(with_commas "$KEYS") keys with $(with_commas "$VALUE_BYTES") random bytes each to one member,"
+  echo "in transactions of at most 1 MiB."
   echo "Each member and the restore have a memory limit of 8 GiB, and the default caches. One run of commit $commit on $(date -u +%F):"
   echo
   grep '^|' "$output"
-} >"$root/docs/performance/huge.md"
+} >"$here/results.md"
 "$root/benches/load/page.sh"

@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Writes kubernetes.md from introduction.md and from kubernetes.json in the same directory. If that is docs/performance, three figures
-# are also written to the READMEs.
+# Writes a page from introduction.md and from DIRECTORY/results.json. For this directory, the page is docs/performance/kubernetes.md, and
+# the READMEs get three of its figures. For another one, it is DIRECTORY/kubernetes.md.
 #   benches/kubernetes/page.sh DIRECTORY
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
-root="$here/../.." record="$1/kubernetes.json"
+root="$here/../.." record="$1/results.json" output="$1"
+if [ "$1" -ef "$here" ]; then output="$root/docs/performance"; fi
 
 # table PROGRAM LANGUAGE [FIGURE...]
 table() { jq --raw-output -L "$here" --arg language "$2" --from-file "$here/$1.jq" "$record" --args "${@:3}"; }
@@ -25,8 +26,9 @@ update_readme() {
   printf '\n## Results\n\n'
   table headline en cpu_s memory_mib list_p99_ms write_p99_ms create_s data_mib
   table tables en
-} >"$1/kubernetes.md"
-if [ "$1" -ef "$root/docs/performance" ]; then
+} >"$output/kubernetes.md"
+if [ "$1" -ef "$here" ]; then
+  printf '\n[All values](../../benches/kubernetes/results.json)\n' >>"$output/kubernetes.md"
   update_readme README.md en
   update_readme README.zh.md zh
 fi

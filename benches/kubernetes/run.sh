@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Measures etcd and MetaStore as the store of a Kubernetes control plane, and writes docs/performance/kubernetes.json and kubernetes.md.
+# Measures etcd and MetaStore as the store of a Kubernetes control plane, and writes results.json and the pages (page.sh).
 # KWOK simulates the nodes, so there are no kubelets and no containers. All servers listen on a loopback address of their own.
 #   NODES      number of nodes, by default 1000
 #   PODS       number of pods, a multiple of 50, by default 5000
 #   RUNS       number of runs with each store, by default 5
 #   METASTORE  the program that is measured; built from this checkout if unset
-#   OUTPUT     directory of the results, by default docs/performance
+#   OUTPUT     another directory for results.json and its page; the manual is then not changed
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 lab="$root/tests/kubernetes/lab"
-nodes="${NODES:-1000}" pods="${PODS:-5000}" runs="${RUNS:-5}" output="${OUTPUT:-$root/docs/performance}"
+nodes="${NODES:-1000}" pods="${PODS:-5000}" runs="${RUNS:-5}" output="${OUTPUT:-$here}"
 DEPLOYMENTS=50 ZONES=5 IDLE_SECONDS=60
 store_flags=(--quota-backend-bytes=8589934592 --log-level=warn)
 
@@ -59,7 +59,7 @@ build() {
   fi
   "$root/scripts/cargo.sh" build --locked --release --package metastore
   metastore="$CARGO_TARGET_DIR/release/metastore" commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-  [ -z "$(git -C "$root" status --porcelain -- . ':!docs')" ] || commit="$commit, changed"
+  [ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
 }
 
 # measure STORE: applies the load to a new control plane with this store, and adds the values to $LAB/STORE.samples.
@@ -223,7 +223,7 @@ write_record() {
     --arg commit "$commit" --arg date "$(date -u +%F)" --arg flags "${store_flags[*]}" \
     --arg etcd_version "$("$etcd" --version | sed -n 's/^etcd Version: //p')" --argjson nodes "$nodes" --argjson pods "$pods" \
     --arg machine "$(nproc) cores, $(awk '$1 == "MemTotal:" { printf "%.0f GiB", $2 / 1048576 }' /proc/meminfo)" \
-    '{ $commit, $date, $machine, $flags, $etcd_version, $nodes, $pods, samples: { etcd: $etcd, MetaStore: $metastore } }' >"$output/kubernetes.json"
+    '{ $commit, $date, $machine, $flags, $etcd_version, $nodes, $pods, samples: { etcd: $etcd, MetaStore: $metastore } }' >"$output/results.json"
 }
 
 main "$@"

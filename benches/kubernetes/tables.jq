@@ -12,4 +12,4 @@ def phase($name):
 "|---|---|---|---|---|",
 "| \(.samples.etcd | length) | \(.machine) | commit \(.commit) | \(.etcd_version) | \(.date) |",
 "",
-"Flags of both beside names, addresses and directories: `\(.flags)`. [All values](kubernetes.json)"
+"Flags of both beside names, addresses and directories: `\(.flags)`."

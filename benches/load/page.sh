@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes docs/performance.md from introduction.md and the complete tables in docs/performance/.
+# Writes docs/performance.md from introduction.md, the complete tables in results/, and benches/huge/results.md.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
@@ -49,21 +49,22 @@ waits() {
   awk -F ' *[|] *' '
     $2 == "load" { measured = $3 == "figure"; next }
     !measured || $3 !~ /^longest_(put|range|renewal)_ms$/ { next }
-    !head++ { print "\n| longest wait in ms | of a | etcd | MetaStore |\n|---|---|---|---|" }
+    !head++ { print "\n| load | request | longest wait in ms, etcd | MetaStore |\n|---|---|---|---|" }
     { split($3, name, "_"); printf "| %s | %s | %.0f | %.0f |\n", $2, name[2], $4, $5 }' "$1"
 }
 
 {
   cat "$here/introduction.md"
-  for tables in "$root"/docs/performance/load-*.md; do
-    name="$(basename "$tables" .md)" members="${tables##*load-}"
-    printf '\n## Members: %s\n\n' "${members%.md}"
+  for tables in "$here"/results/load-*.md; do
+    name="$(basename "$tables" .md)"
+    case "$name" in load-1) title="One member" ;; load-3) title="Three members" ;; *) title="${name#load-} members" ;; esac
+    printf '\n## %s\n\n' "$title"
     summary "$tables"
     idle "$tables"
     waits "$tables"
-    printf '\n[All values, goals, flags and commits](performance/%s.md)\n' "$name"
+    printf '\n[All values, goals, flags and commits](../benches/load/results/%s.md)\n' "$name"
   done
   printf '\n## A huge store\n\n'
-  cat "$root/docs/performance/huge.md"
+  cat "$root/benches/huge/results.md"
 } >"$root/docs/performance.md"
 say "wrote docs/performance.md"

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Measures MetaStore and etcd with one member and with three, and writes docs/performance.md and docs/performance/. MEMBERS selects the
-# sizes; arguments are passed to the load program (--runs, --scale, --only). Other loads keep their results in
-# docs/performance/load-*.json.
+# Measures MetaStore and etcd with one member and with three. Writes all values to results/, and a summary to docs/performance.md.
+# MEMBERS selects the sizes; arguments are passed to the load program (--runs, --scale, --only). Other loads keep their results.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
@@ -10,13 +9,13 @@ here="$(cd "$(dirname "$0")" && pwd)"
 "$root/scripts/cargo.sh" build --locked --release --package metastore
 "$root/scripts/cargo.sh" build --locked --release --package metastore-load
 commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-[ -z "$(git -C "$root" status --porcelain -- . ':!docs')" ] || commit="$commit, changed"
+[ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
 work="$(mktemp -d "${TMPDIR:-/tmp}/metastore-load.XXXXXX")"
 trap 'rm -rf "$work"' EXIT
 for members in ${MEMBERS:-1 3}; do
   "$CARGO_TARGET_DIR/release/metastore-load" \
     --etcd "$METASTORE_CACHE/reference/etcd" --benchmark "$METASTORE_CACHE/reference/benchmark" \
     --metastore "$CARGO_TARGET_DIR/release/metastore" \
-    --commit "$commit" --date "$(date -u +%F)" --members "$members" --data "$work" --output "$root/docs/performance" "$@"
+    --commit "$commit" --date "$(date -u +%F)" --members "$members" --data "$work" --output "$here/results" "$@"
 done
 "$here/page.sh"

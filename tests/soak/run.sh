@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the long tests one after another. Each line of list.txt has the form "description | command". Writes docs/soak.md with the date,
+# Runs the long tests one after another. Each line of list.txt has the form "description | command". Writes results.md with the date,
 # the commit, the duration and the result of each test. The result is in the lines of the output that begin with "soak: ".
 #   SOAK=<pattern>           runs only the matching lines; the report keeps the results of the others
 #   METASTORE_SEED           seed of the random tests; by default a new one
@@ -10,9 +10,9 @@ here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 cd "$root" || exit 1
 
-report="$root/docs/soak.md"
+report="$here/results.md"
 commit="$(git rev-parse --short=12 HEAD)"
-git diff --quiet HEAD -- . ':!docs/soak.md' || commit="$commit, changed"
+git diff --quiet HEAD -- . ':!tests/soak/results.md' || commit="$commit, changed"
 rows="$(mktemp)"
 output="$(mktemp)"
 trap 'rm -f "$rows" "$output"' EXIT
