@@ -3,3 +3,17 @@ def rounded: if . < 10 then . * 100 | round / 100 elif . < 100 then . * 10 | rou
 def values($figure): [.samples.etcd, .samples.MetaStore | map(.[$figure]) | median];
 def row($figure; $text):
   values($figure) | "| \($text) | \(.[0] | rounded) | \(.[1] | rounded) | \(if .[0] > 0 then .[1] / .[0] * 100 | round / 100 else "" end) |";
+def labels($language):
+  (.samples.etcd | length) as $runs
+  | {
+    en: {
+      load: "\(.nodes) nodes, \(.pods) pods; medians of \($runs) runs",
+      cpu_s: "CPU time of the store, in s", memory_mib: "peak memory of the store, in MiB",
+      list_p99_ms: "p99 of lists, in ms", write_p99_ms: "p99 of writes, in ms",
+      create_s: "time until all pods run, in s", data_mib: "files of the store at the end, in MiB"
+    },
+    zh: {
+      load: "\(.nodes) 个节点，\(.pods) 个 Pod；\($runs) 次运行的中位数",
+      cpu_s: "存储的 CPU 时间（秒）", memory_mib: "存储的峰值内存（MiB）", data_mib: "结束时存储的文件（MiB）"
+    }
+  }[$language];
