@@ -29,6 +29,10 @@ crds:
 manifests:
 	@scripts/manifests.sh
 
+## site: build the manual in both languages as a site with a search, in target/site
+site:
+	@scripts/site/build.sh
+
 ## clean: delete what cargo has compiled
 clean:
 	@. scripts/environment.sh && rm -rf "$$CARGO_TARGET_DIR"

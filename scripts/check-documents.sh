@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that each page exists in both languages, and that all links to files and headings are valid.
+# Checks that each page exists in both languages and in the site, and that all links to files and headings are valid.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 cd "$root"
@@ -8,6 +8,12 @@ failed=0
 links="$(grep -oH ']([^)]*)' -- *.md docs/*.md docs/*/*.md benches/load/results/*.md)" || die "the links of the pages cannot be read"
 complain() { echo "$*" >&2; failed=1; }
 diff <(ls docs/en) <(ls docs/zh) >&2 || complain "docs/en and docs/zh have different pages"
+for page in docs/en/*.md; do
+  [ "$(grep -oE '^##+ ' "$page")" = "$(grep -oE '^##+ ' "${page/en/zh}")" ] || complain "$page: the Chinese page has other sections"
+done
+for page in docs/*.md docs/{en,performance}/*.md; do
+  grep -qxF "${page/\/en\//\/LANGUAGE\/}" scripts/site/contents.txt || complain "$page is not in scripts/site/contents.txt"
+done
 
 # Prints the anchors of a page's headings: lower case, dashes instead of spaces, no punctuation.
 anchors() { grep '^#' "$1" | sed 's/^#* //; s/[`.,:;()?!、，。：；（）？！]//g; s/ /-/g' | tr '[:upper:]' '[:lower:]'; }
