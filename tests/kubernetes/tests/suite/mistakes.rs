@@ -81,7 +81,16 @@ fn a_member_that_is_killed_for_memory_is_reported() -> Result<()> {
     let spec = json!({ "replicas": 1, "engine": "Memory", "resources": resources });
     let cluster = Cluster::create("starved", spec)?;
     cluster.wait_until_settled(1, TIMEOUT)?;
-    ensure!(cluster.fill(128).is_err(), "the member has survived");
+    // The kubelet restarts the member at once after the first kill, and waits longer after each further one.
+    wait_until(
+        "a member that is killed repeatedly",
+        CORRECTION_TIMEOUT,
+        || {
+            ensure!(cluster.fill(128).is_err(), "the member has survived");
+            let restarts = cluster.runs(1)?[0].1.as_u64();
+            Ok((restarts >= Some(2)).then_some(()))
+        },
+    )?;
     wait_for_cause(&cluster, "OutOfMemory", "resources.limits.memory")?;
     cluster.change(&json!({ "resources": null }))?;
     cluster.wait_until_settled(1, CORRECTION_TIMEOUT)
