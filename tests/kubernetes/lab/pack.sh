@@ -17,7 +17,9 @@ chmod 1777 "$scratch/files/tmp"
 for program in "$@"; do
   install -m 755 "$program" "$scratch/files/bin/"
   # A static program has no libraries, which ldd reports as an error.
-  { ldd "$program" 2>/dev/null || true; } | sed -n 's,^[^/]*\(/[^ ]*\) (.*,\1,p' | while read -r library; do
+  # A position-independent program without libraries still needs the loader, which ldd omits.
+  { ldd "$program" || true; readelf --program-headers "$program"; } 2>/dev/null |
+    sed -n -e 's,^[^/]*\(/[^ ]*\) (.*,\1,p' -e 's,.*program interpreter: \(.*\)]$,\1,p' | while read -r library; do
     install -D -m 755 "$library" "$scratch/files$library"
   done
 done
