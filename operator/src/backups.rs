@@ -11,12 +11,12 @@ use kube::runtime::controller::Action;
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{BackupStatus, ConditionType, MetaStoreBackup, MetaStoreCluster};
-use metastore_plan::ClusterObject;
-use metastore_plan::backup::{BackupFile, BackupJob, conditions, location, status_for_spec};
+use metastore_plan::backup::change_archive::ChangeArchive;
+use metastore_plan::backup::job::AfterFailure;
+use metastore_plan::backup::{conditions, location, status_for_spec};
 use metastore_plan::build::backup_jobs::{backup_destination, copy_job, save, save_name};
-use metastore_plan::change_archive::ChangeArchive;
-use metastore_plan::job::{AfterFailure, JobAction, JobInputs};
-use metastore_plan::readiness::Readiness;
+use metastore_plan::status::readiness::Readiness;
+use metastore_plan::{BackupFile, BackupJob, ClusterObject, JobAction, JobInputs};
 use serde_json::Value;
 
 use crate::apply::{change_job, create_job, write_status};
@@ -257,7 +257,8 @@ fn backup_status(
 
 #[cfg(test)]
 mod tests {
-    use metastore_plan::backup::{ContainerResult, SAVE_CONTAINER, VERIFY_CONTAINER};
+    use metastore_plan::ContainerResult;
+    use metastore_plan::backup::{SAVE_CONTAINER, VERIFY_CONTAINER};
     use serde_json::json;
 
     use super::*;

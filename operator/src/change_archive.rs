@@ -5,17 +5,15 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{BackupStatus, MetaStoreBackup, MetaStoreBackupSchedule, MetaStoreCluster};
-use metastore_plan::ConditionUpdate;
-use metastore_plan::backup::{
-    BackupJob, BackupPhase, ScheduledBackup, has_succeeded, is_recreated,
+use metastore_plan::backup::change_archive::{
+    ChangeArchive, archive_condition, archive_ended_condition, succeeding_backup,
 };
+use metastore_plan::backup::job::AfterFailure;
+use metastore_plan::backup::{BackupPhase, ScheduledBackup, has_succeeded, is_recreated};
 use metastore_plan::build::backup_jobs::{
     change_archive_job, change_archive_job_name, has_former_certificate,
 };
-use metastore_plan::change_archive::{
-    ChangeArchive, archive_condition, archive_ended_condition, succeeding_backup,
-};
-use metastore_plan::job::{AfterFailure, JobInputs};
+use metastore_plan::{BackupJob, ConditionUpdate, JobInputs};
 use serde_json::json;
 
 use crate::apply::{change_job, create_job, ignore_not_found, precondition_uid};

@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use metastore_crd::ConditionType;
 use metastore_plan::ConditionUpdate;
-use metastore_plan::readiness::{Progress, Readiness};
+use metastore_plan::status::readiness::{Progress, Readiness};
 
 /// Seconds after which an object that waits for a user counts as stalled. Helm gives up on a stalled object, and the
 /// missing Secret or role may be applied a moment later.

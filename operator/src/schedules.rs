@@ -15,16 +15,16 @@ use metastore_crd::{
     BackupRetention, Copies, MetaStoreBackup, MetaStoreBackupSchedule, MetaStoreBackupSpec,
     MetaStoreCluster, ScheduleStatus,
 };
+use metastore_plan::backup::job::AfterFailure;
 use metastore_plan::backup::{
-    REMOVE_CONTAINER, ScheduledBackup, backup_condition, expired, has_succeeded,
-    is_needed_for_former_cluster, is_superseded, retry_time, schedule_condition, scheduled_name,
-    with_blocked_backup,
+    REMOVE_CONTAINER, ScheduledBackup, backup_condition, change_archive, copies, expired,
+    has_succeeded, is_needed_for_former_cluster, is_superseded, retry_time, schedule_condition,
+    scheduled_name, with_blocked_backup,
 };
 use metastore_plan::build::backup_jobs::{remove, remove_name};
 use metastore_plan::cron::next;
-use metastore_plan::job::{AfterFailure, JobInputs};
-use metastore_plan::readiness::Readiness;
-use metastore_plan::{ClusterObject, ConditionUpdate, Reason, change_archive, copies};
+use metastore_plan::status::readiness::Readiness;
+use metastore_plan::{ClusterObject, ConditionUpdate, JobInputs, Reason};
 
 use crate::apply::{change_job, create_job, ignore_not_found, write_status};
 use crate::arguments::Arguments;

@@ -9,12 +9,15 @@ use metastore_crd::{
     MemberRole, MemberStatus, MetaStoreCluster, MetaStoreClusterStatus, MigrationStatus, Operation,
     RolloutStatus,
 };
-use metastore_plan::approval::used_approvals;
-use metastore_plan::build::{CLUSTER_LABEL, client_url};
-use metastore_plan::readiness::Readiness;
+use metastore_plan::build::client_url;
+use metastore_plan::certificates::tls_rollout;
+use metastore_plan::members::history_retention;
+use metastore_plan::names::CLUSTER_LABEL;
+use metastore_plan::rollout::approval::used_approvals;
+use metastore_plan::status::readiness::Readiness;
 use metastore_plan::{
     Health, Member, ObservedCluster, Plan, Pod, RestoreProgress, Step, conditions,
-    current_operation, history_retention, rollout, tls_rollout,
+    current_operation, rollout,
 };
 
 use crate::apply::write_status;
@@ -358,7 +361,7 @@ fn ordinal_of(observation: &Observation, id: u64) -> Option<i32> {
 
 #[cfg(test)]
 mod tests {
-    use metastore_plan::migration::{MigrationPod, MigrationReport};
+    use metastore_plan::{MigrationPod, MigrationReport};
     use serde_json::json;
 
     use super::*;

@@ -7,9 +7,8 @@ use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::Reason;
-use metastore_plan::approval::approval;
 use metastore_plan::build::TEMPLATE_ANNOTATION;
-use metastore_plan::rollout::proceed_value;
+use metastore_plan::rollout::approval::{approval, proceed_value};
 use metastore_plan::user_annotations::APPROVE_ROLLOUT;
 use serde_json::json;
 

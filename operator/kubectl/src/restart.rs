@@ -5,7 +5,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use metastore_crd::{ConditionType, MetaStoreCluster, RestartStatus};
-use metastore_plan::restart::RESTART_ANNOTATION;
+use metastore_plan::rollout::restart::RESTART_ANNOTATION;
 use serde_json::json;
 
 use crate::arguments::ClusterArgs;

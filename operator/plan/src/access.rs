@@ -21,8 +21,6 @@ pub use ready::{
 
 /// Name of the user with all permissions, and of the role that grants them.
 pub const ROOT_NAME: &str = "root";
-/// Common name of the operator's certificate, and therefore the user as which members authenticate the operator.
-pub const OPERATOR_USER: &str = "metastore-operator";
 /// Range end that is after every key.
 const END_OF_KEY_SPACE: &[u8] = &[0];
 

@@ -1,5 +1,8 @@
 //! Backups: their files, their retention and their conditions. Times are seconds since 1970.
 
+pub mod change_archive;
+pub mod copies;
+pub mod job;
 mod managed;
 mod search;
 mod superseded;
@@ -9,17 +12,14 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
-use metastore_crd::{
-    BackupRetention, BackupStatus, ConditionType, Destination, MetaStoreBackup, RecoveryTarget,
-};
+use metastore_crd::{BackupRetention, BackupStatus, ConditionType, Destination, MetaStoreBackup};
 use serde::Deserialize;
 
-use crate::change_archive::ChangeArchive;
-use crate::{ConditionUpdate, Reason};
+use crate::backup::change_archive::ChangeArchive;
+use crate::{BackupJob, ConditionUpdate, ContainerResult, Reason};
 
-pub use crate::job::{BackupJob, ContainerResult};
 pub use managed::{is_needed_for_former_cluster, is_recreated, scheduled_name};
-pub use search::{BackupSearch, backup_origin};
+pub use search::backup_origin;
 pub use superseded::{is_superseded, retry_time};
 
 /// Name of the container that creates a backup.
@@ -43,19 +43,6 @@ pub(crate) const COPY_SUFFIX: &str = "-copy";
 const DAY: i64 = 24 * 3600;
 /// Minimum time without progress after which a backup counts as stalled.
 const STALL_TIMEOUT_SECONDS: i64 = 1800;
-
-/// The file of a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackupFile {
-    /// Its location; `path` includes the file name, unless there is a `search`.
-    pub file: Destination,
-    /// What to search for in the directory `file`, if the file is not known yet.
-    pub search: Option<BackupSearch>,
-    /// Its SHA-256 in hexadecimal, if known.
-    pub sha256: Option<String>,
-    /// Recovery target in the change archive, if that is to be used.
-    pub until: Option<RecoveryTarget>,
-}
 
 /// Result of [`SAVE_CONTAINER`], which it reports as JSON.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]

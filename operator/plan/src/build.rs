@@ -20,18 +20,20 @@ mod security_context;
 mod service;
 mod stateful_set;
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use metastore_crd::{Engine, GROUP, MetaStoreClusterSpec, VERSION, VolumeRetention};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
+
+use crate::hash::hash_of;
+use crate::members::budget::min_available;
+use crate::names::{CLUSTER_LABEL, peer_domain};
+use crate::{ClusterObject, ObservedCluster, Ordinal};
 
 pub(crate) use cert_manager::competing_certificate_objects;
 pub use cert_manager::{certificate_issuer, certificate_objects, user_certificate_object};
 pub use certificate::{
-    Certificate, MAX_LIFETIME, Secrets, ca_secret, certificates, client_secret,
-    client_secret_source, secrets, trust_secret,
+    Certificate, MAX_LIFETIME, ca_secret, certificates, client_secret, client_secret_source,
+    trust_secret,
 };
 pub use claim_annotations::{
     HOST_ANNOTATION, KEPT_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION,
@@ -46,15 +48,12 @@ pub use ownership::{expected_objects, is_owned_by, is_same_object, ownership_con
 pub use password_port::PASSWORD_PORT_LABEL;
 pub use pod::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INCARNATION_ANNOTATION,
-    INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, MEMBER_CONTAINER, TEMPLATE_ANNOTATION,
-    VERSION_LABEL, VOLUME_CONTAINER, ZONE_LABEL, initial_cluster,
+    INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, TEMPLATE_ANNOTATION, VERSION_LABEL,
+    initial_cluster,
 };
 pub use pod_patch::patch_error;
 pub use security_context::USER_ID;
 pub use stateful_set::{STORAGE_CLASS_ANNOTATION, set_halted_pod, set_incarnation, stateful_set};
-
-use crate::budget::min_available;
-use crate::{ClusterObject, ObservedCluster, Ordinal};
 
 /// Client port. While some clients do not use TLS yet, it accepts both TLS and plaintext.
 const CLIENT_PORT: u16 = 2379;
@@ -64,8 +63,6 @@ const PLAINTEXT_PORT: u16 = 2378;
 const PEER_PORT: u16 = 2380;
 /// Port of metrics and health checks, plain HTTP.
 const METRICS_PORT: u16 = 2381;
-/// Label with the cluster's name, on all objects of the cluster.
-pub const CLUSTER_LABEL: &str = "metastore.io/cluster";
 /// Kind of the cluster's custom resource, for owner references.
 pub const CLUSTER_KIND: &str = "MetaStoreCluster";
 /// Label with the name of the program that a pod runs.
@@ -134,42 +131,6 @@ pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> 
 /// members.
 pub fn template_hash(cluster: &ClusterObject) -> String {
     hash_of(&pod::template(cluster))
-}
-
-/// Returns the hash of a JSON value, 16 hexadecimal digits.
-pub fn hash_of(value: &Value) -> String {
-    let mut hash = Sha256::new();
-    hash_value(&mut hash, value);
-    short_hash(hash)
-}
-
-fn short_hash(hash: Sha256) -> String {
-    let digest = hash.finalize();
-    let first = digest.iter().take(8);
-    first.map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Hashes fields in the order of their names: the order in a map depends on features that other crates enable.
-fn hash_value(hash: &mut Sha256, value: &Value) {
-    match value {
-        Value::Object(fields) => {
-            hash.update(b"{");
-            for (name, value) in fields.iter().collect::<BTreeMap<_, _>>() {
-                hash.update(json!(name).to_string());
-                hash_value(hash, value);
-            }
-            hash.update(b"}");
-        }
-        Value::Array(items) => {
-            hash.update(b"[");
-            items.iter().for_each(|item| hash_value(hash, item));
-            hash.update(b"]");
-        }
-        scalar => {
-            hash.update(scalar.to_string());
-            hash.update(b",");
-        }
-    }
 }
 
 /// Returns metadata for an object that the cluster owns.
@@ -246,28 +207,6 @@ pub fn token_secret(cluster: &ClusterObject) -> Option<String> {
     let provided = &cluster.spec.auth.jwt.as_ref()?.secret_name;
     let default_name = || format!("{}-jwt", cluster.name);
     Some(provided.clone().unwrap_or_else(default_name))
-}
-
-/// End of the common names with which the members of each cluster recognize each other.
-pub(crate) const PEER_SUFFIX: &str = "-peer";
-
-pub(crate) fn peer_service(cluster: &ClusterObject) -> String {
-    format!("{}{PEER_SUFFIX}", cluster.name)
-}
-
-/// Returns the DNS suffix of the members' pods.
-fn peer_domain(cluster: &ClusterObject) -> String {
-    let (service, namespace, domain) = (
-        peer_service(cluster),
-        &cluster.namespace,
-        &cluster.spec.cluster_domain,
-    );
-    format!("{service}.{namespace}.svc.{domain}")
-}
-
-/// Returns the DNS name of the member with this ordinal.
-pub fn member_host(cluster: &ClusterObject, ordinal: Ordinal) -> String {
-    format!("{}.{}", cluster.name_of(ordinal), peer_domain(cluster))
 }
 
 fn url(cluster: &ClusterObject, name: &str, is_secure: bool, port: u16) -> String {

@@ -2,34 +2,12 @@
 //! changes the reason and the message of a wait, never a step.
 
 use crate::rollout::was_removed;
-use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
+use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 
 /// Seconds after the creation of a pod for which its member counts as starting.
 const STARTUP_SECONDS: i64 = 120;
 
-/// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PodProblem {
-    /// The scheduler finds no node for it.
-    Unschedulable(String),
-    /// Its claim gets no volume.
-    NoVolume(String),
-    /// The kubelet cannot pull an image.
-    ImageUnavailable(String),
-    /// The kubelet cannot mount a volume, or create a container.
-    NotStarted(String),
-    /// The container with this name was killed because it needed too much memory.
-    OutOfMemory(String),
-    /// A container exits repeatedly.
-    Crashing(String),
-}
-
 impl PodProblem {
-    /// Returns whether the pod would have this problem with any volume.
-    pub(crate) fn is_unrelated_to_volume(&self) -> bool {
-        matches!(self, Self::ImageUnavailable(_) | Self::OutOfMemory(_))
-    }
-
     fn describe(&self, pod: &str) -> (Reason, String) {
         match self {
             Self::Unschedulable(text) => (

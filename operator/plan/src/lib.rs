@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each [stage](stage::STAGES) proposes steps for one kind of work, the best first. The
-//! [safety rules](safety_rules::SAFETY_RULES) are independent of the stages: they reject every step that could cost the quorum, the
+//! [safety rules](rules::safety::SAFETY_RULES) are independent of the stages: they reject every step that could cost the quorum, the
 //! data or a member's identity, whichever stage proposed it. The first step that all rules allow is the plan. A new stage
 //! therefore cannot do harm that the rules know.
 //!
@@ -17,80 +17,60 @@
 //! step does nothing.
 
 pub mod access;
-mod alarm;
-pub mod approval;
 pub mod backup;
-pub mod budget;
 pub mod build;
-pub mod ca_rotation;
 mod cause;
-pub mod certificates_condition;
-pub mod change_archive;
-mod conditions;
-pub mod copied_volumes;
-pub mod copies;
+pub mod certificates;
 pub mod cron;
-mod halted_member;
-pub mod history_retention;
-pub mod issuer_change;
-pub mod job;
-mod maintenance;
-mod memory_limit;
-pub mod migration;
+pub mod hash;
+pub mod members;
+pub mod names;
 pub mod object_conflict;
 mod observed;
-mod operation;
-mod preconditions;
-pub mod readiness;
-pub mod recovery;
-pub mod restart;
-mod restore_jobs;
+mod proposals;
+pub mod restore;
 pub mod rollout;
-pub mod safety_rules;
+pub mod rules;
 pub mod stage;
+pub mod status;
 mod step;
-mod step_description;
 pub mod task;
-mod terminating_volumes;
-pub mod tls_rollout;
 pub mod user_annotations;
 pub mod volumes;
 pub mod writes;
-mod zones;
 
-pub use alarm::{Alarm, AlarmKind, DataHash};
-pub use cause::PodProblem;
-pub use conditions::{ConditionUpdate, conditions, even_members};
-pub use issuer_change::IssuerChange;
-pub use maintenance::{DatabaseSize, MaintenanceState, RevisionAt};
-pub use memory_limit::low_limit_message;
-pub use object_conflict::ObjectConflict;
 pub use observed::{
-    Claim, ClusterObject, Health, InPlaceRestore, IsolationPod, LastLogId, Member, ObservedCluster,
-    Ordinal, Pod, RecordedState, RestoreProgress, StatefulSetState, VolumeContent, VolumeIdentity,
+    AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
+    ConflictCause, ContainerResult, DataHash, DatabaseSize, ExpiredCertificates, Health,
+    InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState, Member,
+    MigrationPod, MigrationReport, ObjectConflict, ObservedCluster, Ordinal, PeerScheme, Pod,
+    PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState, Task, TlsRollout,
+    VolumeContent, VolumeIdentity, priority,
 };
-pub use operation::current_operation;
-pub use preconditions::reason_details;
-pub use step::{Plan, Reason, StartMode, Step};
-pub use task::Task;
-pub use tls_rollout::{PeerScheme, TlsRollout};
+pub use rules::preconditions::reason_details;
+pub use status::conditions::{conditions, even_members};
+pub use status::memory_limit::low_limit_message;
+pub use status::operation::current_operation;
+pub use step::{ConditionUpdate, JobAction, JobChange, Plan, Reason, StartMode, Step};
+
+use rules::Rule;
 
 /// Returns the next step for a cluster.
 pub fn plan(observed: &ObservedCluster) -> Plan {
-    plan_with_rules(safety_rules::SAFETY_RULES, observed)
+    plan_with_rules(rules::safety::SAFETY_RULES, observed)
 }
 
 /// Returns the next step under other safety rules. The simulation removes them one by one and checks that it then fails.
-pub fn plan_with_rules(rules: &[safety_rules::Rule], observed: &ObservedCluster) -> Plan {
+pub fn plan_with_rules(rules: &[Rule], observed: &ObservedCluster) -> Plan {
     cause::with_cause(observed, first_allowed(rules, observed))
 }
 
-fn first_allowed(rules: &[safety_rules::Rule], observed: &ObservedCluster) -> Plan {
+fn first_allowed(rules: &[Rule], observed: &ObservedCluster) -> Plan {
     let mut rejection = None;
     for proposal in stage::STAGES.iter().flat_map(|propose| propose(observed)) {
         match rules
             .iter()
-            .chain(preconditions::PRECONDITIONS)
+            .chain(rules::preconditions::PRECONDITIONS)
             .find(|rule| !(rule.allows)(observed, &proposal.step))
         {
             None => return proposal,

@@ -2,34 +2,12 @@
 //! A running cluster is managed anyway. A new cluster waits: its data must not be mixed with those of other clusters,
 //! nor be deleted together with a former cluster of the same name.
 
-use crate::build::{CLUSTER_LABEL, peer_service};
-use crate::{ObservedCluster, Ordinal, Reason, Step};
+use crate::names::{CLUSTER_LABEL, peer_service};
+use crate::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal, Reason, Step};
 
 /// Maximum number of characters of all messages together. Conditions have a limit of 32,768, and a policy can reject every
 /// object of a cluster with a long message.
 pub(crate) const MAX_MESSAGE_CHARS: usize = 30_000;
-
-/// An object that could not be created or updated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectConflict {
-    /// Its kind.
-    pub kind: String,
-    /// Its name.
-    pub name: String,
-    /// The cause.
-    pub cause: ConflictCause,
-}
-
-/// Why an object could not be created or updated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ConflictCause {
-    /// Another object, which does not belong to the cluster, has the name.
-    NameTaken,
-    /// An object of a deleted cluster with the same name still exists and is about to be deleted.
-    Terminating,
-    /// The request failed with this error.
-    Rejected(String),
-}
 
 impl ObjectConflict {
     fn message(&self) -> String {

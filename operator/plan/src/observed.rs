@@ -1,15 +1,32 @@
 //! The state of a cluster at one moment. What could not be determined is represented as a value, not as an error.
 
+mod conflict;
+mod issuer;
+mod job;
+mod maintenance;
+mod pod;
+mod restore;
+mod task;
+mod tls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_crd::{MetaStoreClusterSpec, Metadata, RolloutStatus, TaskRecord};
+use metastore_crd::{MetaStoreClusterSpec, RolloutStatus, TaskRecord};
 
-use crate::backup::BackupFile;
-use crate::job::BackupJob;
-use crate::migration::MigrationPod;
-use crate::{
-    IssuerChange, MaintenanceState, ObjectConflict, PeerScheme, PodProblem, Task, TlsRollout,
+pub use conflict::{ConflictCause, ObjectConflict};
+pub use issuer::{ExpiredCertificates, IssuerChange};
+pub(crate) use issuer::{has_no_serving_member, starts_with_new_certificates};
+pub use job::{BackupJob, ContainerResult, JobInputs};
+pub(crate) use maintenance::is_stable_member;
+pub use maintenance::{Alarm, AlarmKind, DataHash, DatabaseSize, MaintenanceState, RevisionAt};
+pub use pod::{Claim, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
+pub(crate) use restore::is_data_being_replaced;
+pub use restore::{
+    BackupFile, BackupSearch, InPlaceRestore, MigrationPod, MigrationReport, RestoreProgress,
 };
+pub(crate) use task::{REPLACE_MEMBER_PRIORITY, is_emergency};
+pub use task::{Task, priority};
+pub use tls::{AcceptedSchemes, PeerScheme, TlsRollout};
 
 /// Number of a member's pod in its StatefulSet.
 pub type Ordinal = i32;
@@ -21,8 +38,8 @@ pub struct ObservedCluster {
     pub cluster: ClusterObject,
     /// The operator's record from the status.
     pub record: RecordedState,
-    /// Hash of the template for the spec ([`crate::build::template_hash`]), or of the present template while a change
-    /// by a new operator version is deferred ([`crate::rollout::defer_operator_change`]).
+    /// Hash of the template for the spec (`build::template_hash`), or of the present template while a change
+    /// by a new operator version is deferred (`rollout::defer_operator_change`).
     pub template: String,
     /// The StatefulSet, if it exists.
     pub set: Option<StatefulSetState>,
@@ -79,13 +96,13 @@ pub struct ClusterObject {
     /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does. Otherwise they have fixed ones.
     pub has_assigned_ids: bool,
     /// Whether the init containers keep the fixed resources that earlier operators gave them
-    /// ([`crate::rollout::has_fixed_init_resources`]).
+    /// (`rollout::has_fixed_init_resources`).
     pub has_fixed_init_resources: bool,
     /// Whether the members require passwords. It is observed only if the spec requests `tls.client.passwordPort`.
     pub has_enabled_auth: bool,
-    /// Value of the annotation [`crate::user_annotations::APPROVE_ROLLOUT`].
+    /// Value of the annotation `user_annotations::APPROVE_ROLLOUT`.
     pub proceed: Option<String>,
-    /// Whether the annotation [`crate::user_annotations::FINISH_MIGRATION`] declares that the source's clients are stopped.
+    /// Whether the annotation `user_annotations::FINISH_MIGRATION` declares that the source's clients are stopped.
     pub switch_over: bool,
     /// The spec, already validated by the API server.
     pub spec: MetaStoreClusterSpec,
@@ -126,7 +143,7 @@ pub struct RecordedState {
     /// The last template that all members ran, a change that has failed since, and the templates of earlier operator
     /// versions.
     pub rollout: RolloutStatus,
-    /// Tasks that have run ([`crate::task::history`]).
+    /// Tasks that have run (`task::history`).
     pub tasks: Vec<TaskRecord>,
 }
 
@@ -159,186 +176,6 @@ pub struct VolumeIdentity {
     pub volume: String,
     /// Number of initial members, if the volume belongs to one of them.
     pub initial_members: Option<i32>,
-}
-
-/// The StatefulSet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StatefulSetState {
-    /// Number of its pods.
-    pub replicas: i32,
-    /// Hash of its pod template.
-    pub template: String,
-    /// Number of the data that its pods use: see [`RecordedState::incarnation`].
-    pub incarnation: i64,
-    /// Size of the volumes in its claim template, in bytes.
-    pub storage: i64,
-    /// Storage class in its claim template, if any.
-    pub class: Option<String>,
-    /// Whether its claims record the requested storage class. Those of older operators do not.
-    pub records_class: bool,
-    /// Labels and annotations of `extraMetadata` in its claim template.
-    pub claim_metadata: Metadata,
-    /// Ordinal of the pod that must not start its member.
-    pub halted: Option<Ordinal>,
-}
-
-/// The pod of a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pod {
-    /// Its UID.
-    pub uid: String,
-    /// Its creation time, in seconds since 1970.
-    pub created: i64,
-    /// Hash of the template from which it was created.
-    pub template: String,
-    /// Number of the data that it uses: see [`RecordedState::incarnation`].
-    pub incarnation: i64,
-    /// Whether its annotation prevents it from starting its member.
-    pub halted: bool,
-    /// Whether it is terminating, or will be together with a deleted cluster of the same name.
-    pub is_terminating: bool,
-    /// Whether it is ready.
-    pub ready: bool,
-    /// Whether it has been ready for so long that it is unlikely to crash soon.
-    pub is_available: bool,
-    /// Why it does not run, according to the kubelet or because it did not become ready in time.
-    pub failure: Option<String>,
-    /// What prevents it from running at present. Unlike a failure, this reverts no change: it may resolve by itself.
-    pub problem: Option<PodProblem>,
-    /// Whether it crashes repeatedly because the data on its volume are corrupt.
-    pub has_corrupt_data: bool,
-    /// Name of its unreachable node, if the pod should have terminated already.
-    pub unreachable_node: Option<String>,
-    /// The zone of its node, if Kubernetes reports it.
-    pub zone: Option<String>,
-    /// Its version of MetaStore.
-    pub version: String,
-    /// Content of the volume, as the first init container reported it.
-    pub volume: VolumeContent,
-    /// ID of the empty volume that was assigned to it.
-    pub assigned_volume: Option<String>,
-    /// The initial members in its annotation, including itself.
-    pub peers: BTreeSet<Ordinal>,
-}
-
-impl Pod {
-    /// Returns whether the pod's volume contains a member's data, as far as is known.
-    pub fn has_data(&self) -> bool {
-        match &self.volume {
-            VolumeContent::Unknown | VolumeContent::Copied(_) => false,
-            // The volume was empty when the pod started, and has been assigned to a member since.
-            VolumeContent::Blank(volume) => self.assigned_volume.as_ref() == Some(volume),
-            VolumeContent::Member(_) => true,
-        }
-    }
-
-    /// Returns whether the volume contains data from which a member can run.
-    pub(crate) fn has_readable_data(&self) -> bool {
-        self.has_data() && !self.has_corrupt_data
-    }
-}
-
-/// The pod in which a survivor becomes the only member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IsolationPod {
-    /// Its UID.
-    pub uid: String,
-    /// Whether its scheduling gate is removed.
-    pub may_start: bool,
-    /// Whether its member serves.
-    pub ready: bool,
-    /// Whether it is terminating.
-    pub is_terminating: bool,
-}
-
-/// Progress of a restore or migration.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RestoreProgress {
-    /// The backup does not exist, or is not complete.
-    WaitingForBackup,
-    /// The backup can be restored.
-    Ready(BackupFile),
-    /// The migration has not started.
-    MigrationPending,
-    /// The migration is running.
-    Migrating(MigrationPod),
-    /// The backup is being restored.
-    Running,
-    /// The restore failed with this error.
-    Failed(String),
-    /// The data are complete on the volume with this ID.
-    Done(String),
-}
-
-/// Progress of an in-place restore.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InPlaceRestore {
-    /// The test that restores the backup and discards the result.
-    pub trial: RestoreProgress,
-    /// The restore next to the first member's data.
-    pub restoration: RestoreProgress,
-}
-
-impl InPlaceRestore {
-    /// Returns whether the backup is known to be restorable.
-    pub fn is_possible(&self) -> bool {
-        let has_started = matches!(
-            self.restoration,
-            RestoreProgress::Running | RestoreProgress::Done(_)
-        );
-        has_started || matches!(self.trial, RestoreProgress::Done(_))
-    }
-}
-
-/// Content of a member's volume.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum VolumeContent {
-    /// Not reported yet.
-    Unknown,
-    /// Empty except for the volume's own ID when the pod started. This is not checked again while the pod exists.
-    Blank(String),
-    /// The data of the member with this ID.
-    Member(u64),
-    /// The data of a member with this DNS name, which is not the pod's.
-    Copied(String),
-}
-
-/// The PersistentVolumeClaim of a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claim {
-    /// Its UID.
-    pub uid: String,
-    /// Its creation time, in seconds since 1970.
-    pub created: i64,
-    /// Whether it is terminating, or will be soon. It exists as long as a pod uses it, and its volume is deleted with
-    /// that pod.
-    pub is_terminating: bool,
-    /// Requested size in bytes.
-    pub requested: i64,
-    /// Size of its volume in bytes; 0 while it has none.
-    pub capacity: i64,
-    /// The size in its annotation [`crate::build::SIZE_ANNOTATION`], in bytes.
-    pub recorded_size: Option<i64>,
-    /// Whether it requests an existing volume or the data of one, such as a volume snapshot.
-    pub has_source: bool,
-    /// The requested storage class.
-    pub class: Option<String>,
-    /// Whether its annotation records that the spec has requested this class.
-    pub records_class: bool,
-    /// The actual storage class. An admission controller may have replaced the requested one.
-    pub actual_class: Option<String>,
-    /// Time since which the file system waits to be resized by the kubelet, in seconds since 1970.
-    pub pending_since: Option<i64>,
-    /// Why it cannot be expanded to the size in the spec.
-    pub expansion_error: Option<String>,
-    /// Whether the cluster owns it, so that Kubernetes deletes it with the cluster.
-    pub owned: bool,
-    /// Whether its annotation marks data from before a recovery.
-    pub has_kept_annotation: bool,
-    /// Whether its annotation records that a member of this cluster uses it.
-    pub has_used_by_annotation: bool,
-    /// DNS name of the member for which its volume was made, according to its annotation.
-    pub host: Option<String>,
 }
 
 /// A member according to the cluster.
@@ -436,5 +273,18 @@ impl ObservedCluster {
     /// See [`ClusterObject::name_of`].
     pub fn name_of(&self, ordinal: Ordinal) -> String {
         self.cluster.name_of(ordinal)
+    }
+
+    /// Returns whether the volume of an ordinal will be deleted when its pod ends.
+    pub(crate) fn is_volume_terminating(&self, ordinal: Ordinal) -> bool {
+        let claim = self.claims.get(&ordinal);
+        claim.is_some_and(|claim| claim.is_terminating)
+    }
+
+    /// Returns whether the claim with this UID has data from before a recovery. If the cluster was recreated, only the
+    /// claim's annotation shows that.
+    pub(crate) fn is_kept(&self, uid: &str) -> bool {
+        let is_marked = |claim: &Claim| claim.has_kept_annotation && claim.uid == uid;
+        self.record.retained_claims.contains(uid) || self.claims.values().any(is_marked)
     }
 }

@@ -1,14 +1,16 @@
 //! Rollout of a pod template. If all members run it, it is recorded. If a member fails with it, the StatefulSet returns
 //! to the template that was recorded last (docs/decisions/0033-last-stable-template.md).
 
+pub mod approval;
+pub mod restart;
+
 use metastore_crd::{FailedTemplate, IssuerPhase, RolloutStatus};
 
-use crate::approval::approval;
 use crate::build::template_hash;
-use crate::issuer_change::starts_with_new_certificates;
 use crate::object_conflict::{MAX_MESSAGE_CHARS, refused_pods};
-use crate::restart::needs_restart;
-use crate::safety_rules::is_stable_member;
+use crate::observed::{is_stable_member, starts_with_new_certificates};
+use crate::rollout::approval::approval;
+use crate::rollout::restart::needs_restart;
 use crate::{ClusterObject, ObservedCluster, Ordinal, Pod, StatefulSetState, Step, VolumeContent};
 
 /// Revision of the code that creates the pod template from a spec. Increase it when that code creates another template for
@@ -206,11 +208,6 @@ fn deferred_template(
 pub(crate) fn rejected_change(observed: &ObservedCluster) -> Option<&FailedTemplate> {
     let failed = observed.record.rollout.failed.as_ref();
     failed.filter(|failed| failed.template == observed.template)
-}
-
-/// Returns a short name for a template, made from its hash.
-pub fn proceed_value(template: &str) -> &str {
-    template.get(..8).unwrap_or(template)
 }
 
 /// Returns whether this pod, the last one to be updated, waits for approval of a supervised rollout. The leader is

@@ -20,11 +20,7 @@ mod rolling_update;
 mod scale;
 mod stop_copy;
 
-pub(crate) use defragment::defragment_one;
-pub(crate) use replace::{delete_volume, remove};
-pub(crate) use restored_data::stop_pods;
-
-use crate::{ObservedCluster, Plan, restore_jobs, task};
+use crate::{ObservedCluster, Plan, task};
 
 /// A stage proposes steps for one kind of work, the best first. The rules select one.
 pub type Stage = fn(&ObservedCluster) -> Vec<Plan>;
@@ -38,7 +34,7 @@ pub const STAGES: &[Stage] = &[
     stop_copy::stop_copy,
     recover::recover_quorum,
     // Must run before the stages that use the result of a Job.
-    restore_jobs::change_jobs,
+    crate::restore::change_jobs,
     restored_data::restart_on_restored_data,
     // Must run before stages that would restart the members that it stops.
     task::urgent_steps,

@@ -21,43 +21,12 @@ mod restore;
 
 use metastore_crd::{ConditionType, MetaStoreTaskSpec};
 
-use crate::{ConditionUpdate, ObservedCluster, Plan, Reason, preconditions};
+use crate::members::unreachable_node::append_unreachable_node;
+use crate::observed::is_emergency;
+use crate::{ConditionUpdate, ObservedCluster, Plan, Reason, Task};
 
 /// Time limit of a task, in seconds. Tasks that rescue a cluster have none.
 const TIMEOUT_SECONDS: i64 = 3600;
-/// The [`priority`] of a task that replaces a member.
-pub(crate) const REPLACE_MEMBER_PRIORITY: u8 = 1;
-
-/// A requested task, with the target that was recorded when it started.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Task {
-    /// Its spec.
-    pub spec: MetaStoreTaskSpec,
-    /// Its creation time, in seconds since 1970.
-    pub created: i64,
-    /// Its start time, in seconds since 1970.
-    pub started_at: Option<i64>,
-    /// ID of the member that it changes.
-    pub member: Option<u64>,
-    /// UID of the pod whose node is shut down according to the task.
-    pub fenced: Option<String>,
-    /// Revision that it compacts to.
-    pub revision: Option<i64>,
-}
-
-impl Task {
-    /// Returns a task that has not started; `created` is its creation time in seconds since 1970.
-    pub fn new(spec: MetaStoreTaskSpec, created: i64) -> Self {
-        Self {
-            spec,
-            created,
-            started_at: None,
-            member: None,
-            fenced: None,
-            revision: None,
-        }
-    }
-}
 
 /// State of a task.
 enum State {
@@ -112,22 +81,6 @@ impl State {
         };
         Self::running(format!("waiting: {cause}"), Vec::new())
     }
-}
-
-/// Returns the priority of a task, the lowest first: a task that waits for a quorum or a member must not block one that
-/// restores it. Tasks with the same priority run in order of their age.
-pub fn priority(task: &MetaStoreTaskSpec) -> u8 {
-    if is_emergency(task) {
-        0
-    } else if task.replace_member.is_some() {
-        REPLACE_MEMBER_PRIORITY
-    } else {
-        2
-    }
-}
-
-fn is_emergency(task: &MetaStoreTaskSpec) -> bool {
-    task.recover_quorum.is_some() || task.restore.is_some() || task.detach_copy.is_some()
 }
 
 /// Returns the condition of a task without a matching cluster: there is none with this name, or it was created after
@@ -244,7 +197,7 @@ fn with_unreachable_node(observed: &ObservedCluster, state: State) -> State {
             steps,
         } => State::Running {
             reason,
-            message: preconditions::append_unreachable_node(observed, message),
+            message: append_unreachable_node(observed, message),
             steps,
         },
         finished => finished,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Approves the update of the last member; its value is the change's [`approval`](crate::approval::approval).
+/// Approves the update of the last member; its value is the change's `rollout::approval::approval`.
 pub const APPROVE_ROLLOUT: UserAnnotation = UserAnnotation {
     name: "metastore.io/approve-rollout",
     former_name: "metastore.io/proceed",

@@ -1,5 +1,8 @@
 //! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the spec.
 
+pub mod copied;
+pub(crate) mod terminating;
+
 use crate::{
     Claim, ClusterObject, ObservedCluster, Ordinal, PodProblem, RestoreProgress, StatefulSetState,
     VolumeContent,

@@ -16,14 +16,15 @@ use serde_json::Value;
 use crate::build::{
     Certificate, ca_secret, certificate_objects, certificates, claim_annotation_patches,
     claim_owner_patches, competing_certificate_objects, desired_objects, metadata_patch,
-    monitoring_objects, obsolete_objects, owner_patch, secrets, token_secret,
+    monitoring_objects, obsolete_objects, owner_patch, token_secret,
 };
-use crate::ca_rotation::{self, CaState, RotationPhase};
-use crate::certificates_condition::{CaRotation, issues_certificates};
-use crate::object_conflict::{ConflictCause, blocking_reason};
+use crate::certificates::ca_rotation::{self, CaState, RotationPhase};
+use crate::certificates::condition::{CaRotation, issues_certificates};
+use crate::names::secrets;
+use crate::object_conflict::blocking_reason;
 use crate::rollout::{TemplateSource, template_source};
 use crate::volumes::next_to_expand;
-use crate::{ClusterObject, ObservedCluster, Ordinal};
+use crate::{ClusterObject, ConflictCause, ObservedCluster, Ordinal};
 
 /// One write. Each is independent of the others: if one is rejected, the next ones follow.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{MetaStoreCluster, MetaStoreUser};
 use metastore_plan::access::{not_ready_condition, secret_missing_condition};
-use metastore_plan::build::CLUSTER_LABEL;
+use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::{ConditionUpdate, Reason};
 use serde_json::json;
 

@@ -11,7 +11,7 @@ use kube::{Client, ResourceExt as _};
 use metastore_crd::{MetaStoreCluster, MetaStoreUser};
 use metastore_plan::access::{not_ready_condition, user_certificate};
 use metastore_plan::build::{MAX_LIFETIME, ca_secret, is_owned_by, trust_secret};
-use metastore_plan::certificates_condition::issues_certificates;
+use metastore_plan::certificates::condition::issues_certificates;
 use metastore_plan::{ClusterObject, Reason};
 
 use super::application_secrets::{ApplicationSecrets, permission_condition};

@@ -9,9 +9,9 @@ use kube::{Api, Client, Resource as _, ResourceExt as _};
 use metastore_crd::MetaStoreUser;
 use metastore_plan::access::{inactive_condition, not_ready_condition, secret_missing_condition};
 use metastore_plan::build::{
-    CLUSTER_LABEL, Certificate, add_extra_metadata, ca_secret, certificate_issuer,
-    user_certificate_object,
+    Certificate, add_extra_metadata, ca_secret, certificate_issuer, user_certificate_object,
 };
+use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::{ClusterObject, ConditionUpdate, Reason};
 use serde_json::{Value, json};
 

@@ -14,7 +14,7 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::Reason;
 use metastore_plan::access::inactive_condition;
-use metastore_plan::build::CLUSTER_LABEL;
+use metastore_plan::names::CLUSTER_LABEL;
 use tokio::time::{interval, sleep};
 
 use super::Context;

@@ -14,7 +14,7 @@ use metastore_plan::access::{
     DesiredAccess, LoginMethod, ROOT_NAME, User, effective_permissions, inactive_condition,
     role_condition, user_condition,
 };
-use metastore_plan::readiness::Readiness;
+use metastore_plan::status::readiness::Readiness;
 use metastore_plan::{ClusterObject, ConditionUpdate, Reason};
 use serde_json::json;
 

@@ -152,7 +152,7 @@ fn require_owned(cluster: &ClusterObject, secret: Secret) -> Result<Secret, Stri
 mod tests {
     use k8s_openapi::ByteString;
     use kube::api::ObjectMeta;
-    use metastore_plan::build::CLUSTER_LABEL;
+    use metastore_plan::names::CLUSTER_LABEL;
     use serde_json::{Value, json};
 
     use super::*;

@@ -12,9 +12,10 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::ClusterObject;
 use metastore_plan::build::{
-    Certificate, ca_secret, certificates, client_secret, is_owned_by, secrets, trust_secret,
+    Certificate, ca_secret, certificates, client_secret, is_owned_by, trust_secret,
 };
-use metastore_plan::ca_rotation::RotationPhase;
+use metastore_plan::certificates::ca_rotation::RotationPhase;
+use metastore_plan::names::secrets;
 use serde_json::json;
 
 use super::Error;
@@ -214,8 +215,7 @@ mod tests {
     use axum::Router;
     use axum::extract::Request;
     use axum::http::{Method, StatusCode};
-    use metastore_plan::ObjectConflict;
-    use metastore_plan::object_conflict::ConflictCause;
+    use metastore_plan::{ConflictCause, ObjectConflict};
 
     use super::*;
     use crate::observe::default_cluster;

@@ -1,7 +1,6 @@
 //! Objects that the API server does not accept. Such a conflict does not end the reconcile pass.
 
-use metastore_plan::ObjectConflict;
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::{ConflictCause, ObjectConflict};
 
 /// Converts an error into a conflict about an object. Errors that are not about the object, such as an unreachable API
 /// server, remain errors.

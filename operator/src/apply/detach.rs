@@ -4,7 +4,7 @@ use kube::Client;
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::build::backup_jobs::detach_job;
 use metastore_plan::build::{own_host_patch, token_secret};
-use metastore_plan::copied_volumes::{copied_volumes, is_copy};
+use metastore_plan::volumes::copied::{copied_volumes, is_copy};
 use serde_json::json;
 
 use super::certificates::replace_cas;

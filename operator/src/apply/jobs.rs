@@ -4,9 +4,9 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client};
-use metastore_plan::ClusterObject;
+use metastore_plan::backup::job::RESULTS_ANNOTATION;
 use metastore_plan::build::backup_jobs::{needs_member_resources, with_member_resources};
-use metastore_plan::job::{JobAction, JobChange, RESULTS_ANNOTATION};
+use metastore_plan::{ClusterObject, JobAction, JobChange};
 use serde_json::{Value, json};
 
 use super::objects::{apply, ignore_not_found, precondition_uid};

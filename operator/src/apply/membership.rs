@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Client};
-use metastore_plan::budget::other_pods;
-use metastore_plan::build::{CLUSTER_LABEL, budget_after_removal, peer_url, secure_peer_url};
+use metastore_plan::build::{budget_after_removal, peer_url, secure_peer_url};
+use metastore_plan::members::budget::other_pods;
+use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::{ObservedCluster, Ordinal};
 
 use super::Error;

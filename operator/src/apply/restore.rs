@@ -7,8 +7,8 @@ use kube::{Api, Client};
 use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus, VolumeStatus};
 use metastore_plan::build::INCARNATION_ANNOTATION;
 use metastore_plan::build::backup_jobs::{first_claim, restore_job, restore_trial_job};
-use metastore_plan::copied_volumes::is_copy;
-use metastore_plan::migration::SWITCH_OVER_ANNOTATION;
+use metastore_plan::names::SWITCH_OVER_ANNOTATION;
+use metastore_plan::volumes::copied::is_copy;
 use metastore_plan::{ClusterObject, RestoreProgress};
 use serde_json::{Value, json};
 

@@ -10,8 +10,8 @@ use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{FailedTemplate, MetaStoreCluster};
 use metastore_plan::ClusterObject;
 use metastore_plan::build::{object_meta, stateful_set};
-use metastore_plan::restart::{RESTART_ANNOTATION, is_request};
 use metastore_plan::rollout::TemplateSource;
+use metastore_plan::rollout::restart::{RESTART_ANNOTATION, is_request};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -8,11 +8,10 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::build::{ca_secret, client_secret, trust_secret};
-use metastore_plan::ca_rotation::is_paused;
-use metastore_plan::certificates_condition::ca_rotation_condition;
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::certificates::ca_rotation::is_paused;
+use metastore_plan::certificates::condition::ca_rotation_condition;
 use metastore_plan::writes::{Write, ca_rotations, needs_certificates};
-use metastore_plan::{ClusterObject, ObjectConflict};
+use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict};
 use rand::distr::{Alphanumeric, SampleString as _};
 
 use super::certificates::{

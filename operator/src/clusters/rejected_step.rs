@@ -3,8 +3,7 @@
 use kube::ResourceExt as _;
 use metastore_plan::build::backup_jobs::{restore_job_name, restore_name, restore_trial_job_name};
 use metastore_plan::build::isolation_pod_name;
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{ObjectConflict, Step};
+use metastore_plan::{ConflictCause, ObjectConflict, Step};
 
 use crate::apply;
 use crate::observe::{Observation, restore_task};

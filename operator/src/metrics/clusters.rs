@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use metastore_crd::{ConditionType, MetaStoreCluster};
-use metastore_plan::certificates_condition::CertificateValidity;
+use metastore_plan::certificates::condition::CertificateValidity;
 use metastore_plan::{Health, Member, ObservedCluster};
 use parking_lot::Mutex;
 use prometheus::Registry;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use metastore_plan::build::member_host;
+use metastore_plan::names::member_host;
 use metastore_plan::{ClusterObject, Ordinal, Pod, VolumeContent};
 use metastore_proto::etcdserverpb as pb;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use kube::api::ObjectMeta;
 use metastore_plan::ObservedCluster;
-use metastore_plan::build::hash_of;
+use metastore_plan::hash::hash_of;
 use metastore_plan::writes::maintained_objects;
 use parking_lot::Mutex;
 use serde_json::Value;

@@ -5,12 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
-use metastore_plan::access::OPERATOR_USER;
 use metastore_plan::build::{ca_secret, client_url, peer_url};
-use metastore_plan::ca_rotation::{RotationPhase, TlsProbeResults, unconfirmed_members};
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::certificates::ca_rotation::{
+    RotationPhase, TlsProbeResults, unconfirmed_members,
+};
+use metastore_plan::names::OPERATOR_USER;
 use metastore_plan::writes::ObservedCa;
-use metastore_plan::{ObjectConflict, ObservedCluster, Ordinal};
+use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
 
 use crate::tls::{CertificateAuthority, PemKeyPair, Subject, TlsProber, host_and_port, issue_leaf};
 

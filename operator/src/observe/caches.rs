@@ -22,7 +22,7 @@ use kube::runtime::reflector::{ObjectRef, Store, store};
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{MetaStoreBackupSchedule, MetaStoreRole, MetaStoreTask, MetaStoreUser};
-use metastore_plan::build::CLUSTER_LABEL;
+use metastore_plan::names::CLUSTER_LABEL;
 use tokio::sync::mpsc;
 
 use super::compact_cache::{CompactCache, ObjectWriter};

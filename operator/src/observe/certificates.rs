@@ -11,16 +11,16 @@ use kube::ResourceExt as _;
 use metastore_crd::{IssuerReference, MetaStoreCluster};
 use metastore_plan::build::{
     Certificate, ca_secret, certificate_issuer, certificates, client_secret, client_secret_source,
-    is_owned_by, secrets, trust_secret,
+    is_owned_by, trust_secret,
 };
-use metastore_plan::certificates_condition::{
+use metastore_plan::certificates::condition::{
     CertificateValidity, cert_manager_missing_condition, expired_before_change_condition,
     issue_failed_condition, issuer_change_condition, issues_certificates, observed_condition,
     shared_ca_condition,
 };
-use metastore_plan::issuer_change::ExpiredCertificates;
+use metastore_plan::names::secrets;
 use metastore_plan::user_annotations::ROTATE_CA;
-use metastore_plan::{ClusterObject, ConditionUpdate, ObjectConflict, Reason};
+use metastore_plan::{ClusterObject, ConditionUpdate, ExpiredCertificates, ObjectConflict, Reason};
 
 use super::reader::Reader;
 use crate::members::ClientIdentity;

@@ -7,8 +7,7 @@ use kube::ResourceExt as _;
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::build::backup_jobs::restore_name;
 use metastore_plan::build::{expected_objects, object_meta, ownership_conflict};
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{ClusterObject, ObjectConflict, Reason, RecordedState};
+use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, Reason, RecordedState};
 use serde_json::{Value, json};
 
 use super::cluster::{ordinal, recorded_state};

@@ -6,9 +6,10 @@ use std::time::SystemTime;
 use futures::future::join_all;
 use metastore_crd::IssuerPhase;
 use metastore_plan::build::{
-    client_secret, client_secret_source, client_url, peer_url, secrets, trust_secret,
+    client_secret, client_secret_source, client_url, peer_url, trust_secret,
 };
-use metastore_plan::ca_rotation::TlsProbeResult;
+use metastore_plan::certificates::ca_rotation::TlsProbeResult;
+use metastore_plan::names::secrets;
 use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{ClusterObject, ObservedCluster};
 

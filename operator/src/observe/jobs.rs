@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
-use metastore_plan::job::BackupJob;
+use metastore_plan::BackupJob;
 
 use super::cluster::created;
 use super::reader::Reader;

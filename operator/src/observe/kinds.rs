@@ -18,7 +18,7 @@ use metastore_crd::{
     MetaStoreBackup, MetaStoreBackupSchedule, MetaStoreCluster, MetaStoreRole, MetaStoreTask,
     MetaStoreUser,
 };
-use metastore_plan::build::CLUSTER_LABEL;
+use metastore_plan::names::CLUSTER_LABEL;
 
 use super::caches::{self, Caches};
 

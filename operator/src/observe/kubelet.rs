@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
 use metastore_plan::PodProblem;
-use metastore_plan::build::MEMBER_CONTAINER;
+use metastore_plan::names::MEMBER_CONTAINER;
 
 /// Seconds for which a pod must be ready before it counts as stable: some programs crash shortly after they become
 /// ready.

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use metastore_plan::backup::RESTORE_CONTAINER;
-use metastore_plan::migration::{MigrationPod, MigrationReport};
+use metastore_plan::{MigrationPod, MigrationReport};
 use serde_json::Value;
 
 use super::cluster::is_switch_over_requested;

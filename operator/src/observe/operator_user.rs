@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::ClusterObject;
-use metastore_plan::access::OPERATOR_USER;
+use metastore_plan::names::OPERATOR_USER;
 
 use super::certificates::Certificates;
 use super::reader::Reader;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
-use metastore_plan::build::{CLUSTER_LABEL, PASSWORD_PORT_LABEL};
+use metastore_plan::build::PASSWORD_PORT_LABEL;
+use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::{ClusterObject, Ordinal};
 
 use super::reader::Reader;

@@ -7,8 +7,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use metastore_plan::build::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INITIAL_CLUSTER_ANNOTATION, TEMPLATE_ANNOTATION,
-    VERSION_LABEL, ZONE_LABEL,
+    VERSION_LABEL,
 };
+use metastore_plan::names::ZONE_LABEL;
 use metastore_plan::{ClusterObject, IsolationPod, Ordinal, VolumeContent};
 
 use super::cluster::{created, incarnation, ordinal};

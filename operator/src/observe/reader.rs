@@ -8,7 +8,7 @@ use kube::api::{DynamicObject, ListParams, LogParams, ObjectMeta};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client};
 use metastore_plan::Ordinal;
-use metastore_plan::build::CLUSTER_LABEL;
+use metastore_plan::names::CLUSTER_LABEL;
 use serde_json::Value;
 use tokio::time::Instant;
 

@@ -11,8 +11,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{ClusterObject, ObjectConflict, ObservedCluster, Ordinal};
+use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use metastore_plan::restart::{RESTART_ANNOTATION, restart_status};
+use metastore_plan::rollout::restart::{RESTART_ANNOTATION, restart_status};
 use metastore_plan::{ObservedCluster, Ordinal};
 
 /// Updates the record of requested restarts. The pass writes it with the status.

@@ -5,16 +5,18 @@ mod in_place;
 
 use kube::ResourceExt as _;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, MetaStoreTask, RecoveryTarget};
+use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::{
-    BackupFile, BackupJob, BackupSearch, FIND_CONTAINER, RESTORE_CONTAINER, file_in, has_succeeded,
-    is_restorable, location,
+    FIND_CONTAINER, RESTORE_CONTAINER, file_in, has_succeeded, is_restorable, location,
 };
 use metastore_plan::build::backup_jobs::{
     backup_destination, migration_objects, restore, restore_job_name, restore_name,
     restore_trial_job_name,
 };
-use metastore_plan::change_archive::ChangeArchive;
-use metastore_plan::{ClusterObject, ObservedCluster, RecordedState, RestoreProgress};
+use metastore_plan::{
+    BackupFile, BackupJob, BackupSearch, ClusterObject, ObservedCluster, RecordedState,
+    RestoreProgress,
+};
 use serde_json::Value;
 
 use super::reader::Reader;
@@ -223,7 +225,7 @@ pub(crate) fn initial_data_objects(observed: &ObservedCluster, operator: &str) -
 mod tests {
     use std::collections::BTreeMap;
 
-    use metastore_plan::backup::ContainerResult;
+    use metastore_plan::ContainerResult;
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Determines the progress of enabling TLS in a running cluster (`metastore_plan::tls_rollout`) from its pods and
+//! Determines the progress of enabling TLS in a running cluster (`metastore_plan::certificates::tls_rollout`) from its pods and
 //! members.
 
 use std::collections::BTreeMap;
@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use metastore_crd::MetaStoreCluster;
-use metastore_plan::tls_rollout::AcceptedSchemes;
-use metastore_plan::{ClusterObject, Member, Ordinal, TlsRollout};
+use metastore_plan::{AcceptedSchemes, ClusterObject, Member, Ordinal, TlsRollout};
 
 use super::assigned_ids::has_assigned_ids;
 use super::certificates::Certificates;

@@ -4,8 +4,9 @@
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Secret;
-use metastore_plan::build::{client_url, peer_url, secrets};
-use metastore_plan::ca_rotation::TlsProbeResult;
+use metastore_plan::build::{client_url, peer_url};
+use metastore_plan::certificates::ca_rotation::TlsProbeResult;
+use metastore_plan::names::secrets;
 use metastore_plan::{ClusterObject, Member, PeerScheme};
 
 use super::certificates::Certificates;

@@ -3,8 +3,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::build::{is_owned_by, token_secret};
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{ClusterObject, ObjectConflict};
+use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict};
 
 use super::reader::Reader;
 
@@ -70,7 +69,7 @@ fn secret_error(secret: Option<&Secret>) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use k8s_openapi::ByteString;
-    use metastore_plan::build::CLUSTER_LABEL;
+    use metastore_plan::names::CLUSTER_LABEL;
     use serde_json::{Value, json};
 
     use super::*;

@@ -9,7 +9,8 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use kube::api::ObjectMeta;
 use metastore_crd::MetaStoreCluster;
-use metastore_plan::build::{CLUSTER_LABEL, is_owned_by, isolation_pod_name};
+use metastore_plan::build::{is_owned_by, isolation_pod_name};
+use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::{ClusterObject, Ordinal};
 
 use super::cluster::{is_same_spec, ordinal};

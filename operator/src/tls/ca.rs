@@ -8,7 +8,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use metastore_plan::build::MAX_LIFETIME;
-use metastore_plan::ca_rotation::{self, RotationPhase, request_id};
+use metastore_plan::certificates::ca_rotation::{self, RotationPhase, request_id};
 use serde_json::{Value, json};
 
 use super::issue::{self, PemKeyPair};

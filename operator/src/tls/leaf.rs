@@ -72,7 +72,7 @@ pub(crate) fn is_still_valid(
 mod tests {
     use std::time::Duration;
 
-    use metastore_plan::ca_rotation::RotationPhase;
+    use metastore_plan::certificates::ca_rotation::RotationPhase;
 
     use super::*;
     use crate::observe::default_cluster;

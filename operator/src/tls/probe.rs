@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use metastore_plan::ca_rotation::TlsProbeResult;
+use metastore_plan::certificates::ca_rotation::TlsProbeResult;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -126,7 +126,7 @@ mod tests {
     use tokio_rustls::rustls::ServerConfig;
     use tokio_rustls::rustls::server::WebPkiClientVerifier;
 
-    use metastore_plan::ca_rotation::RotationPhase;
+    use metastore_plan::certificates::ca_rotation::RotationPhase;
 
     use super::super::ca::CertificateAuthority;
     use super::super::issue::{self, Subject};

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use metastore_plan::certificates_condition::CertificateValidity;
+use metastore_plan::certificates::condition::CertificateValidity;
 use x509_parser::pem::Pem;
 
 use crate::secret::text_value;

@@ -4,8 +4,9 @@
 //! Does not depend on: how certificates are issued and stored.
 
 use super::ready::not_ready_condition;
-use super::{OPERATOR_USER, ROOT_NAME, inactive_condition};
-use crate::build::{Certificate, MAX_LIFETIME, PEER_SUFFIX, peer_service};
+use super::{ROOT_NAME, inactive_condition};
+use crate::build::{Certificate, MAX_LIFETIME};
+use crate::names::{OPERATOR_USER, PEER_SUFFIX, peer_service};
 use crate::{ClusterObject, ConditionUpdate, Reason};
 
 /// Returns the certificate with which a user authenticates, if its application mounts this Secret. cert-manager fills another Secret,

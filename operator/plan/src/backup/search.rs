@@ -2,14 +2,7 @@
 
 use metastore_crd::BackupSource;
 
-/// Which backup to find in a directory: the newest one of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackupSearch {
-    /// Namespace and name of the cluster that was backed up, separated by a slash.
-    pub origin: String,
-    /// Time after which backups are ignored.
-    pub before: Option<i64>,
-}
+use crate::BackupSearch;
 
 impl BackupSearch {
     /// Returns the search that a source in this namespace requests, if any.

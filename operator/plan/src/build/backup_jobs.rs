@@ -11,31 +11,30 @@ mod in_place_restore;
 mod migration;
 mod resources;
 
+use access::{BackupAccess, backup_access};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, RecoveryTarget};
+use resources::small_resources;
 use serde_json::{Value, json};
 
-use super::pod::{VOLUME_CONTAINER, VOLUME_MOUNT, image, template, volume_container};
+use super::pod::{VOLUME_MOUNT, image, template, volume_container};
 use super::security_context::restricted_security_context;
-use super::{
-    NAME_LABEL, client_url, cluster_object, engine, peer_url, secrets, stateful_set, trust_secret,
-};
+use super::{NAME_LABEL, client_url, cluster_object, engine, peer_url, stateful_set, trust_secret};
+use crate::backup::change_archive::ChangeArchive;
+use crate::backup::job::{REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
 use crate::backup::{
-    BackupFile, FIND_CONTAINER, REMOVE_CONTAINER, RESTORE_CONTAINER, SAVE_CONTAINER,
-    VERIFY_CONTAINER, backup_file, backup_origin, file_in,
+    FIND_CONTAINER, REMOVE_CONTAINER, RESTORE_CONTAINER, SAVE_CONTAINER, VERIFY_CONTAINER,
+    backup_file, backup_origin, file_in,
 };
-use crate::change_archive::ChangeArchive;
-use crate::job::{JobInputs, REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
-use crate::{ClusterObject, Ordinal};
+use crate::names::{VOLUME_CONTAINER, secrets};
+use crate::{BackupFile, ClusterObject, JobInputs, Ordinal};
 
-use access::{BackupAccess, backup_access};
 pub use change_archive::{change_archive_job, change_archive_job_name, has_former_certificate};
 pub use copy::copy_job;
 pub use in_place_restore::{
     detach_job, restore_job, restore_job_name, restore_trial_job, restore_trial_job_name,
 };
 pub use migration::migration_objects;
-use resources::small_resources;
 pub use resources::{needs_member_resources, with_member_resources};
 
 /// Value of the label [`NAME_LABEL`] on pods of these Jobs.

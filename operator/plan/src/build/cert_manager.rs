@@ -7,8 +7,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::IssuerReference;
 use serde_json::{Value, json};
 
-use super::{CLUSTER_LABEL, Certificate, certificates, cluster_object};
+use super::{Certificate, certificates, cluster_object};
 use crate::ClusterObject;
+use crate::names::CLUSTER_LABEL;
 
 const API_VERSION: &str = "cert-manager.io/v1";
 const KIND: &str = "Certificate";

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use metastore_crd::MetaStoreClusterSpec;
 
-use super::{peer_domain, peer_service};
 use crate::ClusterObject;
-use crate::access::OPERATOR_USER;
+use crate::names::{OPERATOR_USER, issuer_secret, peer_domain, peer_service, secrets};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Maximum lifetime of the certificates of members and clients.
@@ -25,41 +24,6 @@ pub struct Certificate {
     pub peer: bool,
     /// Its lifetime. It is renewed when a third of that is left.
     pub lifetime: Duration,
-}
-
-/// Names of the Secrets with the certificates of members and of the operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Secrets {
-    /// The members' server certificate, for clients.
-    pub server: String,
-    /// The members' certificate for each other.
-    pub peer: String,
-    /// The operator's client certificate.
-    pub operator: String,
-}
-
-/// Returns the Secrets with a cluster's certificates, whatever their issuer.
-pub fn secrets(cluster: &ClusterObject) -> Secrets {
-    match &cluster.spec.tls.secrets {
-        Some(provided) => Secrets {
-            server: provided.server.clone(),
-            peer: provided.peer.clone(),
-            operator: provided.operator.clone(),
-        },
-        None => Secrets {
-            server: issuer_secret(cluster, "server-tls"),
-            peer: issuer_secret(cluster, "peer-tls"),
-            operator: issuer_secret(cluster, "operator-tls"),
-        },
-    }
-}
-
-/// Returns the name of a Secret that the present issuer fills. Those of different issuers exist side by side.
-fn issuer_secret(cluster: &ClusterObject, content: &str) -> String {
-    match cluster.issuer_change.number {
-        0 => format!("{}-{content}", cluster.name),
-        number => format!("{}-{content}-{number}", cluster.name),
-    }
 }
 
 /// Returns the name of the Secret with the peer CA or the client CA.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::member_host;
-use crate::copied_volumes::reported_host;
+use crate::names::member_host;
+use crate::volumes::copied::reported_host;
 use crate::volumes::{needs_size_record, too_small_message};
 use crate::{Claim, ObservedCluster, Ordinal, VolumeContent};
 

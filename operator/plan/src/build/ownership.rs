@@ -6,11 +6,10 @@ use serde_json::{Value, json};
 
 use super::backup_jobs::restore_name;
 use super::{
-    CLUSTER_KIND, CLUSTER_LABEL, ca_secret, certificates, cluster_object, object_meta,
-    peer_service, root_secret, token_secret,
+    CLUSTER_KIND, ca_secret, certificates, cluster_object, object_meta, root_secret, token_secret,
 };
-use crate::ClusterObject;
-use crate::object_conflict::ConflictCause;
+use crate::names::{CLUSTER_LABEL, peer_service};
+use crate::{ClusterObject, ConflictCause};
 
 /// Returns whether an existing object is the desired one.
 pub fn is_same_object(desired: &Value, actual: &ObjectMeta) -> bool {

@@ -8,14 +8,15 @@
 use metastore_crd::{CompactionMode, Jwt, Spread};
 use serde_json::{Value, json};
 
-use super::certificate::{secrets, trust_secret};
+use super::certificate::trust_secret;
 use super::password_port::{LOOPBACK_URL, PASSWORD_PORT_LABEL, proxy_container};
 use super::pod_patch::patched;
 use super::security_context::{pod_security_context, restricted_security_context};
 use super::{
     CLIENT_PORT, ClusterObject, METRICS_PORT, PEER_PORT, PLAINTEXT_PORT, client_url, engine,
-    labels, peer_service, peer_url, selector, template_hash, token_secret, url,
+    labels, peer_url, selector, template_hash, token_secret, url,
 };
+use crate::names::{MEMBER_CONTAINER, VOLUME_CONTAINER, ZONE_LABEL, peer_service, secrets};
 use crate::{ObservedCluster, Ordinal, PeerScheme};
 
 /// Annotation with the ID of the empty volume on which the pod may start a member.
@@ -32,13 +33,7 @@ pub const HALTED_ANNOTATION: &str = "metastore.io/halted";
 pub const TEMPLATE_ANNOTATION: &str = "metastore.io/template";
 /// Label with the pod's version of MetaStore.
 pub const VERSION_LABEL: &str = "app.kubernetes.io/version";
-/// Label of a node with its zone. Kubernetes copies it to the pods of the node.
-pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// Name of the container that runs the member.
-pub const MEMBER_CONTAINER: &str = "metastore";
-/// Name of the init container that gives a volume its ID and reports its content.
-pub const VOLUME_CONTAINER: &str = "volume";
 /// Names of the operator's init containers.
 pub(super) const INIT_CONTAINERS: [&str; 2] = [VOLUME_CONTAINER, "identity"];
 

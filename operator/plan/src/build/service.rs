@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::backup_jobs::ARCHIVE_NAME;
 use super::password_port::PASSWORD_PORT;
 use super::{
-    CLIENT_PORT, METRICS_PORT, NAME_LABEL, PEER_PORT, PLAINTEXT_PORT, cluster_object, peer_service,
-    selector,
+    CLIENT_PORT, METRICS_PORT, NAME_LABEL, PEER_PORT, PLAINTEXT_PORT, cluster_object, selector,
 };
-use crate::budget::min_available;
+use crate::members::budget::min_available;
+use crate::names::peer_service;
 use crate::{ClusterObject, ObservedCluster};
 
 /// Value of the label [`NAME_LABEL`] on the pod of the cluster chart's `helm test`.

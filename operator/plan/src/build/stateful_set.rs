@@ -5,10 +5,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::{
-    CLUSTER_LABEL, HALTED_ANNOTATION, INCARNATION_ANNOTATION, add_extra_metadata, cluster_object,
-    peer_service, pod, selector,
+    HALTED_ANNOTATION, INCARNATION_ANNOTATION, add_extra_metadata, cluster_object, pod, selector,
 };
 use crate::ClusterObject;
+use crate::names::{CLUSTER_LABEL, peer_service};
 
 /// Annotation of a claim with the requested storage class, because an admission controller may replace the class
 /// itself.

@@ -4,9 +4,12 @@
 use std::time::Duration;
 
 use super::rolling_update::restart_failed_pods;
-use super::{defragment_one, remove};
-use crate::alarm::{CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption};
-use crate::{Alarm, AlarmKind, ObservedCluster, Plan, Reason, Step, history_retention};
+use crate::members::alarm::{
+    CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption,
+};
+use crate::members::history_retention;
+use crate::proposals::{defragment_one, remove};
+use crate::{Alarm, AlarmKind, ObservedCluster, Plan, Reason, Step};
 
 /// Minimum time between two defragmentations of a member to free quota, in seconds.
 const MIN_DEFRAGMENT_INTERVAL: i64 = 3600;

@@ -1,8 +1,8 @@
 //! Bootstraps a new cluster.
 
 use super::change_issuer::replace_certificates_while_stopped;
-use super::force_delete::wait_for_termination;
 use super::rolling_update::restart_pod;
+use crate::proposals::wait_for_termination;
 use crate::{
     Health, ObservedCluster, Ordinal, Plan, Pod, Reason, StartMode, Step, VolumeContent,
     object_conflict,

@@ -1,7 +1,8 @@
 //! Moves a cluster to the issuer of certificates that its spec requests (`issuer_change.rs`). What members trust and present is part
 //! of the pod template, which is rolled out like any other change.
 
-use crate::issuer_change::{next_step, replace_expired, starts_with_new_certificates};
+use crate::certificates::issuer_change::{next_step, replace_expired};
+use crate::observed::starts_with_new_certificates;
 use crate::{ObservedCluster, Plan, Reason, Step};
 
 /// Proposes the next phase of the change.

@@ -1,7 +1,7 @@
 //! Defragments members one by one: followers first, the leader last and after it has transferred its leadership.
 
-use super::rolling_update::transfer_leadership;
-use crate::{DatabaseSize, Member, ObservedCluster, Plan, Reason, Step, cron};
+use crate::proposals::defragment_one;
+use crate::{DatabaseSize, Member, ObservedCluster, Plan, Reason, cron};
 
 /// Minimum number of reclaimable bytes that is worth the interruption.
 const MIN_RECLAIMABLE_BYTES: i64 = 8 << 20;
@@ -30,23 +30,4 @@ fn exceeds_threshold(size: &DatabaseSize, percent: i32) -> bool {
     let reclaimable = size.total - size.in_use;
     let threshold = size.total.saturating_mul(i64::from(percent));
     reclaimable >= MIN_RECLAIMABLE_BYTES && reclaimable.saturating_mul(100) >= threshold
-}
-
-/// Proposes to defragment the next due member. None while a member is unavailable, since this can wait.
-pub(crate) fn defragment_one(
-    observed: &ObservedCluster,
-    is_due: impl Fn(&Member) -> bool,
-    reason: Reason,
-) -> Vec<Plan> {
-    let members = observed.members.iter().flatten();
-    let next = members
-        .filter(|member| observed.is_stable() && is_due(member))
-        .min_by_key(|member| (member.is_leader, member.ordinal));
-    let Some(member) = next else {
-        return Vec::new();
-    };
-    let ordinal = member.ordinal;
-    let defragment = Plan::new(Step::Defragment { ordinal }, reason);
-    let transfer = transfer_leadership(observed, member, reason);
-    transfer.into_iter().chain([defragment]).collect()
 }

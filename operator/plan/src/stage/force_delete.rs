@@ -17,16 +17,3 @@ pub(super) fn force_delete_pods(observed: &ObservedCluster) -> Vec<Plan> {
         .map(|step| Plan::new(step, Reason::NodeUnreachable))
         .collect()
 }
-
-/// Reports `reason` while all pods terminate, or that an unreachable node prevents it.
-pub(super) fn wait_for_termination(observed: &ObservedCluster, reason: Reason) -> Plan {
-    let is_stuck = observed
-        .pods
-        .values()
-        .any(|pod| pod.unreachable_node.is_some());
-    Plan::wait(if is_stuck {
-        Reason::NodeUnreachable
-    } else {
-        reason
-    })
-}

@@ -5,7 +5,7 @@
 //! removed, the pod is restarted once more.
 
 use super::rolling_update::restart_pod;
-use crate::halted_member::halt_keeps_quorum;
+use crate::members::halted_member::halt_keeps_quorum;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, StatefulSetState, Step};
 
 const REASON: Reason = Reason::MemberHalted;

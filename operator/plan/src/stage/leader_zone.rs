@@ -1,8 +1,8 @@
 //! Moves the leader to the preferred zone. This is the last change: a step that stops a member transfers its leadership
 //! first, and it must not return immediately.
 
+use crate::members::zones::leader_zone_rank;
 use crate::rollout::outdated_pods;
-use crate::zones::leader_zone_rank;
 use crate::{Member, ObservedCluster, Plan, Reason, Step};
 
 /// Transfers leadership to a member in a better zone.

@@ -5,8 +5,8 @@
 //! with its usual flags, and the others join as after any volume loss
 //! (docs/decisions/0031-recovery-from-one-member.md).
 
-use super::force_delete::wait_for_termination;
-use crate::recovery::claims_to_keep;
+use crate::members::recovery::claims_to_keep;
+use crate::proposals::wait_for_termination;
 use crate::{IsolationPod, ObservedCluster, Ordinal, Plan, Reason, Step};
 
 /// Recovers a cluster without a quorum from one member if a user requested it.

@@ -6,7 +6,7 @@
 //!
 //! A volume whose claim is terminating counts as lost. Its member is replaced while its pod still runs.
 
-use super::rolling_update::transfer_leadership;
+use crate::proposals::{delete_volume, remove};
 use crate::{
     Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step, VolumeContent,
     VolumeIdentity,
@@ -122,22 +122,6 @@ fn is_volume_recorded(observed: &ObservedCluster, ordinal: Ordinal, volume: &str
     };
     let recorded = observed.record.volumes.get(&ordinal);
     recorded.is_some_and(|identity| identity.volume == volume && may_start(identity))
-}
-
-/// Removes a member after it has transferred its leadership.
-pub(crate) fn remove(observed: &ObservedCluster, member: &Member, reason: Reason) -> Vec<Plan> {
-    let remove = Plan::new(Step::RemoveMember { member: member.id }, reason);
-    let transfer = transfer_leadership(observed, member, reason);
-    transfer.into_iter().chain([remove]).collect()
-}
-
-/// Deletes the volume of an ordinal, if there is one.
-pub(crate) fn delete_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Plan> {
-    let claim = observed.claims.get(&ordinal)?.uid.clone();
-    Some(Plan::new(
-        Step::DeleteVolume { ordinal, claim },
-        Reason::ScalingOut,
-    ))
 }
 
 /// Promotes learners as soon as the rules allow it.

@@ -7,8 +7,8 @@
 //! volumes only when the claims record the requested class.
 
 use super::expand_volumes::can_recreate_stateful_set;
-use super::remove;
 use crate::object_conflict::has_refused_claims;
+use crate::proposals::remove;
 use crate::volumes::{
     desired_bytes, has_no_data, matches_class, outdated_empty_claims, too_small_message,
     volumes_of_other_class, volumes_to_replace,

@@ -2,10 +2,9 @@
 //! and the other members then join as in any scale-out (docs/decisions/0032-one-member-restores.md). Data of another
 //! cluster are migrated in the same way while that cluster remains in use.
 
-use super::force_delete::wait_for_termination;
-use crate::migration::MigrationPod;
-use crate::restore_jobs::blocked_message;
-use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step};
+use crate::proposals::wait_for_termination;
+use crate::restore::blocked_message;
+use crate::{MigrationPod, ObservedCluster, Plan, Reason, RestoreProgress, Step};
 
 /// Fills the first member's volume with the data that the spec names.
 pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {

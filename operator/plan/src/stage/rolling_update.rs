@@ -2,8 +2,8 @@
 //! transferred its leadership. If a member fails with the change, the template is reverted before anything else
 //! happens.
 
+use crate::proposals::transfer_leadership;
 use crate::rollout::{awaits_proceed, forbids_interruption, outdated_pods, revert_target};
-use crate::zones::leader_zone_rank;
 use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 
 /// Reverts a change with which a member fails, before it reaches the others.
@@ -122,27 +122,4 @@ pub(super) fn restart_pod(
         reason,
     );
     transfer.into_iter().chain([restart]).collect()
-}
-
-/// Transfers leadership if this member is the leader and another voter is up to date. Members that remain in the
-/// cluster are preferred, and among these the one in the best zone.
-pub(super) fn transfer_leadership(
-    observed: &ObservedCluster,
-    member: &Member,
-    reason: Reason,
-) -> Option<Plan> {
-    let candidates = observed
-        .voters()
-        .filter(|candidate| candidate.id != member.id && candidate.health == Health::Healthy);
-    let is_surplus = |candidate: &Member| candidate.ordinal >= observed.desired_members();
-    let best = candidates
-        .min_by_key(|candidate| (is_surplus(candidate), leader_zone_rank(observed, candidate)));
-    let to = best.filter(|_| member.is_leader)?.id;
-    Some(Plan::new(
-        Step::MoveLeader {
-            from: member.id,
-            to,
-        },
-        reason,
-    ))
 }

@@ -1,7 +1,7 @@
 //! Adjusts the number of members, one at a time.
 
-use super::replace::{delete_volume, remove};
-use crate::copied_volumes::copied_volumes;
+use crate::proposals::{delete_volume, remove};
+use crate::volumes::copied::copied_volumes;
 use crate::{ObservedCluster, Plan, Reason, Step};
 
 /// Creates missing pods of existing members: after hibernation, or if a user scaled the StatefulSet.

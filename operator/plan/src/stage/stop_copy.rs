@@ -1,9 +1,9 @@
 //! Keeps a copy of another cluster stopped until a task has replaced its data: with the same data under a new identity, or with
 //! a backup (docs/decisions/0059-copied-volumes.md).
 
-use super::stop_pods;
-use crate::copied_volumes::{copied_volumes, is_copy, wrong_domain_message};
-use crate::{ObservedCluster, Plan, Reason, Step, restore_jobs, task};
+use crate::proposals::stop_pods;
+use crate::volumes::copied::{copied_volumes, is_copy, wrong_domain_message};
+use crate::{ObservedCluster, Plan, Reason, Step, restore, task};
 
 /// Stops a copy, and allows no other stage but the tasks that give it data of its own.
 pub(super) fn stop_copy(observed: &ObservedCluster) -> Vec<Plan> {
@@ -26,7 +26,7 @@ pub(super) fn stop_copy(observed: &ObservedCluster) -> Vec<Plan> {
     let create = create.map(|step| Plan::new(step, Reason::VolumeCopied));
     create
         .into_iter()
-        .chain(restore_jobs::change_jobs(observed))
+        .chain(restore::change_jobs(observed))
         .chain(task::urgent_steps(observed))
         .chain(stop_pods(observed, Reason::VolumeCopied))
         .chain([wait])

@@ -2,9 +2,9 @@
 
 use metastore_crd::Compact;
 
-use super::{State, Task};
-use crate::alarm::active_alarms;
-use crate::{AlarmKind, ObservedCluster, Plan, Reason, Step};
+use super::State;
+use crate::members::alarm::active_alarms;
+use crate::{AlarmKind, ObservedCluster, Plan, Reason, Step, Task};
 
 /// Returns the revision to compact to now; 0 if there is too little history.
 pub(super) fn target_revision(observed: &ObservedCluster, request: &Compact) -> Option<i64> {

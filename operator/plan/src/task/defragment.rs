@@ -2,9 +2,9 @@
 
 use metastore_crd::DefragmentMembers;
 
-use super::{State, Task};
-use crate::stage::defragment_one;
-use crate::{Member, ObservedCluster, Reason};
+use super::State;
+use crate::proposals::defragment_one;
+use crate::{Member, ObservedCluster, Reason, Task};
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &DefragmentMembers) -> State {
     let Some(members) = &observed.members else {

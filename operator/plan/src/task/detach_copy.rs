@@ -5,11 +5,11 @@
 
 use std::cmp::Ordering;
 
+use super::State;
 use super::restore::with_job_problem;
-use super::{State, Task};
-use crate::copied_volumes::{is_copy, wrong_domain_message};
-use crate::stage::stop_pods;
-use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step, VolumeContent};
+use crate::proposals::stop_pods;
+use crate::volumes::copied::{is_copy, wrong_domain_message};
+use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step, Task, VolumeContent};
 
 pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
     let cluster = &observed.cluster.name;

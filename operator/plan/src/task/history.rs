@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::{ConditionType, MetaStoreTask, MetaStoreTaskSpec, TaskRecord};
 use serde_json::Value;
 
-use crate::build::hash_of;
+use crate::hash::hash_of;
 use crate::{ConditionUpdate, Reason};
 
 /// Maximum number of recorded runs of each of the two classes. A record has some 250 bytes; names may add 250 more.

@@ -3,7 +3,7 @@
 use metastore_crd::MoveLeader;
 
 use super::State;
-use crate::zones::leader_zone_rank;
+use crate::members::zones::leader_zone_rank;
 use crate::{Health, Member, ObservedCluster, Plan, Reason, Step};
 
 pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {

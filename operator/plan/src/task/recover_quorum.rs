@@ -3,11 +3,11 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use metastore_crd::{ConditionType, RecoverQuorum, RecoveryStatus};
 
-use super::{State, Task};
-use crate::recovery::{
+use super::State;
+use crate::members::recovery::{
     claims_to_keep, members_without_log_id, recovery_blocker, uncertain_survivor_reason,
 };
-use crate::{ClusterObject, ObservedCluster, Ordinal, Reason};
+use crate::{ClusterObject, ObservedCluster, Ordinal, Reason, Task};
 
 /// Returns the survivor that a task requests; `None` if the task is a dry run, is meant for another cluster, or has not
 /// started.

@@ -4,10 +4,10 @@
 
 use metastore_crd::ReplaceMember;
 
-use super::{State, Task};
-use crate::alarm::removal_keeps_consistent_majority;
-use crate::stage::{delete_volume, remove};
-use crate::{Health, ObservedCluster, Ordinal, Plan, Reason, Step, VolumeContent};
+use super::State;
+use crate::members::alarm::removal_keeps_consistent_majority;
+use crate::proposals::{delete_volume, remove};
+use crate::{Health, ObservedCluster, Ordinal, Plan, Reason, Step, Task, VolumeContent};
 
 /// Returns the ID of the member to replace.
 pub(super) fn target_member_id(observed: &ObservedCluster, request: &ReplaceMember) -> Option<u64> {

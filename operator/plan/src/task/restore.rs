@@ -12,10 +12,10 @@ use std::cmp::Ordering;
 
 use metastore_crd::RestoreInPlace;
 
-use super::{State, Task};
-use crate::restore_jobs::{blocked_message, retry_message, skipped_files_note};
-use crate::stage::stop_pods;
-use crate::{InPlaceRestore, ObservedCluster, Plan, Reason, RestoreProgress, Step};
+use super::State;
+use crate::proposals::stop_pods;
+use crate::restore::{blocked_message, retry_message, skipped_files_note};
+use crate::{InPlaceRestore, ObservedCluster, Plan, Reason, RestoreProgress, Step, Task};
 
 const WRONG_SOURCE: &str = ". If the task names a wrong source, delete the task";
 

@@ -6,11 +6,12 @@ use expect_test::{Expect, expect};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::Permission;
 use metastore_plan::access::{
-    AccessRecord, ActualAccess, AuthCall, DesiredAccess, LoginMethod, OPERATOR_USER, ROOT_NAME,
-    User, effective_permissions, plan_auth_calls, role_condition, unmanaged_root_users,
-    user_certificate, user_condition,
+    AccessRecord, ActualAccess, AuthCall, DesiredAccess, LoginMethod, ROOT_NAME, User,
+    effective_permissions, plan_auth_calls, role_condition, unmanaged_root_users, user_certificate,
+    user_condition,
 };
 use metastore_plan::build::{certificates, stateful_set, user_certificate_object};
+use metastore_plan::names::OPERATOR_USER;
 use serde::Deserialize;
 
 use crate::text::cluster;

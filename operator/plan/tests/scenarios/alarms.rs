@@ -2,9 +2,8 @@
 
 use expect_test::{Expect, expect};
 use metastore_crd::{AutoCompaction, CompactionMode, ConditionType};
-use metastore_plan::{
-    Alarm, AlarmKind, DataHash, DatabaseSize, ObservedCluster, RevisionAt, history_retention,
-};
+use metastore_plan::members::history_retention;
+use metastore_plan::{Alarm, AlarmKind, DataHash, DatabaseSize, ObservedCluster, RevisionAt};
 
 use crate::observed;
 use crate::steps::{check_observed, find_condition};

@@ -1,12 +1,12 @@
 //! Manifests of a schedule, its backups or its cluster that a GitOps tool applies again after the objects were deleted.
 
 use metastore_crd::BackupRetention;
+use metastore_plan::backup::change_archive::ChangeArchive;
+use metastore_plan::backup::copies::copy_name;
 use metastore_plan::backup::{
     BackupPhase, ScheduledBackup, expired, is_needed_for_former_cluster, is_recreated,
     scheduled_name,
 };
-use metastore_plan::change_archive::ChangeArchive;
-use metastore_plan::copies::copy_name;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;

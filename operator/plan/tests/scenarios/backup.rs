@@ -4,14 +4,14 @@ use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{BackupRetention, Destination, MetaStoreBackup};
+use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::{
-    BackupJob, BackupPhase, ContainerResult, SAVE_CONTAINER, ScheduledBackup, VERIFY_CONTAINER,
-    backup_file, cluster_backup_condition, conditions, expired, has_succeeded, location,
-    schedule_condition,
+    BackupPhase, SAVE_CONTAINER, ScheduledBackup, VERIFY_CONTAINER, backup_file,
+    cluster_backup_condition, conditions, expired, has_succeeded, location, schedule_condition,
 };
 use metastore_plan::build::backup_jobs::{backup_destination, remove, save};
-use metastore_plan::change_archive::ChangeArchive;
 use metastore_plan::cron::{deadline, next};
+use metastore_plan::{BackupJob, ContainerResult};
 use serde_json::{Value, json};
 
 use crate::objects::check_round_trip;

@@ -3,13 +3,13 @@
 use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::{MetaStoreBackup, RecoveryTarget};
+use metastore_plan::backup::change_archive::ChangeArchive;
+use metastore_plan::backup::copies::{has_pending_copy, next};
 use metastore_plan::backup::{
-    BackupFile, BackupJob, BackupPhase, ContainerResult, FETCH_CONTAINER, SAVE_CONTAINER,
-    ScheduledBackup, conditions,
+    BackupPhase, FETCH_CONTAINER, SAVE_CONTAINER, ScheduledBackup, conditions,
 };
 use metastore_plan::build::backup_jobs::copy_job;
-use metastore_plan::change_archive::ChangeArchive;
-use metastore_plan::copies::{has_pending_copy, next};
+use metastore_plan::{BackupFile, BackupJob, ContainerResult};
 use serde_json::{Value, json};
 
 use crate::objects::check_round_trip;

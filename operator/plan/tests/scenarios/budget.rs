@@ -1,10 +1,9 @@
 //! The disruption budget while members are added and removed.
 
 use expect_test::{Expect, expect};
-use metastore_plan::ObjectConflict;
-use metastore_plan::budget::{min_available, other_pods};
 use metastore_plan::build::budget_after_removal;
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::members::budget::{min_available, other_pods};
+use metastore_plan::{ConflictCause, ObjectConflict};
 
 use crate::observed;
 

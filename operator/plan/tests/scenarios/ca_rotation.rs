@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use expect_test::{Expect, expect};
-use metastore_plan::ca_rotation::{
+use metastore_plan::certificates::ca_rotation::{
     CaState, RotationPhase, TlsProbeResult, TlsProbeResults, is_paused, next, unconfirmed_members,
 };
-use metastore_plan::certificates_condition::{
+use metastore_plan::certificates::condition::{
     CaRotation, CertificateValidity, ca_rotation_condition, observed_condition,
 };
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{ObjectConflict, ObservedCluster, Ordinal};
+use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 

@@ -2,9 +2,10 @@
 
 use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::readiness::{Progress, Readiness};
-use metastore_plan::{ObjectConflict, ObservedCluster, PodProblem, conditions, plan};
+use metastore_plan::status::readiness::{Progress, Readiness};
+use metastore_plan::{
+    ConflictCause, ObjectConflict, ObservedCluster, PodProblem, conditions, plan,
+};
 
 use crate::observed;
 use crate::steps::{check_observed, find_condition};

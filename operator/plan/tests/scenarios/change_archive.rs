@@ -5,15 +5,15 @@ use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::{
     BackupRetention, CertificateIssuer, IssuerPhase, MetaStoreBackup, RecoveryTarget,
 };
-use metastore_plan::backup::{BackupJob, BackupPhase, ContainerResult, ScheduledBackup, expired};
-use metastore_plan::build::backup_jobs::{
-    change_archive_job, has_former_certificate, remove, restore, save,
-};
-use metastore_plan::change_archive::{
+use metastore_plan::backup::change_archive::{
     ARCHIVE_CONTAINER, ChangeArchive, archive_condition, archive_warning, next_replacement,
     replacement_due_at, succeeding_backup,
 };
-use metastore_plan::{ClusterObject, IssuerChange};
+use metastore_plan::backup::{BackupPhase, ScheduledBackup, expired};
+use metastore_plan::build::backup_jobs::{
+    change_archive_job, has_former_certificate, remove, restore, save,
+};
+use metastore_plan::{BackupJob, ClusterObject, ContainerResult, IssuerChange};
 use serde_json::{Value, json};
 
 use crate::objects::check_round_trip;
@@ -148,7 +148,7 @@ fn a_restore_includes_the_changes_up_to_the_requested_point() {
     let source = source(&cluster);
     let last_flag = |until: &str| {
         let until: RecoveryTarget = serde_yaml::from_str(until).unwrap();
-        let archive = metastore_plan::backup::BackupFile {
+        let archive = metastore_plan::BackupFile {
             until: Some(until),
             ..archive()
         };

@@ -5,11 +5,13 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::MetaStoreTask;
 use metastore_plan::build::backup_jobs::detach_job;
-use metastore_plan::build::{HOST_ANNOTATION, claim_annotation_patches, member_host, object_meta};
-use metastore_plan::job::{BackupJob, JobInputs};
-use metastore_plan::readiness::Readiness;
+use metastore_plan::build::{HOST_ANNOTATION, claim_annotation_patches, object_meta};
+use metastore_plan::names::member_host;
+use metastore_plan::status::readiness::Readiness;
 use metastore_plan::writes::{ObservedObjects, Write, writes};
-use metastore_plan::{InPlaceRestore, ObservedCluster, VolumeContent, conditions, plan};
+use metastore_plan::{
+    BackupJob, InPlaceRestore, JobInputs, ObservedCluster, VolumeContent, conditions, plan,
+};
 
 use crate::objects::check_round_trip;
 use crate::observed;

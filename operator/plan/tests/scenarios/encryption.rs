@@ -3,9 +3,9 @@
 use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
 use metastore_plan::build::{initial_cluster, stateful_set, template_hash};
-use metastore_plan::tls_rollout::AcceptedSchemes;
 use metastore_plan::{
-    ClusterObject, Health, ObservedCluster, Ordinal, PeerScheme, Reason, Step, TlsRollout, plan,
+    AcceptedSchemes, ClusterObject, Health, ObservedCluster, Ordinal, PeerScheme, Reason, Step,
+    TlsRollout, plan,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

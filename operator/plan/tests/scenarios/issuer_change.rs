@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use expect_test::{Expect, expect};
 use metastore_crd::{IssuerPhase, IssuerStatus, Tls};
-use metastore_plan::build::{
-    certificates, client_secret_source, secrets, stateful_set, template_hash,
-};
-use metastore_plan::certificates_condition::{
+use metastore_plan::build::{certificates, client_secret_source, stateful_set, template_hash};
+use metastore_plan::certificates::condition::{
     expired_before_change_condition, issuer_change_condition,
 };
-use metastore_plan::issuer_change::ExpiredCertificates;
+use metastore_plan::names::secrets;
 use metastore_plan::writes::{ObservedObjects, Write, writes};
 use metastore_plan::{
-    ClusterObject, Health, IssuerChange, ObservedCluster, Ordinal, Reason, Step, plan, rollout,
+    ClusterObject, ExpiredCertificates, Health, IssuerChange, ObservedCluster, Ordinal, Reason,
+    Step, plan, rollout,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

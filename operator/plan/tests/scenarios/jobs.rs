@@ -4,13 +4,16 @@ use expect_test::expect;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use metastore_crd::MetaStoreBackup;
+use metastore_plan::backup::job::{AfterFailure, RESULTS_ANNOTATION};
 use metastore_plan::backup::{conditions, is_restorable, status_for_spec};
 use metastore_plan::build::backup_jobs::{
     change_archive_job, copy_job, migration_objects, needs_member_resources, remove, restore, save,
     with_member_resources,
 };
-use metastore_plan::job::{AfterFailure, BackupJob, JobAction, JobInputs, RESULTS_ANNOTATION};
-use metastore_plan::{ClusterObject, ObservedCluster, Reason, Step, plan, reason_details};
+use metastore_plan::{
+    BackupJob, ClusterObject, JobAction, JobInputs, ObservedCluster, Reason, Step, plan,
+    reason_details,
+};
 use serde_json::{Value, json};
 
 use crate::in_place_restore::with_progress;

@@ -4,8 +4,9 @@ use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use metastore_plan::build::backup_jobs::migration_objects;
-use metastore_plan::migration::{MigrationPod, MigrationReport};
-use metastore_plan::{ObservedCluster, Reason, RestoreProgress, reason_details};
+use metastore_plan::{
+    MigrationPod, MigrationReport, ObservedCluster, Reason, RestoreProgress, reason_details,
+};
 
 use crate::objects::check_round_trip;
 use crate::observed;

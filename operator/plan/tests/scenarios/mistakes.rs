@@ -3,10 +3,10 @@
 use expect_test::expect;
 use metastore_crd::ConditionType;
 use metastore_plan::build::claim_annotation_patches;
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::certificates::tls_rollout;
 use metastore_plan::{
-    DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, PodProblem, Step, TlsRollout, plan,
-    tls_rollout,
+    ConflictCause, DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, PodProblem, Step,
+    TlsRollout, plan,
 };
 
 use crate::observed;

@@ -7,8 +7,8 @@ use metastore_plan::build::{
     desired_objects, expected_objects, is_owned_by, isolation_pod, object_meta, ownership_conflict,
     stateful_set,
 };
-use metastore_plan::object_conflict::{ConflictCause, conflict_message};
-use metastore_plan::{ClusterObject, ObjectConflict, ObservedCluster};
+use metastore_plan::object_conflict::conflict_message;
+use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, ObservedCluster};
 use serde_json::Value;
 
 use crate::observed;

@@ -2,11 +2,13 @@
 
 use expect_test::expect_file;
 use metastore_crd::ConditionType;
-use metastore_plan::ca_rotation::RotationPhase;
+use metastore_plan::backup::{self, change_archive, job};
+use metastore_plan::certificates::ca_rotation::RotationPhase;
+use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::user_annotations::{
     APPROVE_ISSUER, APPROVE_ROLLOUT, FINISH_MIGRATION, ROTATE_CA,
 };
-use metastore_plan::{Reason, Step, backup, build, change_archive, job};
+use metastore_plan::{Reason, Step, build};
 
 use crate::monitoring::rules;
 
@@ -30,7 +32,7 @@ const PHASES: [RotationPhase; 4] = [
     RotationPhase::TrustNewOnly,
 ];
 const ANNOTATIONS: [&str; 22] = [
-    build::CLUSTER_LABEL,
+    CLUSTER_LABEL,
     build::ASSIGNED_VOLUME_ANNOTATION,
     build::INITIAL_CLUSTER_ANNOTATION,
     build::INITIAL_CLUSTER_STATE,

@@ -3,9 +3,8 @@
 use expect_test::{Expect, expect};
 use metastore_crd::BackupStatus;
 use metastore_plan::access::{inactive_condition, user_condition};
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::readiness::{Progress, Readiness};
-use metastore_plan::{ObjectConflict, ObservedCluster, Reason, conditions, plan};
+use metastore_plan::status::readiness::{Progress, Readiness};
+use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster, Reason, conditions, plan};
 use serde_json::json;
 
 use crate::observed;

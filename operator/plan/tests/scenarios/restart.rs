@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use expect_test::expect;
 use metastore_crd::ConditionType;
-use metastore_plan::restart::{RESTART_ANNOTATION, restart_status};
+use metastore_plan::rollout::restart::{RESTART_ANNOTATION, restart_status};
 use metastore_plan::{ObservedCluster, Step, plan};
 
 use crate::observed;

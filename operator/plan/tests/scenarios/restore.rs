@@ -4,9 +4,9 @@ use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use metastore_crd::BackupSource;
-use metastore_plan::backup::{BackupFile, BackupSearch, file_in, location};
+use metastore_plan::backup::{file_in, location};
 use metastore_plan::build::backup_jobs::restore;
-use metastore_plan::{ClusterObject, Reason, reason_details};
+use metastore_plan::{BackupFile, BackupSearch, ClusterObject, Reason, reason_details};
 use serde_json::Value;
 
 use crate::objects::check_round_trip;

@@ -2,14 +2,13 @@
 
 use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
-use metastore_plan::approval::used_approvals;
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::rollout::{
     TemplateSource, defer_operator_change, retained_status, template_source,
 };
 use metastore_plan::{
-    Alarm, AlarmKind, DatabaseSize, ObjectConflict, ObservedCluster, Reason, conditions, plan,
-    reason_details,
+    Alarm, AlarmKind, ConflictCause, DatabaseSize, ObjectConflict, ObservedCluster, Reason,
+    conditions, plan, reason_details,
 };
 
 use crate::observed;

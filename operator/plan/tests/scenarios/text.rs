@@ -23,10 +23,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::{FailedTemplate, MetaStoreClusterSpec, Metadata};
-use metastore_plan::backup::BackupFile;
-use metastore_plan::build::member_host;
+use metastore_plan::names::member_host;
 use metastore_plan::{
-    Claim, ClusterObject, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
+    BackupFile, Claim, ClusterObject, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
     ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress,
     StatefulSetState, TlsRollout, VolumeContent, VolumeIdentity,
 };

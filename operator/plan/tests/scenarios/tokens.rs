@@ -3,8 +3,7 @@
 use expect_test::{Expect, expect};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use metastore_plan::build::stateful_set;
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{ObjectConflict, Reason, reason_details};
+use metastore_plan::{ConflictCause, ObjectConflict, Reason, reason_details};
 use serde_json::Value;
 
 use crate::objects::check_round_trip;

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use metastore_plan::build::{ca_secret, certificates};
-use metastore_plan::ca_rotation::{CaState, RotationPhase};
-use metastore_plan::object_conflict::ConflictCause;
+use metastore_plan::certificates::ca_rotation::{CaState, RotationPhase};
 use metastore_plan::rollout::TemplateSource;
 use metastore_plan::writes::{ObservedCa, ObservedObjects, WRITE_RULES, Write, writes};
-use metastore_plan::{ObjectConflict, ObservedCluster};
+use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster};
 
 use crate::observed;
 

@@ -11,14 +11,14 @@ mod recreated_cluster;
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::MetaStoreClusterSpec;
-use metastore_plan::budget::min_available;
 use metastore_plan::build::backup_jobs::restore_name;
-use metastore_plan::job::BackupJob;
-use metastore_plan::safety_rules::{Rule, quorum_size};
+use metastore_plan::members::budget::min_available;
+use metastore_plan::members::quorum::quorum_size;
+use metastore_plan::rules::Rule;
 use metastore_plan::{
-    ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
-    ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, RecordedState, StartMode, Step, Task,
-    TlsRollout, VolumeContent, plan_with_rules, rollout, task,
+    BackupJob, ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState,
+    Member, ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, RecordedState, StartMode,
+    Step, Task, TlsRollout, VolumeContent, plan_with_rules, rollout, task,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;

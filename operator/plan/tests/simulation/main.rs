@@ -3,7 +3,7 @@
 //! cases the quorum survives the operator's steps, no acknowledged write is lost, and no identity is used twice. After
 //! the last fault the cluster reaches the requested state.
 //!
-//! Every rule of `plan::safety_rules` is needed for that: if any of them is removed, the same simulation fails.
+//! Every rule of `plan::rules::safety` is needed for that: if any of them is removed, the same simulation fails.
 
 // A panic is how a test fails.
 #![allow(clippy::unwrap_used)]
@@ -21,7 +21,8 @@ use std::collections::BTreeSet;
 use episode::mistakes::{self, MISTAKES};
 use episode::{Conditions, CrashPoint, Interruptions, run};
 use metastore_plan::Step;
-use metastore_plan::safety_rules::{Rule, SAFETY_RULES};
+use metastore_plan::rules::Rule;
+use metastore_plan::rules::safety::SAFETY_RULES;
 use seeds::seeds;
 
 /// Number of passes in one episode.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::backup::location;
-use crate::build::short_hash;
+use crate::hash::short_hash;
 
 /// Working directory of a container. It needs as much space as the backup, and twice as much to start a restored
 /// member.

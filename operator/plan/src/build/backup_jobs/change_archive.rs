@@ -5,11 +5,11 @@ use metastore_crd::MetaStoreBackup;
 use serde_json::{Value, json};
 
 use super::{
-    OPERATOR_VOLUME, backup_destination, container, job, member_arguments, owned_job, pod, secrets,
-    uid_of,
+    OPERATOR_VOLUME, backup_destination, container, job, member_arguments, owned_job, pod, uid_of,
 };
 use crate::ClusterObject;
-use crate::change_archive::ARCHIVE_CONTAINER;
+use crate::backup::change_archive::ARCHIVE_CONTAINER;
+use crate::names::secrets;
 
 /// Returns the name of the Job that archives the changes since the backup with this UID.
 pub fn change_archive_job_name(uid: &str) -> String {

@@ -9,8 +9,8 @@ use metastore_crd::MetaStoreBackup;
 use serde_json::{Value, json};
 
 use super::{BackupAccess, backup_access, backup_destination, container, pod, save_job};
-use crate::ClusterObject;
-use crate::backup::{BackupFile, FETCH_CONTAINER, SAVE_CONTAINER};
+use crate::backup::{FETCH_CONTAINER, SAVE_CONTAINER};
+use crate::{BackupFile, ClusterObject};
 
 /// Returns the Job for a backup that is a copy of `original`. The change archive is copied as well if `original` has a
 /// recovery target.

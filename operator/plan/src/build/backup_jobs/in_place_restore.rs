@@ -7,8 +7,7 @@ use super::{
     VOLUME_MOUNT, backup_access, container, find_container, first_volume, job, owned_job, pod,
     restore_container, restore_flags, restore_pod,
 };
-use crate::ObservedCluster;
-use crate::backup::BackupFile;
+use crate::{BackupFile, ObservedCluster};
 
 /// Returns the name of the Job that tests a backup for the task with this UID.
 pub fn restore_trial_job_name(uid: &str) -> String {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::ClusterObject;
 use crate::backup::RESTORE_CONTAINER;
-use crate::migration::SWITCH_OVER_ANNOTATION;
+use crate::names::SWITCH_OVER_ANNOTATION;
 
 /// Mount path of the Secret with the certificates for the source cluster.
 const SOURCE_TLS_MOUNT: &str = "/etc/metastore/source";

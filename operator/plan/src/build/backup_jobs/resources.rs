@@ -6,8 +6,8 @@
 use serde_json::{Value, json};
 
 use crate::ClusterObject;
-use crate::build::MEMBER_CONTAINER;
 use crate::build::pod::template;
+use crate::names::MEMBER_CONTAINER;
 use crate::volumes::parse_quantity;
 
 /// Lowest memory limit of a container. Members with little data can have a lower one.

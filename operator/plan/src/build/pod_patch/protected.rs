@@ -8,7 +8,8 @@ use metastore_crd::{RESERVED_LABELS, RESERVED_PREFIX};
 use serde_json::Value;
 
 use super::item_path;
-use crate::build::pod::{MEMBER_CONTAINER, VOLUME_MOUNT};
+use crate::build::pod::VOLUME_MOUNT;
+use crate::names::MEMBER_CONTAINER;
 
 /// Fields of a pod that determine its address, its permissions, and that its member runs permanently.
 const POD_FIELDS: [&str; 10] = [

@@ -1,8 +1,7 @@
 //! What the operator observes of claims, and the annotations that it writes to them.
 
 use metastore_plan::build::{SIZE_ANNOTATION, claim_annotation_patches};
-use metastore_plan::object_conflict::ConflictCause;
-use metastore_plan::{Claim, ObjectConflict};
+use metastore_plan::{Claim, ConflictCause, ObjectConflict};
 
 use super::Episode;
 use crate::world::Disk;

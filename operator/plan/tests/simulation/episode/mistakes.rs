@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use metastore_plan::Health;
-use metastore_plan::job::JobInputs;
-use metastore_plan::safety_rules::SAFETY_RULES;
+use metastore_plan::rules::safety::SAFETY_RULES;
+use metastore_plan::{Health, JobInputs};
 use rand::RngExt as _;
 
 use super::{Conditions, Episode, MAX_PASSES};

@@ -1,7 +1,7 @@
 //! Claims and their volumes. A deleted claim exists as long as a pod uses it.
 
 use metastore_plan::Ordinal;
-use metastore_plan::safety_rules::quorum_size;
+use metastore_plan::members::quorum::quorum_size;
 
 use super::{Disk, Entry, Moment, Violation, World};
 

@@ -1,10 +1,9 @@
 //! Initial data of a cluster: a backup or the data of another cluster, which are written to the first member's volume
 //! before the bootstrap.
 
-use metastore_plan::backup::BackupFile;
-use metastore_plan::job::JobInputs;
-use metastore_plan::migration::MigrationPod;
-use metastore_plan::{PeerScheme, RestoreProgress, VolumeIdentity};
+use metastore_plan::{
+    BackupFile, JobInputs, MigrationPod, PeerScheme, RestoreProgress, VolumeIdentity,
+};
 
 use super::{Entry, World, founder_id};
 

@@ -1,0 +1,183 @@
+//! Derives the state of a Job from its object and its pods.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+
+use super::{REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
+use crate::backup::change_archive::ARCHIVE_CONTAINER;
+use crate::backup::{
+    FETCH_CONTAINER, FIND_CONTAINER, REMOVE_CONTAINER, RESTORE_CONTAINER, SAVE_CONTAINER,
+    VERIFY_CONTAINER,
+};
+use crate::names::VOLUME_CONTAINER;
+use crate::{BackupJob, ContainerResult, JobInputs};
+
+/// Annotation of a Job that has succeeded and was suspended, with the results of its containers as JSON.
+pub const RESULTS_ANNOTATION: &str = "metastore.io/results";
+
+/// The operator's containers. In each pod, exactly one of them is not an init container.
+const OWN_CONTAINERS: [&str; 8] = [
+    ARCHIVE_CONTAINER,
+    FETCH_CONTAINER,
+    FIND_CONTAINER,
+    REMOVE_CONTAINER,
+    RESTORE_CONTAINER,
+    SAVE_CONTAINER,
+    VERIFY_CONTAINER,
+    VOLUME_CONTAINER,
+];
+
+impl BackupJob {
+    /// Returns the state of a Job with these pods, the oldest first, except for its `pending_reason`.
+    pub fn new(job: &Job, pods: &[Pod]) -> Self {
+        let annotation = |name: &str| job.metadata.annotations.as_ref()?.get(name).cloned();
+        let mut state = Self {
+            name: job.metadata.name.clone().unwrap_or_default(),
+            uid: job.metadata.uid.clone().unwrap_or_default(),
+            inputs: JobInputs {
+                settings: annotation(SETTINGS_ANNOTATION),
+                request: annotation(REQUEST_ANNOTATION),
+            },
+            is_terminating: job.metadata.deletion_timestamp.is_some(),
+            ..Self::default()
+        };
+        if state.is_terminating {
+            return state;
+        }
+        let recorded = annotation(RESULTS_ANNOTATION);
+        if let Some(results) = recorded.and_then(|results| serde_json::from_str(&results).ok()) {
+            (state.result, state.container_results) = (Some(Ok(())), results);
+        } else {
+            state.result = job_result(job);
+            state.add_pods(pods);
+        }
+        state
+    }
+
+    fn add_pods(&mut self, pods: &[Pod]) {
+        if let Some(pod) = pods.iter().find(|pod| exit_code(pod) == Some(0)) {
+            // If the sidecar fails, the Job would do its work again.
+            let lingers = self.result.is_none() && has_sidecar(pod) && phase(pod) != "Succeeded";
+            self.lingering_pod = pod.metadata.name.clone().filter(|_| lingers);
+            (self.result, self.container_results) = (Some(Ok(())), container_results(pod));
+            return;
+        }
+        let mut results = pods.iter().rev().map(container_results);
+        self.container_results = results
+            .find(|results| !results.is_empty())
+            .unwrap_or_default();
+        let Some(pod) = Self::active_pod(pods) else {
+            return;
+        };
+        self.is_working = is_working(pod);
+        // The pod itself may never be ready: it can have a readiness gate or a sidecar.
+        self.ready = main_container(pod).is_some_and(|container| container.ready);
+        self.lingering_pod = pod
+            .metadata
+            .name
+            .clone()
+            .filter(|_| lingers_after_failure(pod));
+    }
+
+    /// Returns the pod of the present attempt.
+    pub fn active_pod(pods: &[Pod]) -> Option<&Pod> {
+        pods.iter().rfind(|pod| {
+            pod.metadata.deletion_timestamp.is_none()
+                && !matches!(phase(pod), "Succeeded" | "Failed")
+        })
+    }
+}
+
+fn job_result(job: &Job) -> Option<Result<(), String>> {
+    let conditions = job.status.as_ref()?.conditions.as_ref()?;
+    let mut active = conditions
+        .iter()
+        .filter(|condition| condition.status == "True");
+    active.find_map(|condition| match condition.type_.as_str() {
+        "Complete" => Some(Ok(())),
+        "Failed" => Some(Err(condition.message.clone().unwrap_or_default())),
+        _ => None,
+    })
+}
+
+fn phase(pod: &Pod) -> &str {
+    let status = pod.status.as_ref();
+    let phase = status.and_then(|status| status.phase.as_deref());
+    phase.unwrap_or_default()
+}
+
+fn is_own(name: &str) -> bool {
+    OWN_CONTAINERS.contains(&name)
+}
+
+/// A sidecar among the init containers does not count: the kubelet stops it.
+fn has_sidecar(pod: &Pod) -> bool {
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.any(|container| !is_own(&container.name))
+}
+
+fn own_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let all = pod.status.iter().flat_map(|status| {
+        let first = status.init_container_statuses.iter();
+        first.chain(&status.container_statuses).flatten()
+    });
+    all.filter(|container| is_own(&container.name))
+}
+
+fn main_container(pod: &Pod) -> Option<&ContainerStatus> {
+    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
+    containers.iter().find(|container| is_own(&container.name))
+}
+
+fn termination(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.state.as_ref()?.terminated.as_ref()
+}
+
+/// Returns the exit code of the last of the operator's containers.
+fn exit_code(pod: &Pod) -> Option<i32> {
+    Some(termination(main_container(pod)?)?.exit_code)
+}
+
+/// Returns whether the work of an active pod has failed, and nothing will restart it or end the pod.
+fn lingers_after_failure(pod: &Pod) -> bool {
+    let is_left_running = pod.spec.as_ref().is_some_and(|spec| {
+        spec.restart_policy.as_deref() == Some("Never") && spec.active_deadline_seconds != Some(1)
+    });
+    is_left_running && has_sidecar(pod) && exit_code(pod).is_some()
+}
+
+fn is_working(pod: &Pod) -> bool {
+    let states = || own_containers(pod).filter_map(|container| container.state.as_ref());
+    let codes = || states().filter_map(|state| Some(state.terminated.as_ref()?.exit_code));
+    let mut reasons = states().filter_map(|state| state.waiting.as_ref()?.reason.as_deref());
+    let is_starting =
+        reasons.all(|reason| matches!(reason, "ContainerCreating" | "PodInitializing"));
+    let continues = is_starting && codes().next().is_some() && codes().all(|code| code == 0);
+    continues || states().any(|state| state.running.is_some())
+}
+
+fn container_results(pod: &Pod) -> BTreeMap<String, ContainerResult> {
+    let result = |container: &ContainerStatus| {
+        // A restarted container still has the result of its last run.
+        let last = || container.last_state.as_ref()?.terminated.as_ref();
+        let terminated = termination(container).or_else(last)?;
+        let result = ContainerResult {
+            succeeded: terminated.exit_code == 0,
+            message: termination_message(terminated),
+        };
+        Some((container.name.clone(), result))
+    };
+    own_containers(pod).filter_map(result).collect()
+}
+
+/// A killed container leaves no termination message; its reason and exit code are used instead.
+fn termination_message(terminated: &ContainerStateTerminated) -> String {
+    let message = terminated.message.as_deref().map(str::trim);
+    let reason = terminated.reason.as_deref().unwrap_or("ended");
+    message.filter(|message| !message.is_empty()).map_or_else(
+        || format!("{reason} (exit code {})", terminated.exit_code),
+        str::to_owned,
+    )
+}

@@ -1,0 +1,71 @@
+//! Enables TLS in a running cluster without downtime (docs/decisions/0038-tls-at-the-same-address.md).
+//!
+//! 1. Members restart one by one. They then accept both TLS and plaintext, at the same addresses.
+//! 2. When all members do, the operator checks that each accepts TLS, and changes its peer URL to `https`.
+//! 3. When all peer URLs are `https`, members restart once more and accept only TLS from each other. Clients may use
+//!    plaintext for as long as the spec allows it.
+//!
+//! The pod template and the peer URLs are the only record of the progress. Does not depend on: how either is read, or
+//! the source of the certificates.
+
+use crate::rollout::{outdated_pods, rejected_change};
+use crate::{Member, ObservedCluster, PeerScheme, Reason, Step, TlsRollout};
+
+/// Rule: a member gets an `https` peer URL only if it accepts TLS and all others support TLS, also after a restart.
+pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::UpdatePeerUrl { ordinal, .. } = step else {
+        return true;
+    };
+    let accepts_tls = observed
+        .member(*ordinal)
+        .is_some_and(|member| member.peer_scheme == PeerScheme::HttpAcceptsTls);
+    // The current template accepts both, and no earlier template can be restored any more.
+    let is_rolled_out = observed.set.as_ref().is_some_and(|set| {
+        set.template == observed.template
+            && observed.record.rollout.template.as_ref() == Some(&set.template)
+            && outdated_pods(observed, set).next().is_none()
+    });
+    accepts_tls && is_rolled_out && observed.is_stable()
+}
+
+/// Returns whether the spec requests TLS and no member relies on it yet, because the certificates are missing or a member has failed
+/// with them. The API server then allows to correct `tls` in any way.
+pub fn is_pending(observed: &ObservedCluster) -> bool {
+    let is_plaintext = |member: &Member| member.peer_scheme != PeerScheme::Https;
+    match observed.cluster.tls_rollout {
+        TlsRollout::Complete => false,
+        TlsRollout::WaitingForCertificates => true,
+        TlsRollout::InProgress => {
+            let members = observed.members.as_ref();
+            rejected_change(observed).is_some()
+                && members.is_some_and(|members| members.iter().all(is_plaintext))
+        }
+    }
+}
+
+/// Returns the remaining work as a condition; `None` when TLS is enabled.
+pub(crate) fn remaining_work(observed: &ObservedCluster) -> Option<(Reason, String)> {
+    match observed.cluster.tls_rollout {
+        TlsRollout::Complete => None,
+        TlsRollout::WaitingForCertificates => Some((
+            Reason::SecretMissing,
+            "members use no TLS until its certificates exist; see the condition CertificatesReady"
+                .into(),
+        )),
+        TlsRollout::InProgress => {
+            let members = observed.members.iter().flatten();
+            let remaining = members.filter(|member| member.peer_scheme != PeerScheme::Https);
+            let names: Vec<_> = remaining
+                .map(|member| observed.name_of(member.ordinal))
+                .collect();
+            let names = match names.as_slice() {
+                [] => "members".to_owned(),
+                names => names.join(", "),
+            };
+            let message = format!(
+                "members accept both TLS and plaintext; {names} are still reached with plaintext"
+            );
+            Some((Reason::IntroducingTls, message))
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! What the state of the members permits: their quorum, disruptions, alarms, compactions and recovery.
+
+pub(crate) mod alarm;
+pub mod budget;
+pub(crate) mod halted_member;
+pub mod history_retention;
+pub mod quorum;
+pub mod recovery;
+pub(crate) mod unreachable_node;
+pub(crate) mod zones;

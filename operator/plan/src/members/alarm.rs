@@ -1,0 +1,118 @@
+//! Alarms of the members: which member has inconsistent data, and whether the cause of an alarm still exists.
+
+use crate::members::quorum::quorum_size;
+use crate::members::recovery::lost_members;
+use crate::{Alarm, AlarmKind, DataHash, DatabaseSize, Health, Member, ObservedCluster, Step};
+
+/// How to resolve inconsistent data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CorruptionVerdict<'a> {
+    /// Replace this member: the others form a quorum with equal data.
+    Replace(&'a Member),
+    /// All members have equal data, and no suspected member is left.
+    Consistent,
+    /// No quorum is known to have equal data.
+    Undecided,
+}
+
+/// Returns the active alarms of a kind.
+pub(crate) fn active_alarms(
+    observed: &ObservedCluster,
+    kind: AlarmKind,
+) -> impl Iterator<Item = Alarm> {
+    let alarms = observed.maintenance.alarms.iter().copied();
+    alarms.filter(move |alarm| alarm.kind == kind)
+}
+
+/// Compares all members with the quorum, whichever member the alarm names: the leader raises the alarm by comparing
+/// with its own data, which may be the corrupt ones. If all hashes are equal, the named member is still replaced.
+pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdict<'_> {
+    let Some(expected) = quorum_hash(observed).filter(|_| observed.voters().count() > 1) else {
+        return CorruptionVerdict::Undecided;
+    };
+    let members = || observed.members.iter().flatten();
+    let differs = |member: &&Member| {
+        let hash = observed.maintenance.hashes.get(&member.id);
+        hash.is_some_and(|actual| {
+            actual.compacted == expected.compacted && actual.hash != expected.hash
+        })
+    };
+    let is_named_by_alarm = |member: &&Member| {
+        active_alarms(observed, AlarmKind::Corrupt).any(|alarm| alarm.member == member.id)
+    };
+    let suspect = members()
+        .find(differs)
+        .or_else(|| members().find(is_named_by_alarm));
+    suspect.map_or(CorruptionVerdict::Consistent, CorruptionVerdict::Replace)
+}
+
+/// Returns whether members have inconsistent data and this one is to be replaced.
+pub(crate) fn is_corrupt_member(observed: &ObservedCluster, member: u64) -> bool {
+    let is_inconsistent = active_alarms(observed, AlarmKind::Corrupt).next().is_some();
+    is_inconsistent
+        && matches!(resolve_corruption(observed), CorruptionVerdict::Replace(corrupt) if corrupt.id == member)
+}
+
+/// Returns the hash that a quorum of voters has.
+fn quorum_hash(observed: &ObservedCluster) -> Option<DataHash> {
+    let quorum = quorum_size(observed.voters().count());
+    let count = |hash: &DataHash| hashes(observed).filter(|other| other == hash).count();
+    hashes(observed).find(|hash| count(hash) >= quorum)
+}
+
+fn hashes(observed: &ObservedCluster) -> impl Iterator<Item = DataHash> {
+    let by_member = &observed.maintenance.hashes;
+    let voters = observed.voters();
+    voters.filter_map(move |voter| by_member.get(&voter.id).copied())
+}
+
+/// Rule: while members have inconsistent data, none is removed if the others would have no majority with the same data. Otherwise it
+/// would remain unknown which member is corrupt.
+pub(crate) fn removal_keeps_consistent_majority(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::RemoveMember { member } = step else {
+        return true;
+    };
+    let is_inconsistent = active_alarms(observed, AlarmKind::Corrupt).next().is_some();
+    let may_be_consistent = |removed| may_have_consistent_majority(observed, removed);
+    !is_inconsistent || !may_be_consistent(None) || may_be_consistent(Some(*member))
+}
+
+/// Returns whether a majority of the voters may have the same data after this one is `removed`. The data of an unreachable member are
+/// unknown, so they may be the same.
+fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<u64>) -> bool {
+    let voters = observed.voters();
+    let voters: Vec<_> = voters.filter(|voter| Some(voter.id) != removed).collect();
+    let mut with_data = voters.clone();
+    with_data.retain(|voter| !has_lost_data(observed, voter));
+    let by_member = &observed.maintenance.hashes;
+    let hashes = with_data
+        .iter()
+        .filter_map(|voter| by_member.get(&voter.id));
+    let differing = |hash: &DataHash| {
+        let others = hashes.clone();
+        let differs =
+            |other: &&DataHash| other.compacted == hash.compacted && other.hash != hash.hash;
+        others.filter(differs).count()
+    };
+    let fewest = hashes.clone().map(differing).min().unwrap_or(0);
+    with_data.len() - fewest >= quorum_size(voters.len())
+}
+
+/// Returns whether a member can never return with its data, as far as is known.
+fn has_lost_data(observed: &ObservedCluster, member: &Member) -> bool {
+    let ordinal = member.ordinal;
+    let is_terminating =
+        member.health == Health::Unreachable && observed.is_volume_terminating(ordinal);
+    let task = observed.task.as_ref();
+    let is_fenced = task.is_some_and(|task| {
+        let request = task.spec.replace_member.as_ref();
+        task.member == Some(member.id) && request.is_some_and(|request| request.fenced)
+    });
+    is_terminating || is_fenced || lost_members(observed).any(|lost| lost == ordinal)
+}
+
+/// Returns whether every reachable member is below its quota again.
+pub(crate) fn has_quota_headroom(observed: &ObservedCluster) -> bool {
+    let sizes = &observed.maintenance.database_sizes;
+    !sizes.is_empty() && sizes.values().all(DatabaseSize::has_headroom)
+}

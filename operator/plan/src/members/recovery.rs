@@ -1,0 +1,170 @@
+//! Detects permanent quorum loss, and checks whether the cluster can be recovered from one member.
+
+use std::cmp::Reverse;
+
+use crate::members::quorum::quorum_size;
+use crate::members::unreachable_node::append_unreachable_node;
+use crate::{Claim, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
+
+/// Returns members whose data are lost: their pods found an unassigned empty volume, or corrupt data.
+pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
+    let is_lost = move |ordinal: &Ordinal| {
+        let recorded = observed.record.volumes.get(ordinal);
+        observed
+            .pods
+            .get(ordinal)
+            .is_some_and(|pod| match &pod.volume {
+                _ if pod.has_corrupt_data => true,
+                VolumeContent::Blank(volume) => {
+                    !pod.has_data() && recorded.is_none_or(|identity| identity.volume != *volume)
+                }
+                _ => false,
+            })
+    };
+    observed.record.members.iter().copied().filter(is_lost)
+}
+
+/// Returns whether so many members lost their data that no quorum can return. Unreachable members may return.
+pub fn is_quorum_lost(observed: &ObservedCluster) -> bool {
+    breaks_quorum(observed, lost_members(observed).count())
+}
+
+/// Returns members whose volumes may or may not exist: no pod can mount them, or their node is unreachable.
+pub(crate) fn members_with_unknown_volume(
+    observed: &ObservedCluster,
+) -> impl Iterator<Item = Ordinal> {
+    let is_unknown = move |ordinal: &Ordinal| {
+        let pod = observed.pods.get(ordinal);
+        pod.is_some_and(|pod| {
+            let is_node_unreachable = pod.unreachable_node.is_some() && pod.has_data();
+            let is_unmounted =
+                pod.volume == VolumeContent::Unknown && !waits_for_other_cause(observed, pod);
+            !pod.has_corrupt_data && (is_unmounted || is_node_unreachable)
+        })
+    };
+    observed.record.members.iter().copied().filter(is_unknown)
+}
+
+/// Returns whether something else than a lost volume explains why a pod does not start: its image, or a change of the spec.
+fn waits_for_other_cause(observed: &ObservedCluster, pod: &Pod) -> bool {
+    let recorded = observed.record.rollout.template.as_ref();
+    let problem = pod.problem.as_ref();
+    recorded.is_some_and(|recorded| *recorded != pod.template)
+        || problem.is_some_and(PodProblem::is_unrelated_to_volume)
+}
+
+/// Returns members with data from which the cluster could be recovered.
+pub(crate) fn with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
+    let has_data = move |ordinal: &Ordinal| {
+        let pod = observed.pods.get(ordinal);
+        pod.is_some_and(Pod::has_readable_data)
+    };
+    observed.record.members.iter().copied().filter(has_data)
+}
+
+/// Returns the member whose recovery loses the fewest writes, as far as the logs are known (see [`uncertain_survivor_reason`]); the first
+/// one if no log is known.
+pub(crate) fn most_up_to_date(
+    observed: &ObservedCluster,
+    members: impl Iterator<Item = Ordinal>,
+) -> Option<Ordinal> {
+    members.max_by_key(|ordinal| {
+        (
+            observed.last_log_ids.get(ordinal).copied(),
+            Reverse(*ordinal),
+        )
+    })
+}
+
+/// Returns members that may have usable data.
+fn possibly_with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
+    let may_have_data = move |ordinal: &Ordinal| {
+        let pod = observed.pods.get(ordinal);
+        let has_no_data = pod.is_some_and(|pod| pod.has_corrupt_data || is_blank(pod));
+        !has_no_data
+    };
+    observed
+        .record
+        .members
+        .iter()
+        .copied()
+        .filter(may_have_data)
+}
+
+/// Returns those of them whose last log entry is unknown, for example because they are starting.
+pub(crate) fn members_without_log_id(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
+    possibly_with_data(observed).filter(move |ordinal| !observed.last_log_ids.contains_key(ordinal))
+}
+
+/// Returns why it is unknown which member has the most data; `None` if it is known. A single member with data has the
+/// most.
+pub(crate) fn uncertain_survivor_reason(observed: &ObservedCluster) -> Option<String> {
+    let names = members_without_log_id(observed).map(|ordinal| observed.name_of(ordinal));
+    let names: Vec<_> = names.collect();
+    // A member that crashes on corrupt data may have reported its log before, but cannot be chosen.
+    let is_uncertain = !names.is_empty() && possibly_with_data(observed).count() > 1;
+    is_uncertain.then(|| {
+        format!(
+            "it is unknown which member has the most data, because the last log entries of {} are unknown: wait until they are \
+             known, or find out first why they are not",
+            names.join(", "),
+        )
+    })
+}
+
+/// Returns whether no member has ever used a pod's volume.
+fn is_blank(pod: &Pod) -> bool {
+    matches!(pod.volume, VolumeContent::Blank(_)) && !pod.has_data()
+}
+
+/// Returns whether the quorum may be lost permanently.
+pub(crate) fn is_quorum_possibly_lost(observed: &ObservedCluster) -> bool {
+    let missing = lost_members(observed).chain(members_with_unknown_volume(observed));
+    breaks_quorum(observed, missing.count())
+}
+
+/// Returns whether the members have no quorum without this number of them, and do not serve.
+fn breaks_quorum(observed: &ObservedCluster, missing: usize) -> bool {
+    let size = observed.record.members.len();
+    // The members may be unreachable only for the operator, so their pods must be unready as well.
+    let serves = observed.members.is_some() || observed.pods.values().any(|pod| pod.ready);
+    size > 0 && size - missing < quorum_size(size) && !serves
+}
+
+/// Returns why the cluster cannot be recovered from this member alone; `None` if it can.
+pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option<String> {
+    let name = observed.name_of(survivor);
+    let has_data = with_data(observed).any(|ordinal| ordinal == survivor);
+    if observed.record.survivor.is_some() {
+        Some("the cluster is already being recovered".into())
+    } else if !is_quorum_lost(observed) {
+        let message = "enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and \
+            pod first, so that the next pod gets an empty one";
+        Some(append_unreachable_node(observed, message.into()))
+    } else if !has_data {
+        Some(format!("{name} has no data of the cluster"))
+    } else if observed.is_volume_terminating(survivor) {
+        Some(format!(
+            "the claim data-{name} is terminating, and the data of {name} will be deleted with its pod: save them (`etcdctl snapshot \
+             save`), and restore them by a MetaStoreTask with `restore`"
+        ))
+    } else {
+        None
+    }
+}
+
+/// Returns claims of the other members that may contain data and that outlive their pods.
+pub fn claims_to_keep(
+    observed: &ObservedCluster,
+    survivor: Ordinal,
+) -> impl Iterator<Item = (Ordinal, &Claim)> {
+    let is_blank = move |ordinal: Ordinal| observed.pods.get(&ordinal).is_some_and(is_blank);
+    let claims = observed
+        .claims
+        .iter()
+        .map(|(ordinal, claim)| (*ordinal, claim));
+    claims.filter(move |(ordinal, claim)| {
+        let is_other = *ordinal != survivor && observed.record.members.contains(ordinal);
+        is_other && !claim.is_terminating && !is_blank(*ordinal)
+    })
+}

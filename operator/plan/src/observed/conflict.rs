@@ -1,0 +1,23 @@
+//! Objects that the operator could not create or update.
+
+/// An object that could not be created or updated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectConflict {
+    /// Its kind.
+    pub kind: String,
+    /// Its name.
+    pub name: String,
+    /// The cause.
+    pub cause: ConflictCause,
+}
+
+/// Why an object could not be created or updated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConflictCause {
+    /// Another object, which does not belong to the cluster, has the name.
+    NameTaken,
+    /// An object of a deleted cluster with the same name still exists and is about to be deleted.
+    Terminating,
+    /// The request failed with this error.
+    Rejected(String),
+}

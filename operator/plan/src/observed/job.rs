@@ -1,0 +1,48 @@
+//! Jobs that work with backups. `backup/job.rs` derives their state and decides about them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// State of a Job that works with backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupJob {
+    /// Its name.
+    pub name: String,
+    /// Its UID.
+    pub uid: String,
+    /// What it was created from.
+    pub inputs: JobInputs,
+    /// Whether it is being deleted. Nothing else is known about it then.
+    pub is_terminating: bool,
+    /// Its result, if its work has ended: an error has the cause.
+    pub result: Option<Result<(), String>>,
+    /// Results of its terminated containers by name, from the newest pod that has one.
+    pub container_results: BTreeMap<String, ContainerResult>,
+    /// Whether a container runs, or the next one is about to start.
+    pub is_working: bool,
+    /// Whether its container is ready, for a Job that runs continuously.
+    pub ready: bool,
+    /// A pod that only a sidecar keeps running.
+    pub lingering_pod: Option<String>,
+    /// What prevents it from starting, if known, and what the user can do.
+    pub pending_reason: Option<String>,
+}
+
+/// Result of a terminated container.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct ContainerResult {
+    /// Whether it succeeded.
+    pub succeeded: bool,
+    /// Its termination message.
+    pub message: String,
+}
+
+/// Identifies the specs from which a Job is created.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JobInputs {
+    /// Hash of the cluster's settings for pods; `None` if unknown.
+    pub settings: Option<String>,
+    /// Identifies what the Job reads or writes, if a user can change that.
+    pub request: Option<String>,
+}

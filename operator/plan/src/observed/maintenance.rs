@@ -1,0 +1,114 @@
+//! State that maintenance needs: the time, alarms, database sizes and earlier maintenance.
+
+use std::collections::BTreeMap;
+
+use crate::{Health, Member, ObservedCluster, Ordinal};
+
+/// Input of the maintenance decisions. Times are seconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MaintenanceState {
+    /// The current time. This crate reads no clock.
+    pub now: i64,
+    /// The highest revision that a member reported; 0 if none did.
+    pub revision: i64,
+    /// Database sizes of the reachable members.
+    pub database_sizes: BTreeMap<Ordinal, DatabaseSize>,
+    /// Memory in bytes that each reachable member needs for its present data and clients. Members of earlier versions do not
+    /// report it.
+    pub required_memory: BTreeMap<Ordinal, u64>,
+    /// Active alarms.
+    pub alarms: Vec<Alarm>,
+    /// Hashes of the members' data by member ID. They are requested only while an alarm reports inconsistent data.
+    pub hashes: BTreeMap<u64, DataHash>,
+    /// Time of each member's last defragmentation.
+    pub defragmented: BTreeMap<Ordinal, i64>,
+    /// The operator's last compaction.
+    pub compacted: Option<RevisionAt>,
+    /// Sampled revisions, oldest first (`members::history_retention::revisions_to_record`).
+    pub revisions: Vec<RevisionAt>,
+}
+
+/// A revision with the time at which it was the newest, or at which the cluster was compacted to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RevisionAt {
+    /// The revision.
+    pub revision: i64,
+    /// Seconds since 1970.
+    pub at: i64,
+}
+
+/// Database size of a member, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatabaseSize {
+    /// Allocated size. The quota applies to it.
+    pub total: i64,
+    /// Size without the history that a compaction removes.
+    pub in_use: i64,
+    /// Size at which the member rejects writes; `None` without a quota.
+    pub quota: Option<i64>,
+}
+
+impl DatabaseSize {
+    /// Returns whether at least a tenth of the quota is free, so that it is not exceeded again immediately.
+    pub fn has_headroom(&self) -> bool {
+        self.quota.is_none_or(|quota| self.total <= quota / 10 * 9)
+    }
+}
+
+impl ObservedCluster {
+    /// Returns whether every member is a voter, up to date and recorded in the status, and has a stable pod. Steps that
+    /// can wait are taken only then. Their results are recorded in the status as well.
+    pub(crate) fn is_stable(&self) -> bool {
+        let members = self.members.as_ref();
+        members.is_some_and(|members| members.iter().all(|member| self.is_member_stable(member)))
+    }
+
+    /// Returns whether this holds for all members but one, so that a step for that one can only help.
+    pub(crate) fn is_stable_except(&self, ordinal: Ordinal) -> bool {
+        let are_others_stable = |members: &Vec<Member>| {
+            let mut peers = members.iter().filter(|member| member.ordinal != ordinal);
+            peers.all(|member| self.is_member_stable(member))
+        };
+        self.members.as_ref().is_some_and(are_others_stable)
+    }
+
+    fn is_member_stable(&self, member: &Member) -> bool {
+        let is_recorded = self.record.members.contains(&member.ordinal);
+        !member.learner && is_stable_member(self, member) && is_recorded
+    }
+}
+
+/// An alarm. It applies to the whole cluster until it is disarmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Alarm {
+    /// The kind of the alarm.
+    pub kind: AlarmKind,
+    /// ID of the member that the alarm names; 0 for none.
+    pub member: u64,
+}
+
+/// Kinds of alarms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlarmKind {
+    /// The quota is exceeded. The cluster rejects writes that need space.
+    NoSpace,
+    /// A member's data differ from those of the others. The cluster rejects all writes.
+    Corrupt,
+}
+
+/// Hash of a member's data up to a revision that all members have. Hashes are comparable only if the compacted revision
+/// is the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DataHash {
+    /// Revision of the last compaction.
+    pub compacted: i64,
+    /// The hash.
+    pub hash: u32,
+}
+
+/// Returns whether a member is up to date and its pod is neither terminating nor recently started.
+pub(crate) fn is_stable_member(observed: &ObservedCluster, member: &Member) -> bool {
+    let pod = observed.pods.get(&member.ordinal);
+    member.health == Health::Healthy
+        && pod.is_some_and(|pod| !pod.is_terminating && pod.is_available)
+}

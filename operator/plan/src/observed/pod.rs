@@ -1,0 +1,172 @@
+//! The StatefulSet, the members' pods and their volumes.
+
+use std::collections::BTreeSet;
+
+use metastore_crd::Metadata;
+
+use crate::Ordinal;
+
+/// The StatefulSet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StatefulSetState {
+    /// Number of its pods.
+    pub replicas: i32,
+    /// Hash of its pod template.
+    pub template: String,
+    /// Number of the data that its pods use: see [`RecordedState::incarnation`].
+    pub incarnation: i64,
+    /// Size of the volumes in its claim template, in bytes.
+    pub storage: i64,
+    /// Storage class in its claim template, if any.
+    pub class: Option<String>,
+    /// Whether its claims record the requested storage class. Those of older operators do not.
+    pub records_class: bool,
+    /// Labels and annotations of `extraMetadata` in its claim template.
+    pub claim_metadata: Metadata,
+    /// Ordinal of the pod that must not start its member.
+    pub halted: Option<Ordinal>,
+}
+
+/// The pod of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pod {
+    /// Its UID.
+    pub uid: String,
+    /// Its creation time, in seconds since 1970.
+    pub created: i64,
+    /// Hash of the template from which it was created.
+    pub template: String,
+    /// Number of the data that it uses: see [`RecordedState::incarnation`].
+    pub incarnation: i64,
+    /// Whether its annotation prevents it from starting its member.
+    pub halted: bool,
+    /// Whether it is terminating, or will be together with a deleted cluster of the same name.
+    pub is_terminating: bool,
+    /// Whether it is ready.
+    pub ready: bool,
+    /// Whether it has been ready for so long that it is unlikely to crash soon.
+    pub is_available: bool,
+    /// Why it does not run, according to the kubelet or because it did not become ready in time.
+    pub failure: Option<String>,
+    /// What prevents it from running at present. Unlike a failure, this reverts no change: it may resolve by itself.
+    pub problem: Option<PodProblem>,
+    /// Whether it crashes repeatedly because the data on its volume are corrupt.
+    pub has_corrupt_data: bool,
+    /// Name of its unreachable node, if the pod should have terminated already.
+    pub unreachable_node: Option<String>,
+    /// The zone of its node, if Kubernetes reports it.
+    pub zone: Option<String>,
+    /// Its version of MetaStore.
+    pub version: String,
+    /// Content of the volume, as the first init container reported it.
+    pub volume: VolumeContent,
+    /// ID of the empty volume that was assigned to it.
+    pub assigned_volume: Option<String>,
+    /// The initial members in its annotation, including itself.
+    pub peers: BTreeSet<Ordinal>,
+}
+
+impl Pod {
+    /// Returns whether the pod's volume contains a member's data, as far as is known.
+    pub fn has_data(&self) -> bool {
+        match &self.volume {
+            VolumeContent::Unknown | VolumeContent::Copied(_) => false,
+            // The volume was empty when the pod started, and has been assigned to a member since.
+            VolumeContent::Blank(volume) => self.assigned_volume.as_ref() == Some(volume),
+            VolumeContent::Member(_) => true,
+        }
+    }
+
+    /// Returns whether the volume contains data from which a member can run.
+    pub(crate) fn has_readable_data(&self) -> bool {
+        self.has_data() && !self.has_corrupt_data
+    }
+}
+
+/// The pod in which a survivor becomes the only member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IsolationPod {
+    /// Its UID.
+    pub uid: String,
+    /// Whether its scheduling gate is removed.
+    pub may_start: bool,
+    /// Whether its member serves.
+    pub ready: bool,
+    /// Whether it is terminating.
+    pub is_terminating: bool,
+}
+
+/// Content of a member's volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VolumeContent {
+    /// Not reported yet.
+    Unknown,
+    /// Empty except for the volume's own ID when the pod started. This is not checked again while the pod exists.
+    Blank(String),
+    /// The data of the member with this ID.
+    Member(u64),
+    /// The data of a member with this DNS name, which is not the pod's.
+    Copied(String),
+}
+
+/// The PersistentVolumeClaim of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// Its UID.
+    pub uid: String,
+    /// Its creation time, in seconds since 1970.
+    pub created: i64,
+    /// Whether it is terminating, or will be soon. It exists as long as a pod uses it, and its volume is deleted with
+    /// that pod.
+    pub is_terminating: bool,
+    /// Requested size in bytes.
+    pub requested: i64,
+    /// Size of its volume in bytes; 0 while it has none.
+    pub capacity: i64,
+    /// The size in its annotation `build::SIZE_ANNOTATION`, in bytes.
+    pub recorded_size: Option<i64>,
+    /// Whether it requests an existing volume or the data of one, such as a volume snapshot.
+    pub has_source: bool,
+    /// The requested storage class.
+    pub class: Option<String>,
+    /// Whether its annotation records that the spec has requested this class.
+    pub records_class: bool,
+    /// The actual storage class. An admission controller may have replaced the requested one.
+    pub actual_class: Option<String>,
+    /// Time since which the file system waits to be resized by the kubelet, in seconds since 1970.
+    pub pending_since: Option<i64>,
+    /// Why it cannot be expanded to the size in the spec.
+    pub expansion_error: Option<String>,
+    /// Whether the cluster owns it, so that Kubernetes deletes it with the cluster.
+    pub owned: bool,
+    /// Whether its annotation marks data from before a recovery.
+    pub has_kept_annotation: bool,
+    /// Whether its annotation records that a member of this cluster uses it.
+    pub has_used_by_annotation: bool,
+    /// DNS name of the member for which its volume was made, according to its annotation.
+    pub host: Option<String>,
+}
+
+/// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PodProblem {
+    /// The scheduler finds no node for it.
+    Unschedulable(String),
+    /// Its claim gets no volume.
+    NoVolume(String),
+    /// The kubelet cannot pull an image.
+    ImageUnavailable(String),
+    /// The kubelet cannot mount a volume, or create a container.
+    NotStarted(String),
+    /// The container with this name was killed because it needed too much memory.
+    OutOfMemory(String),
+    /// A container exits repeatedly.
+    Crashing(String),
+}
+
+impl PodProblem {
+    /// Returns whether the pod would have this problem with any volume.
+    pub(crate) fn is_unrelated_to_volume(&self) -> bool {
+        matches!(self, Self::ImageUnavailable(_) | Self::OutOfMemory(_))
+    }
+}

@@ -1,0 +1,100 @@
+//! Which of TLS and plaintext the members use. `certificates/tls_rollout.rs` describes how TLS is enabled.
+
+use metastore_crd::MetaStoreClusterSpec;
+
+use crate::{ClusterObject, Member};
+
+/// Progress of enabling TLS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TlsRollout {
+    /// The members use TLS as the spec requests.
+    #[default]
+    Complete,
+    /// The members use plaintext until their certificates exist.
+    WaitingForCertificates,
+    /// The members accept both TLS and plaintext.
+    InProgress,
+}
+
+/// How the other members connect to a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PeerScheme {
+    /// With TLS.
+    #[default]
+    Https,
+    /// With plaintext. The operator has verified that the member accepts TLS as well.
+    HttpAcceptsTls,
+    /// With plaintext.
+    Http,
+}
+
+/// What members accept from each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AcceptedSchemes {
+    /// Plaintext only.
+    Http,
+    /// Both TLS and plaintext.
+    Both,
+    /// TLS only.
+    Https,
+}
+
+impl AcceptedSchemes {
+    /// Reads this from a member's flags; `None` if the flags are not those of a member.
+    pub fn read<'a>(flags: impl IntoIterator<Item = &'a str>) -> Option<Self> {
+        let mut flags = flags.into_iter();
+        let urls = flags.find_map(|flag| flag.strip_prefix("--listen-peer-urls="))?;
+        match (urls.contains("http://"), urls.contains("https://")) {
+            (true, false) => Some(Self::Http),
+            (true, true) => Some(Self::Both),
+            (false, true) => Some(Self::Https),
+            (false, false) => None,
+        }
+    }
+}
+
+impl TlsRollout {
+    /// Returns the progress according to the pod template. `was_secure` is whether all peer URLs were `https` before.
+    pub fn of(
+        spec: &MetaStoreClusterSpec,
+        template: Option<AcceptedSchemes>,
+        was_secure: bool,
+    ) -> Self {
+        match template.filter(|_| spec.tls.enabled) {
+            Some(AcceptedSchemes::Http) => Self::WaitingForCertificates,
+            Some(AcceptedSchemes::Both) if !was_secure => Self::InProgress,
+            _ => Self::Complete,
+        }
+    }
+
+    /// Returns the next state. `members` is `None` without a quorum. A cluster that is not bootstrapped yet has no
+    /// clients that TLS could disconnect, so it starts with TLS.
+    pub fn next(
+        self,
+        is_bootstrapped: bool,
+        has_certificates: bool,
+        members: Option<&[Member]>,
+    ) -> Self {
+        let uses_tls = |member: &Member| member.peer_scheme == PeerScheme::Https;
+        match self {
+            Self::WaitingForCertificates if !is_bootstrapped => Self::Complete,
+            Self::WaitingForCertificates if has_certificates => Self::InProgress,
+            Self::InProgress if members.is_some_and(|all| all.iter().all(uses_tls)) => {
+                Self::Complete
+            }
+            same => same,
+        }
+    }
+}
+
+impl ClusterObject {
+    /// Returns whether clients, such as the operator, and new peers connect to members with TLS.
+    pub fn is_secure(&self) -> bool {
+        self.spec.tls.enabled && self.tls_rollout == TlsRollout::Complete
+    }
+
+    /// Returns whether members accept TLS and have certificates.
+    pub(crate) fn accepts_tls(&self) -> bool {
+        self.spec.tls.enabled && self.tls_rollout != TlsRollout::WaitingForCertificates
+    }
+}

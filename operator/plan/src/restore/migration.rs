@@ -1,0 +1,32 @@
+//! Migration of another cluster's data into a new cluster (`bootstrap.migrate`) while the source remains in use. A pod
+//! replicates the source into the first member's volume until a user declares that the source's clients are stopped.
+//! After that the new cluster starts as after a restore.
+
+use crate::user_annotations::FINISH_MIGRATION;
+use crate::{MigrationReport, ObservedCluster, RestoreProgress};
+
+/// Returns the progress as a condition message. It contains no revision, so that the status does not change with every
+/// write.
+pub(crate) fn migration_message(observed: &ObservedCluster) -> Option<String> {
+    let Some(RestoreProgress::Migrating(migration)) = &observed.restoration else {
+        return None;
+    };
+    let name = &observed.cluster.name;
+    let is_switch_over_requested = observed.cluster.switch_over;
+    Some(match migration.report {
+        MigrationReport::SourceUnreachable => format!(
+            "the source is unreachable, retrying; see `kubectl logs job/{name}-restore`"
+        ),
+        MigrationReport::SourceStillWritten(_) => {
+            "the source still receives writes: the cluster starts when the source's clients are stopped"
+                .into()
+        }
+        MigrationReport::Replicating(_) if !is_switch_over_requested => format!(
+            "the source's data are replicated continuously (`status.migration`); stop the source's clients, and then run \
+             `kubectl annotate metastorecluster {name} {}=true`",
+            FINISH_MIGRATION.name
+        ),
+        MigrationReport::Replicating(_) => "the last changes of the source are being replicated and compared".into(),
+        MigrationReport::Other => "the source's data are being copied while it remains in use".into(),
+    })
+}

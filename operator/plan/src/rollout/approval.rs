@@ -1,0 +1,49 @@
+//! The approval of a supervised change: the value of [`APPROVE_ROLLOUT`](crate::user_annotations::APPROVE_ROLLOUT). Each value is valid
+//! for one change. It may stay in a manifest, and the spec may return to an earlier state, so the status records the used
+//! values.
+
+use metastore_crd::RolloutStatus;
+
+use crate::ObservedCluster;
+
+/// Maximum number of recorded values. The oldest are removed first.
+const MAX_USED: usize = 32;
+/// Longest value that can be an approval.
+const MAX_BYTES: usize = 16;
+
+/// Returns the value that approves the next change to this template.
+pub fn approval(rollout: &RolloutStatus, template: &str) -> String {
+    let first = proceed_value(template).to_owned();
+    let next = (2..=MAX_USED + 2).map(|number| format!("{first}-{number}"));
+    let mut values = std::iter::once(first.clone()).chain(next);
+    let unused = values.find(|value| !rollout.used_approvals.contains(value));
+    unused.unwrap_or(first)
+}
+
+/// Returns the values that approve no change any more. The present one is among them unless it is for a change that has not reached all
+/// members yet.
+pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
+    let rollout = &observed.record.rollout;
+    let mut used = rollout.used_approvals.clone();
+    let present = observed.set.as_ref().map(|set| &set.template);
+    let templates = [present, Some(&observed.template), rollout.wanted.as_ref()];
+    let mut pending = templates
+        .into_iter()
+        .flatten()
+        .filter(|template| rollout.template.as_ref() != Some(*template));
+    let value = observed.cluster.proceed.as_ref();
+    let value = value.filter(|value| value.len() <= MAX_BYTES && !used.contains(value));
+    if let Some(value) = value
+        && !pending.any(|template| approval(rollout, template) == *value)
+    {
+        used.push(value.clone());
+        let excess = used.len().saturating_sub(MAX_USED);
+        used.drain(..excess);
+    }
+    used
+}
+
+/// Returns a short name for a template, made from its hash.
+pub fn proceed_value(template: &str) -> &str {
+    template.get(..8).unwrap_or(template)
+}

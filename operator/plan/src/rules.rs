@@ -1,0 +1,17 @@
+//! Rules that can reject a step, whichever stage proposed it.
+
+pub(crate) mod preconditions;
+pub mod safety;
+
+use crate::{ObservedCluster, Reason, Step};
+
+/// A rule that can reject steps.
+#[derive(Clone, Copy, Debug)]
+pub struct Rule {
+    /// What the rule guarantees.
+    pub name: &'static str,
+    /// The reason to report if it rejects a step.
+    pub reason: Reason,
+    /// Returns whether a step is allowed.
+    pub allows: fn(&ObservedCluster, &Step) -> bool,
+}

@@ -1,0 +1,291 @@
+//! Safety rules for all steps, whichever stage proposed them. The simulation fails if any of them is removed.
+
+use crate::members::alarm::is_corrupt_member;
+use crate::members::quorum::{quorum_size, reachable_or_terminating_peers, reachable_peers};
+use crate::members::recovery::{lost_members, recovery_blocker};
+use crate::observed::{is_data_being_replaced, is_stable_member};
+use crate::rules::Rule;
+use crate::volumes::copied::is_copy;
+use crate::volumes::has_no_data;
+use crate::{
+    Health, Member, ObservedCluster, Pod, Reason, StartMode, Step, VolumeContent, rollout,
+};
+
+/// All safety rules.
+pub const SAFETY_RULES: &[Rule] = &[
+    Rule {
+        name: "a cluster is bootstrapped only once",
+        reason: Reason::IdentityInUse,
+        allows: bootstraps_once,
+    },
+    Rule {
+        name: "an empty volume is recorded only for an ordinal without a member",
+        reason: Reason::IdentityInUse,
+        allows: records_volume_for_free_ordinal,
+    },
+    Rule {
+        name: "a pod is assigned only the recorded volume",
+        reason: Reason::IdentityInUse,
+        allows: assigns_recorded_volume,
+    },
+    Rule {
+        name: "a volume is deleted only if no member uses it",
+        reason: Reason::IdentityInUse,
+        allows: deletes_unused_volume_only,
+    },
+    Rule {
+        name: "a removal leaves a quorum",
+        reason: Reason::QuorumAtRisk,
+        allows: removal_leaves_a_quorum,
+    },
+    Rule {
+        name: "a promotion leaves a quorum",
+        reason: Reason::CatchingUp,
+        allows: promotion_leaves_a_quorum,
+    },
+    Rule {
+        name: "a running member restarts only while all others are stable",
+        reason: Reason::OneAtATime,
+        allows: restart_waits_for_peers,
+    },
+    Rule {
+        name: "scaling in removes no pod of a member",
+        reason: Reason::QuorumAtRisk,
+        allows: scale_in_keeps_members,
+    },
+    Rule {
+        name: "a survivor is recorded only if no quorum can return",
+        reason: Reason::QuorumAtRisk,
+        allows: survivor_needs_quorum_loss,
+    },
+    Rule {
+        name: "a survivor becomes the only member only after all pods have terminated",
+        reason: Reason::Recovering,
+        allows: isolation_needs_stopped_pods,
+    },
+    Rule {
+        name: "pods use restored data only after all others have terminated",
+        reason: Reason::Restoring,
+        allows: restored_data_needs_stopped_pods,
+    },
+    Rule {
+        name: "data from before a recovery are never deleted",
+        reason: Reason::DataKept,
+        allows: keeps_recovery_data,
+    },
+    Rule {
+        name: "a template is recorded only after all members have run it for a while",
+        reason: Reason::Starting,
+        allows: rollout::records_stable_template,
+    },
+    Rule {
+        name: "a template changes only while all members are stable",
+        reason: Reason::OneAtATime,
+        allows: rollout::changes_when_members_healthy,
+    },
+    Rule {
+        name: "a template that has failed is not applied again",
+        reason: Reason::RolloutFailed,
+        allows: rollout::rejects_failed_template,
+    },
+];
+
+fn bootstraps_once(observed: &ObservedCluster, step: &Step) -> bool {
+    let blank = |pod: &Pod| matches!(pod.volume, VolumeContent::Blank(_));
+    let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
+    match step {
+        // A cluster with initial data must not be bootstrapped without them.
+        Step::RecordInitialVolumes { .. } => {
+            let empty = observed.cluster.spec.bootstrap.is_none();
+            is_new && empty && observed.pods.values().all(blank)
+        }
+        Step::Restore | Step::RecordRestoredVolume { .. } => is_new && observed.pods.is_empty(),
+        _ => true,
+    }
+}
+
+fn records_volume_for_free_ordinal(observed: &ObservedCluster, step: &Step) -> bool {
+    match step {
+        Step::RecordVolume { ordinal, .. } => {
+            observed.members.is_some() && observed.member(*ordinal).is_none()
+        }
+        _ => true,
+    }
+}
+
+fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::AssignVolume {
+        ordinal,
+        volume,
+        mode,
+        ..
+    } = step
+    else {
+        return true;
+    };
+    let recorded = observed.record.volumes.get(ordinal);
+    // An initial member that was removed before it started must not bootstrap the cluster again while no other member
+    // runs.
+    let last_members = &observed.record.members;
+    let is_member = match &observed.members {
+        Some(_) => observed.member(*ordinal).is_some(),
+        None => last_members.is_empty() || last_members.contains(ordinal),
+    };
+    recorded.is_some_and(|identity| {
+        let is_recorded_mode = match (mode, identity.initial_members) {
+            (StartMode::NewCluster(founders), Some(recorded)) => *founders == recorded && is_member,
+            (StartMode::ExistingCluster(_), None) => true,
+            _ => false,
+        };
+        identity.volume == *volume && is_recorded_mode
+    })
+}
+
+fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::DeleteVolume { ordinal, .. } = step else {
+        return true;
+    };
+    if has_no_data(observed, *ordinal) {
+        return true;
+    }
+    let Some(members) = &observed.members else {
+        return false;
+    };
+    match observed.pods.get(ordinal) {
+        Some(Pod {
+            volume: VolumeContent::Member(id),
+            ..
+        }) => members.iter().all(|member| member.id != *id),
+        // A ready pod is a member's, even if the other members know it under another name.
+        Some(pod) if pod.ready => false,
+        _ => observed.member(*ordinal).is_none(),
+    }
+}
+
+/// A learner, or a member that lost its data, does not count for the quorum, so it can be removed while other pods are
+/// terminating: on an unreachable node they may do so forever.
+fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::RemoveMember { member } = step else {
+        return true;
+    };
+    let remaining = observed
+        .voters()
+        .filter(|voter| voter.id != *member)
+        .count();
+    let has_data = |voter: &Member| lost_members(observed).all(|lost| lost != voter.ordinal);
+    let mut voters = observed.voters();
+    let reachable = if voters.any(|voter| voter.id == *member && has_data(voter)) {
+        reachable_peers(observed, Some(*member))
+    } else {
+        reachable_or_terminating_peers(observed, Some(*member)).count()
+    };
+    remaining > 0 && reachable >= quorum_size(remaining)
+}
+
+/// A voter must be recorded first: if the quorum is lost, only the record shows that its pod is needed.
+fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
+    let Step::PromoteLearner { member } = step else {
+        return true;
+    };
+    let mut members = observed.members.iter().flatten();
+    let may_vote = members.any(|learner| {
+        let is_recorded = observed.record.members.contains(&learner.ordinal);
+        learner.id == *member && learner.health == Health::Healthy && is_recorded
+    });
+    may_vote && reachable_peers(observed, None) + 1 >= quorum_size(observed.voters().count() + 1)
+}
+
+/// Restarting an unavailable member repairs it. A running member is restarted only if all others are stable, so that
+/// the quorum survives one more failure. Clusters of one or two have no spare member and are interrupted briefly;
+/// larger clusters with a missing member wait until it exists.
+fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
+    let members = || observed.members.iter().flatten();
+    let ordinal = match step {
+        Step::EvictPod { ordinal, .. } => Some(*ordinal),
+        Step::MoveLeader { from, to } if is_leader_being_removed(observed, *from, *to) => {
+            return true;
+        }
+        // Leadership is transferred only if the restart may follow.
+        Step::MoveLeader { from, .. } => members()
+            .find(|member| member.id == *from)
+            .map(|leader| leader.ordinal),
+        _ => return true,
+    };
+    let Some((ordinal, pod)) =
+        ordinal.and_then(|ordinal| Some((ordinal, observed.pods.get(&ordinal)?)))
+    else {
+        return false;
+    };
+    // The member may be unreachable only for the operator, so its pod must be unready as well.
+    let is_reachable = observed
+        .member(ordinal)
+        .is_some_and(|member| member.health != Health::Unreachable);
+    let is_unavailable = !is_reachable && !pod.ready;
+    let can_tolerate_restart = observed.voters().count() > 2 || !observed.tolerates_failure();
+    is_unavailable
+        || observed.members.is_some()
+            && can_tolerate_restart
+            && members()
+                .all(|member| member.ordinal == ordinal || is_stable_member(observed, member))
+}
+
+/// Returns whether the leader is about to be removed. The removal does not wait for unavailable members, so neither
+/// does the transfer of leadership. When scaling in, the highest ordinal is removed first and leadership moves to a
+/// lower one, so it never returns to a member that is removed.
+fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
+    let ordinal_of = |id| {
+        let member = observed.voters().find(|voter| voter.id == id);
+        member.map(|member| member.ordinal)
+    };
+    let ordinals = ordinal_of(leader).zip(ordinal_of(next));
+    let is_surplus = ordinals
+        .is_some_and(|(leader, next)| leader >= observed.desired_members() && next < leader);
+    let task = observed.task.as_ref();
+    let is_replaced = task.is_some_and(|task| task.member == Some(leader));
+    is_surplus || is_replaced || is_corrupt_member(observed, leader)
+}
+
+fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
+    match step {
+        Step::Scale { to: 0, .. } if is_data_being_replaced(observed) || is_copy(observed) => true,
+        Step::Scale { from, to } if to < from && !observed.cluster.spec.hibernated => {
+            match &observed.members {
+                Some(members) => members.iter().all(|member| member.ordinal < *to),
+                // There is no quorum that scaling in could break.
+                None if observed.record.pending_survivor().is_some() => true,
+                None => {
+                    !observed.record.is_bootstrapped()
+                        && observed
+                            .pods
+                            .values()
+                            .all(|pod| !matches!(pod.volume, VolumeContent::Member(_)))
+                }
+            }
+        }
+        _ => true,
+    }
+}
+
+fn survivor_needs_quorum_loss(observed: &ObservedCluster, step: &Step) -> bool {
+    match step {
+        Step::RecordSurvivor { survivor, .. } => recovery_blocker(observed, *survivor).is_none(),
+        _ => true,
+    }
+}
+
+fn isolation_needs_stopped_pods(observed: &ObservedCluster, step: &Step) -> bool {
+    !matches!(step, Step::StartIsolationPod { .. }) || observed.pods.is_empty()
+}
+
+fn restored_data_needs_stopped_pods(observed: &ObservedCluster, step: &Step) -> bool {
+    let is_scaled_down = || observed.set.as_ref().is_some_and(|set| set.replicas == 0);
+    !matches!(step, Step::StartOnRestoredData { .. })
+        || (observed.pods.is_empty() && is_scaled_down())
+}
+
+fn keeps_recovery_data(observed: &ObservedCluster, step: &Step) -> bool {
+    match step {
+        Step::DeleteVolume { claim, .. } => !observed.is_kept(claim),
+        _ => true,
+    }
+}

@@ -1,0 +1,297 @@
+//! The conditions in a cluster's status, derived from the observed state and the planned step.
+
+mod maintenance;
+
+use metastore_crd::ConditionType;
+
+use crate::cause::append_cause;
+use crate::members::quorum::quorum_size;
+use crate::members::recovery::{
+    is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
+    most_up_to_date, uncertain_survivor_reason, with_data,
+};
+use crate::members::unreachable_node::append_unreachable_node;
+use crate::members::zones;
+use crate::rollout::rejected_change;
+use crate::rules::preconditions::{deferred_change_message, failed_rollout_message};
+use crate::status::operation::is_in_progress;
+use crate::{
+    ConditionUpdate, Health, ObservedCluster, Plan, Pod, Reason, Step, low_limit_message,
+    reason_details, volumes,
+};
+
+/// Returns all conditions of a cluster, in a fixed order.
+pub fn conditions(observed: &ObservedCluster, plan: &Plan) -> Vec<ConditionUpdate> {
+    vec![
+        available(observed, plan),
+        progressing(observed, plan),
+        degraded(observed, plan),
+        quorum_lost(observed),
+        up_to_date(observed, plan),
+    ]
+}
+
+fn new_condition(
+    condition: ConditionType,
+    status: bool,
+    reason: Reason,
+    message: impl Into<String>,
+) -> ConditionUpdate {
+    ConditionUpdate {
+        condition,
+        status: Some(status),
+        reason,
+        message: message.into(),
+    }
+}
+
+fn serving_members(observed: &ObservedCluster) -> usize {
+    observed
+        .voters()
+        .filter(|voter| voter.health != Health::Unreachable)
+        .count()
+}
+
+fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
+    let (serving, voters) = (serving_members(observed), observed.voters().count());
+    if observed.members.is_some() && serving >= quorum_size(voters) {
+        return new_condition(
+            ConditionType::Available,
+            true,
+            Reason::AsWanted,
+            format!(
+                "{serving} of {voters} voting members serve{}",
+                replica_advice(observed.desired_members())
+            ),
+        );
+    }
+    let no_quorum = || append_cause(observed, "no quorum of members is reachable".into());
+    let (reason, message) = if observed.cluster.spec.hibernated {
+        let message = "no member runs because the cluster is hibernated";
+        (Reason::Hibernated, message.into())
+    } else if !observed.record.is_bootstrapped() || is_first_start(observed, plan) {
+        let message = "the members have not started yet";
+        (plan.reason, append_cause(observed, message.into()))
+    } else {
+        (Reason::NoQuorum, no_quorum())
+    };
+    new_condition(ConditionType::Available, false, reason, message)
+}
+
+/// Returns whether the members of a new cluster are about to have their first quorum.
+fn is_first_start(observed: &ObservedCluster, plan: &Plan) -> bool {
+    let is_starting = matches!(plan.reason, Reason::Beginning | Reason::Starting);
+    is_starting && observed.record.cluster_id.is_none()
+}
+
+/// Returns advice about this number of members.
+fn replica_advice(members: i32) -> &'static str {
+    match members {
+        1 => "; the cluster is unavailable while its node is drained",
+        2 => "; writes fail while one of them is unavailable",
+        even if even % 2 == 0 => "; one member less would tolerate as many failures",
+        _ => "",
+    }
+}
+
+/// Returns advice about an even number of members if `replicas` has changed since the last status, whose `ready` is a
+/// text such as `3/3`.
+pub fn even_members(observed: &ObservedCluster, ready: Option<&str>) -> Option<String> {
+    let members = observed.desired_members();
+    let last = ready.and_then(|ready| ready.split_once('/'));
+    let is_new = last.is_none_or(|(_, last)| last != members.to_string());
+    let is_even = members % 2 == 0;
+    (is_new && is_even)
+        .then(|| format!("{members} members are requested{}", replica_advice(members)))
+}
+
+fn progressing(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
+    let message = match &plan.step {
+        // The failure is written to the status only by this step.
+        Step::RevertTemplate { failed, .. } => Some(failed_rollout_message(failed)),
+        _ => reason_details(observed, plan.reason),
+    };
+    new_condition(
+        ConditionType::Progressing,
+        is_in_progress(observed, plan),
+        plan.reason,
+        message.unwrap_or_else(|| plan.reason.sentence().to_owned()),
+    )
+}
+
+fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
+    if let Some(condition) = maintenance::alarm_condition(observed) {
+        return condition;
+    }
+    let unreachable: Vec<_> = observed
+        .members
+        .iter()
+        .flatten()
+        .filter(|member| member.health == Health::Unreachable)
+        .map(|member| observed.name_of(member.ordinal))
+        .collect();
+    let unreachable_message = (!unreachable.is_empty()).then(|| {
+        let message = format!("unreachable: {}", unreachable.join(", "));
+        let message = append_cause(observed, message);
+        append_corrupt_members(observed, append_unreachable_node(observed, message))
+    });
+    if rejected_change(observed).is_some() {
+        let failed = reason_details(observed, Reason::RolloutFailed);
+        let all: Vec<_> = failed.into_iter().chain(unreachable_message).collect();
+        return new_condition(
+            ConditionType::Degraded,
+            true,
+            Reason::RolloutFailed,
+            all.join("; "),
+        );
+    }
+    if let Some(message) = unreachable_message {
+        return new_condition(ConditionType::Degraded, true, plan.reason, message);
+    }
+    let is_unreachable = observed.members.is_none() && observed.record.is_bootstrapped();
+    let lost =
+        is_unreachable && !observed.cluster.spec.hibernated && !is_first_start(observed, plan);
+    let terminating_volumes = reason_details(observed, Reason::VolumeLeaving).filter(|_| !lost);
+    if let Some(message) = terminating_volumes {
+        let reason = Reason::VolumeLeaving;
+        return new_condition(ConditionType::Degraded, true, reason, message);
+    }
+    let (reason, message) = if lost {
+        let reason = Reason::NoQuorum;
+        let message = append_cause(observed, reason.sentence().into());
+        let message = append_unreachable_node(observed, message);
+        (reason, append_corrupt_members(observed, message))
+    } else {
+        (Reason::AsWanted, Reason::AsWanted.sentence().into())
+    };
+    new_condition(ConditionType::Degraded, lost, reason, message)
+}
+
+/// Returns the names of members whose data are corrupt.
+fn members_with_corrupt_data(observed: &ObservedCluster) -> impl Iterator<Item = String> {
+    let pods = observed.pods.iter().filter(|(_, pod)| pod.has_corrupt_data);
+    pods.map(move |(ordinal, _)| observed.name_of(*ordinal))
+}
+
+/// Adds to a message which members have corrupt data.
+fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String {
+    let names: Vec<_> = members_with_corrupt_data(observed).collect();
+    if names.is_empty() {
+        return message;
+    }
+    format!(
+        "{}; the data of {} are corrupt: such members are replaced if the others have a quorum",
+        message.trim_end_matches('.'),
+        names.join(", "),
+    )
+}
+
+/// The quorum is lost if the volumes of most members are deleted or corrupt, not if the members are merely unreachable.
+/// If no pod can mount the volumes, the condition is unknown.
+fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
+    let lost =
+        |reason, message: String| new_condition(ConditionType::QuorumLost, true, reason, message);
+    if let Some(survivor) = observed.record.pending_survivor() {
+        let survivor = observed.name_of(survivor);
+        return lost(
+            Reason::Recovering,
+            format!(
+                "the cluster is being recovered from {survivor}, which becomes its only member"
+            ),
+        );
+    }
+    if !is_quorum_lost(observed) {
+        if is_quorum_possibly_lost(observed) {
+            return possible_quorum_loss(observed);
+        }
+        return new_condition(
+            ConditionType::QuorumLost,
+            false,
+            Reason::AsWanted,
+            "enough members have data for a quorum",
+        );
+    }
+    let lost_names: Vec<_> = lost_members(observed)
+        .map(|ordinal| observed.name_of(ordinal))
+        .collect();
+    let solution = match most_up_to_date(observed, with_data(observed)) {
+        None => "no member has data: restore a backup by a MetaStoreTask with `restore`".to_owned(),
+        Some(survivor) => format!(
+            "{}unless it has restarted since, {} can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from \
+             it, create a MetaStoreTask with `recoverQuorum: {{survivor: {survivor}, confirm: {}}}`; add `dryRun: true` to see \
+             first what would be lost",
+            uncertain_survivor_reason(observed)
+                .map_or_else(String::new, |uncertainty| format!("{uncertainty}; ")),
+            observed.name_of(survivor),
+            observed.cluster.uid,
+        ),
+    };
+    let state = match members_with_corrupt_data(observed).next() {
+        Some(_) => "are lost or corrupt",
+        None => "are lost",
+    };
+    let message = format!(
+        "the volumes of {} {state}: the cluster rejects writes, and no member is replaced; {solution}",
+        lost_names.join(", ")
+    );
+    lost(Reason::VolumeLost, message)
+}
+
+/// The operator cannot know whether a volume will return. Deleting a claim deletes its data, so the message must not
+/// suggest that for data that may be the last.
+fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
+    let unknown: Vec<_> = members_with_unknown_volume(observed).collect();
+    let names = unknown.iter().map(|ordinal| observed.name_of(*ordinal));
+    let names: Vec<_> = names.collect();
+    let known = with_data(observed).filter(|ordinal| !unknown.contains(ordinal));
+    let survivor = most_up_to_date(observed, known);
+    let solution = match survivor {
+        None => "Otherwise restore a backup by a MetaStoreTask with `restore`".into(),
+        Some(survivor) => {
+            let delete = |name: &String| format!("`kubectl delete pvc/data-{name} pod/{name}`");
+            let commands: Vec<_> = names.iter().map(delete).collect();
+            format!(
+                "If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: {}. When most \
+                 volumes are empty, this condition describes how to recover the cluster from {}",
+                commands.join(", "),
+                observed.name_of(survivor),
+            )
+        }
+    };
+    let message = format!(
+        "it is unknown whether the volumes of {} still exist, because no pod can mount them. They may return, for example with \
+         their nodes. {solution}",
+        names.join(", "),
+    );
+    ConditionUpdate {
+        condition: ConditionType::QuorumLost,
+        status: None,
+        reason: Reason::WaitingForPods,
+        message: append_unreachable_node(observed, message),
+    }
+}
+
+fn up_to_date(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
+    if let Some(condition) = maintenance::unsatisfied_spec_condition(observed) {
+        return condition;
+    }
+    let current = |pod: &Pod| pod.template == observed.template;
+    let (updated, pods) = (
+        observed.pods.values().filter(|pod| current(pod)).count(),
+        observed.pods.len(),
+    );
+    let is_complete = updated == pods && i32::try_from(pods) == Ok(observed.desired_members());
+    let reason = if is_complete {
+        Reason::AsWanted
+    } else {
+        plan.reason
+    };
+    let message = format!("{updated} of {pods} members run the present spec");
+    let notes = deferred_change_message(observed)
+        .into_iter()
+        .chain(volumes::changed_class_message(observed))
+        .chain(zones::unknown_zones_message(observed))
+        .chain(low_limit_message(observed));
+    let all: Vec<_> = [message].into_iter().chain(notes).collect();
+    new_condition(ConditionType::UpToDate, is_complete, reason, all.join("; "))
+}

@@ -1,0 +1,127 @@
+//! Conditions about maintenance: alarms and how to resolve them, and parts of the spec that cannot be fulfilled.
+
+use metastore_crd::ConditionType;
+
+use super::new_condition;
+use crate::build::patch_error;
+use crate::certificates::tls_rollout;
+use crate::members::alarm::{
+    CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption,
+};
+use crate::{AlarmKind, ConditionUpdate, ObservedCluster, Reason, cron, object_conflict, volumes};
+
+/// While an alarm is active the cluster rejects writes, even if all members are reachable.
+pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
+    let is_raised = |kind| active_alarms(observed, kind).next().is_some();
+    let (reason, message) = if is_raised(AlarmKind::Corrupt) {
+        (Reason::Corrupt, corrupt_message(observed))
+    } else if is_raised(AlarmKind::NoSpace) {
+        (Reason::NoSpace, no_space_message(observed).to_owned())
+    } else {
+        return None;
+    };
+    let message = format!("writes are rejected: {message}");
+    Some(new_condition(
+        ConditionType::Degraded,
+        true,
+        reason,
+        message,
+    ))
+}
+
+fn corrupt_message(observed: &ObservedCluster) -> String {
+    match resolve_corruption(observed) {
+        CorruptionVerdict::Replace(member) => {
+            let name = observed.name_of(member.ordinal);
+            format!("members have inconsistent data, and {name} is being replaced")
+        }
+        CorruptionVerdict::Consistent => "members had inconsistent data, and are consistent again".into(),
+        CorruptionVerdict::Undecided => "members have inconsistent data, and no majority is known to have the same; compare \
+            `etcdctl endpoint hashkv --cluster`, replace the corrupt members by a MetaStoreTask with `replaceMember`, or restore \
+            a backup"
+            .into(),
+    }
+}
+
+fn no_space_message(observed: &ObservedCluster) -> &'static str {
+    if has_quota_headroom(observed) {
+        "the data had reached the quota, and are below it again"
+    } else if observed.cluster.spec.auto_compaction.is_none() {
+        "the data have reached the quota, and without `autoCompaction` no history is removed; compact by a MetaStoreTask with \
+         `compact`, delete keys and compact, or raise `quotaBackendBytes`"
+    } else {
+        "the data have reached the quota; history is compacted as far as `autoCompaction` allows; if that is not enough, delete keys or \
+         raise `quotaBackendBytes`"
+    }
+}
+
+/// Returns which part of the spec is not fulfilled although all pods run the desired template.
+pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
+    let unmet = |reason, message| {
+        Some(new_condition(
+            ConditionType::UpToDate,
+            false,
+            reason,
+            message,
+        ))
+    };
+    if let Some(message) = patch_error(&observed.cluster) {
+        return unmet(Reason::PodTemplateInvalid, message);
+    }
+    if let Some((reason, message)) = object_conflict::conflict_message(observed)
+        .or_else(|| tls_rollout::remaining_work(observed))
+    {
+        return unmet(reason, message);
+    }
+    if observed.cluster.awaits_auth() && observed.members.is_some() {
+        return unmet(Reason::EnablingAuth, Reason::EnablingAuth.sentence().into());
+    }
+    if let Some(message) = volumes::too_small_message(observed) {
+        return unmet(Reason::VolumeTooSmall, message);
+    }
+    if let Some(message) = replacement_message(observed) {
+        return unmet(Reason::ReplacingVolumes, message);
+    }
+    let size = &observed.cluster.spec.storage.size;
+    if let Some((ordinal, claim)) = volumes::undersized_volumes(observed).next() {
+        let name = observed.name_of(ordinal);
+        return match &claim.expansion_error {
+            Some(error) => unmet(
+                Reason::VolumeFixed,
+                format!("the volume of {name} cannot be expanded to {size}: {error}"),
+            ),
+            None => unmet(
+                Reason::GrowingVolumes,
+                format!("the volume of {name} is being expanded to {size}"),
+            ),
+        };
+    }
+    let schedule = observed.cluster.spec.defragment.schedule.as_deref()?;
+    let error = cron::schedule_error(schedule)?;
+    unmet(
+        Reason::Refused,
+        format!("`defragment.schedule` is no valid cron schedule: {error}"),
+    )
+}
+
+/// Returns a message about a volume that has another storage class than the spec, or is larger.
+fn replacement_message(observed: &ObservedCluster) -> Option<String> {
+    let storage = &observed.cluster.spec.storage;
+    let (ordinal, claim) = volumes::volumes_to_replace(observed).next()?;
+    let difference = match &storage.class_name {
+        Some(class) if claim.class.as_ref() != Some(class) => format!("not of the class {class}"),
+        _ => format!("larger than {}", storage.size),
+    };
+    let problem = format!(
+        "the volume of {} is {difference}",
+        observed.name_of(ordinal)
+    );
+    let is_only_copy = observed.desired_members() == 1 && !volumes::has_no_data(observed, ordinal);
+    Some(if is_only_copy {
+        format!(
+            "{problem}, and no other member has its data: set `replicas` to 3 until it is replaced"
+        )
+    } else {
+        format!("{problem}, and will be replaced")
+    })
+}

@@ -1,0 +1,186 @@
+//! Whether the spec of an object is fulfilled, for tools that wait for that: Helm, Flux and others evaluate the
+//! conditions that kstatus (`sigs.k8s.io/cli-utils`) defines.
+
+use metastore_crd::{BackupStatus, ConditionType};
+
+use crate::backup::{blocked_message, file_conditions, has_succeeded};
+use crate::cause::first_cause;
+use crate::object_conflict::{conflict_message, has_refused_pods};
+use crate::status::operation::is_in_progress;
+use crate::{
+    ConditionUpdate, ConflictCause, ObjectConflict, ObservedCluster, Plan, Reason, reason_details,
+};
+
+/// How far the spec of an object is fulfilled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// It is fulfilled.
+    Ready,
+    /// The operator is working on it, or waits for something that resolves without a user.
+    Reconciling,
+    /// The operator waits for a user. Another object that is applied at the same time may resolve that, so it counts as
+    /// stalled only after a while.
+    Waiting,
+    /// The operator does not try again.
+    Stalled,
+}
+
+/// Whether the spec of an object is fulfilled, and if not, why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Readiness {
+    /// How far it is fulfilled.
+    pub progress: Progress,
+    /// The reason.
+    pub reason: Reason,
+    /// The message.
+    pub message: String,
+}
+
+impl Readiness {
+    /// Returns the readiness of an operation from its condition `Succeeded`.
+    pub fn of_operation(succeeded: &ConditionUpdate) -> Self {
+        Self {
+            progress: progress_of_operation(succeeded.status),
+            reason: succeeded.reason,
+            message: succeeded.message.clone(),
+        }
+    }
+
+    /// Returns the readiness of a user or role from its condition `Ready`.
+    pub fn of_access(ready: &ConditionUpdate) -> Self {
+        Self {
+            progress: match (ready.status, ready.reason) {
+                (Some(true), _) => Progress::Ready,
+                // The cluster may be new.
+                (_, Reason::IntroducingTls | Reason::NoQuorum) => Progress::Reconciling,
+                _ => Progress::Waiting,
+            },
+            reason: ready.reason,
+            message: ready.message.clone(),
+        }
+    }
+
+    /// Returns the readiness of a schedule. It does not depend on the results of its backups: the first one may be due
+    /// in a week. `error` describes what is wrong with its cron expression.
+    pub fn of_schedule(error: Option<&str>, has_cluster: bool) -> Self {
+        if error.is_none() && !has_cluster {
+            return Self {
+                progress: Progress::Waiting,
+                reason: Reason::ClusterMissing,
+                message: Reason::ClusterMissing.sentence().into(),
+            };
+        }
+        Self {
+            progress: error.map_or(Progress::Ready, |_| Progress::Stalled),
+            reason: error.map_or(Reason::AsWanted, |_| Reason::Refused),
+            message: error.unwrap_or("the schedule is valid").to_owned(),
+        }
+    }
+
+    /// Returns the readiness of a backup, whose status contains all other conditions.
+    pub fn of_backup(status: &BackupStatus) -> Self {
+        let succeeded = has_succeeded(Some(status));
+        // A backup without a comparable hash is complete, although `Verified` is unknown.
+        let unfulfilled = file_conditions(status).find(|condition| condition.status != "True");
+        let last = unfulfilled.or(file_conditions(status).last());
+        Self {
+            progress: progress_of_operation(succeeded),
+            reason: match succeeded {
+                Some(true) => Reason::AsWanted,
+                Some(false) => Reason::BackupFailed,
+                None if blocked_message(status).is_some() => Reason::JobBlocked,
+                None => Reason::BackingUp,
+            },
+            message: last
+                .map(|condition| condition.message.clone())
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Returns the readiness of a cluster from its other `conditions`: all requested members vote, serve clients and
+    /// run the present spec. Maintenance, such as a defragmentation, does not change it.
+    pub fn of_cluster(
+        observed: &ObservedCluster,
+        plan: &Plan,
+        conditions: &[ConditionUpdate],
+    ) -> Self {
+        if observed.cluster.spec.hibernated {
+            return hibernated(observed);
+        }
+        if let Some(readiness) = copied(observed, plan) {
+            return readiness;
+        }
+        let normal = [
+            (ConditionType::Available, true),
+            (ConditionType::Degraded, false),
+            (ConditionType::UpToDate, true),
+        ];
+        let unmet = conditions.iter().find(|actual| {
+            let mut normal = normal.iter();
+            normal.any(|(condition, normal)| {
+                actual.condition == *condition && actual.status != Some(*normal)
+            })
+        });
+        let votes = i32::try_from(observed.voters().count());
+        // Without its pods a cluster fulfils no condition, and only the response of the API server says why.
+        let refusal = has_refused_pods(observed).then(|| conflict_message(observed));
+        let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
+        let (reason, message) = match (refusal.flatten().or(cause), unmet) {
+            (Some(cause), _) => cause,
+            (None, Some(unmet)) => (unmet.reason, unmet.message.clone()),
+            (None, None) if votes == Ok(observed.desired_members()) => {
+                return Self {
+                    progress: Progress::Ready,
+                    reason: Reason::AsWanted,
+                    message: Reason::AsWanted.sentence().into(),
+                };
+            }
+            (None, None) => (plan.reason, plan.reason.sentence().into()),
+        };
+        let is_rejected = |conflict: &ObjectConflict| conflict.cause != ConflictCause::Terminating;
+        let waits = observed.conflicts.iter().any(is_rejected);
+        Self {
+            progress: match !waits && is_in_progress(observed, plan) {
+                true => Progress::Reconciling,
+                false => Progress::Waiting,
+            },
+            reason,
+            message,
+        }
+    }
+}
+
+/// Returns the readiness of a cluster with copied volumes. The other conditions show only the consequences.
+fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
+    let progress = match plan.reason {
+        Reason::VolumeCopied => Progress::Waiting,
+        Reason::Detaching => Progress::Reconciling,
+        _ => return None,
+    };
+    let details = reason_details(observed, plan.reason);
+    Some(Readiness {
+        progress,
+        reason: plan.reason,
+        message: details.unwrap_or_else(|| plan.reason.sentence().into()),
+    })
+}
+
+/// A hibernated cluster is as requested when no pod is left.
+fn hibernated(observed: &ObservedCluster) -> Readiness {
+    Readiness {
+        progress: match observed.pods.is_empty() {
+            true => Progress::Ready,
+            false => Progress::Reconciling,
+        },
+        reason: Reason::Hibernated,
+        message: Reason::Hibernated.sentence().into(),
+    }
+}
+
+fn progress_of_operation(succeeded: Option<bool>) -> Progress {
+    match succeeded {
+        Some(true) => Progress::Ready,
+        Some(false) => Progress::Stalled,
+        None => Progress::Reconciling,
+    }
+}

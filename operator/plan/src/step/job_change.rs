@@ -1,0 +1,45 @@
+//! Changes to Jobs.
+
+/// A change to a Job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobChange {
+    /// The Job's name.
+    pub job: String,
+    /// The Job's UID.
+    pub uid: String,
+    /// What is done.
+    pub action: JobAction,
+}
+
+/// What is done to a Job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JobAction {
+    /// Delete it after its pods, so that the next one is created from the present specs.
+    Delete,
+    /// Record the results of its containers in [`RESULTS_ANNOTATION`], and suspend it, which deletes its pod.
+    Suspend {
+        /// Value of the annotation.
+        results: String,
+    },
+    /// Make a pod fail whose work has failed, so that the Job tries again or fails.
+    FailPod {
+        /// The pod's unique name.
+        pod: String,
+    },
+}
+
+impl JobChange {
+    /// Returns what the change does, in the form of [`crate::Step::description`].
+    pub fn description(&self) -> String {
+        let job = &self.job;
+        match &self.action {
+            JobAction::Delete => format!("replacing the Job {job}, because the spec has changed"),
+            JobAction::Suspend { .. } => {
+                format!("stopping the Job {job}, which has succeeded but has a sidecar")
+            }
+            JobAction::FailPod { pod } => {
+                format!("stopping the pod {pod}, which has failed but has a sidecar")
+            }
+        }
+    }
+}

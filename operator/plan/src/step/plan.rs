@@ -1,0 +1,45 @@
+//! A step with its reason, and the time until the next reconcile pass.
+
+use std::time::Duration;
+
+use crate::{Reason, Step};
+
+/// The next step for a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The step.
+    pub step: Step,
+    /// Why it is taken, or why no step is taken.
+    pub reason: Reason,
+    /// Time until the next reconcile pass if no event triggers one earlier.
+    pub requeue_after: Duration,
+}
+
+impl Plan {
+    /// Returns a plan with a step. The next pass follows immediately.
+    pub fn new(step: Step, reason: Reason) -> Self {
+        Self {
+            step,
+            reason,
+            requeue_after: Duration::from_secs(1),
+        }
+    }
+
+    /// Returns a plan without a step: the cluster is as requested.
+    pub fn idle() -> Self {
+        Self {
+            step: Step::NoOp,
+            reason: Reason::AsWanted,
+            requeue_after: Duration::from_secs(30),
+        }
+    }
+
+    /// Returns a plan that waits for something else to happen first.
+    pub fn wait(reason: Reason) -> Self {
+        Self {
+            step: Step::NoOp,
+            reason,
+            requeue_after: Duration::from_secs(5),
+        }
+    }
+}
