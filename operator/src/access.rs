@@ -151,9 +151,10 @@ async fn reconcile_access(
     }
     let certificates = UserCertificates::issue(&client, &context.caches, object).await?;
     if spec.paused || spec.hibernated {
-        let reason = match spec.paused {
-            true => Reason::Paused,
-            false => Reason::Hibernated,
+        let reason = if spec.paused {
+            Reason::Paused
+        } else {
+            Reason::Hibernated
         };
         let reader = Reader::cached(client.clone(), context.caches.clone());
         let mut objects = read_objects(&reader, object).await?;
@@ -165,9 +166,10 @@ async fn reconcile_access(
     }
     // Users and their permissions are never changed on the basis of a cache, which may lack a new object. Without
     // authentication only conditions are written.
-    let reader = match spec.auth.enabled {
-        true => Reader::current(client.clone(), context.caches.clone()),
-        false => Reader::cached(client.clone(), context.caches.clone()),
+    let reader = if spec.auth.enabled {
+        Reader::current(client.clone(), context.caches.clone())
+    } else {
+        Reader::cached(client.clone(), context.caches.clone())
     };
     let mut objects = read_objects(&reader, object).await?;
     objects.certificates = certificates;

@@ -158,7 +158,7 @@ async fn maintain_job(
     };
     let namespace = backup.namespace().unwrap_or_default();
     change_job(context.client.clone(), &namespace, &change).await?;
-    // The result of a deleted Job is not that of the present spec.
+    // The result of a deleted Job is not that of the current spec.
     Ok(match change.action {
         JobAction::Delete => BackupJob::default(),
         _ => job,

@@ -183,9 +183,10 @@ async fn reconcile_cluster(
     let object = record_tasks(client.clone(), object, &state.tasks).await?;
     // A recovery records what may be lost before it stops any pod.
     update_task_status(client.clone(), &object, &state).await?;
-    let updated = match writes_status(&plan.step) {
-        true => Some(write_cluster_status(client.clone(), &object, &state, &plan).await?),
-        false => None,
+    let updated = if writes_status(&plan.step) {
+        Some(write_cluster_status(client.clone(), &object, &state, &plan).await?)
+    } else {
+        None
     };
     failpoint::hit("before", &plan.step);
     let current = updated.as_ref().unwrap_or(&object);

@@ -102,7 +102,6 @@ impl MemberClient {
         join_all(self.urls.iter().map(status)).await
     }
 
-    /// Adds a learner.
     pub(crate) async fn add_learner(&self, peer_url: &str) -> Result<(), Status> {
         let request = MemberAddRequest {
             peer_urls: vec![peer_url.to_owned()],
@@ -129,7 +128,6 @@ impl MemberClient {
         .await
     }
 
-    /// Removes a member.
     pub(crate) async fn remove(&self, id: u64) -> Result<(), Status> {
         self.call_any(move |mut cluster| {
             async move {

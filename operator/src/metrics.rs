@@ -118,7 +118,6 @@ impl Metrics {
             .inc();
     }
 
-    /// Counts a step.
     pub(crate) fn count_step(&self, namespace: &str, name: &str, reason: &str) {
         self.steps
             .with_label_values(&[namespace, name, reason])

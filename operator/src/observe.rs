@@ -146,7 +146,6 @@ pub(crate) async fn observe(
         restore::restore_progress(reader, &cluster, &record)
     )?;
     let (set, pods, terminating) = (workload.set, workload.pods, workload.terminating);
-    let (isolation_pod, claims) = (workload.isolation_pod, workload.claims);
     let in_place_restore = restore::in_place_restore(reader, &cluster, &record, &tasks).await?;
     cluster.tls_rollout = tls_rollout::tls_state_from_pods(object, set.as_ref(), &pods);
     cluster.has_assigned_ids = has_assigned_ids(cluster.has_assigned_ids, set.as_ref(), &pods);
@@ -161,9 +160,10 @@ pub(crate) async fn observe(
     let restore_jobs = restore::restore_jobs(reader, &cluster, &record, &tasks).await?;
     let task = tasks::active_task(&tasks).map(tasks::task_state);
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
-    let (last_log_ids, min_available) = match has_quorum || !record.is_bootstrapped() {
-        true => (BTreeMap::new(), 0),
-        false => remaining_logs(reader, object, &cluster, ordinals).await?,
+    let (last_log_ids, min_available) = if has_quorum || !record.is_bootstrapped() {
+        (BTreeMap::new(), 0)
+    } else {
+        remaining_logs(reader, object, &cluster, ordinals).await?
     };
     let states = pod_states(&cluster, &pods, &terminating);
     let observed = ObservedCluster {
@@ -173,7 +173,7 @@ pub(crate) async fn observe(
         record,
         set: set.as_ref().map(stateful_set_state),
         pods: mark_copied(states, &responses.foreign),
-        claims: volumes::claim_states(&cluster, &claims),
+        claims: volumes::claim_states(&cluster, &workload.claims),
         members: responses.named,
         last_log_ids,
         requested_survivor: task.as_ref().and_then(survivor),
@@ -181,7 +181,7 @@ pub(crate) async fn observe(
         task,
         min_available,
         maintenance,
-        isolation_pod: isolation_pod.as_ref().map(pods::isolation_pod),
+        isolation_pod: workload.isolation_pod.as_ref().map(pods::isolation_pod),
         restoration,
         in_place_restore,
         conflicts,
@@ -191,7 +191,7 @@ pub(crate) async fn observe(
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
     observe_causes(reader, &mut observed, &pods).await;
     let mut objects = observe_objects(reader, object, &mut observed, &tls).await?;
-    objects.claim_metadata = volumes::claim_metadata(&observed.cluster, claims);
+    objects.claim_metadata = volumes::claim_metadata(&observed.cluster, workload.claims);
     Ok(Observation {
         observed,
         set,

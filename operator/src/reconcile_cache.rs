@@ -53,7 +53,7 @@ pub(crate) struct AccessInputs {
     uid: Option<String>,
     /// Generation of the spec.
     generation: Option<i64>,
-    /// Number of the data, which an in-place restore replaces together with all users.
+    /// Incarnation of the data, which an in-place restore replaces together with all users.
     incarnation: Option<i64>,
     /// Names of the members to connect to.
     members: Vec<String>,

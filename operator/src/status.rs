@@ -117,16 +117,17 @@ fn status(
             let before = before.selected_backup.clone();
             before.filter(|_| observed.restoration.is_none())
         }),
-        kept_claims: kept_claim_names(before, observed),
+        kept_claims: retained_claim_names(before, observed),
         // Until a new StatefulSet exists.
         let_go: before.let_go.clone().filter(|former| {
             let current = observation.set.as_ref().and_then(|set| set.uid());
             current.is_none_or(|current| current == *former)
         }),
         // The current certificates must be recorded before another issuer is requested.
-        certificate_issuer: match cluster.is_secure() {
-            true => Some(cluster.issuer_status(cluster.issuer_change.phase)),
-            false => before.certificate_issuer.clone(),
+        certificate_issuer: if cluster.is_secure() {
+            Some(cluster.issuer_status(cluster.issuer_change.phase))
+        } else {
+            before.certificate_issuer.clone()
         },
         tls_pending: tls_rollout::is_pending(observed),
         rollout: Some(RolloutStatus {
@@ -210,7 +211,10 @@ fn count_pods(observed: &ObservedCluster, predicate: impl Fn(&Pod) -> bool) -> i
 }
 
 /// Returns the retained claims that still exist.
-fn kept_claim_names(before: &MetaStoreClusterStatus, observed: &ObservedCluster) -> Vec<String> {
+fn retained_claim_names(
+    before: &MetaStoreClusterStatus,
+    observed: &ObservedCluster,
+) -> Vec<String> {
     let exists = |uid: &&String| observed.claims.values().any(|claim| claim.uid == **uid);
     let retained = before.kept_claims.iter().filter(exists);
     retained.cloned().collect()

@@ -32,9 +32,10 @@ impl BackupArgs {
     /// Creates a data directory from the backup.
     pub(crate) async fn restore(&self, data: &Path, scratch: &Path) -> anyhow::Result<()> {
         let copy = scratch.join("copy.db");
-        let location = match self.found {
-            true => found_backup(&self.location, scratch)?,
-            false => self.location.clone(),
+        let location = if self.found {
+            found_backup(&self.location, scratch)?
+        } else {
+            self.location.clone()
         };
         let sha256 = location.open()?.read(&copy).await?;
         ensure!(

@@ -14,7 +14,6 @@ use crate::location::{BackupLocation, LocationArgs};
 /// Environment variable that is set if there is no change archive. Other versions of this program ignore an unknown
 /// variable, but would reject an unknown argument.
 pub(crate) const WITHOUT_CHANGES_ENV: &str = "METASTORE_WITHOUT_CHANGES";
-/// Suffix of the directory.
 const DIRECTORY_SUFFIX: &str = ".changes";
 /// Suffixes of backup files.
 const BACKUP_SUFFIXES: [&str; 2] = [".db.gz", ".db"];

@@ -33,9 +33,10 @@ pub(crate) struct DownloadArgs {
 /// Downloads the backup. Returns its size.
 pub(crate) async fn download(args: &DownloadArgs, scratch: &Path) -> anyhow::Result<String> {
     let (from, to) = (&args.location, downloaded_backup(scratch));
-    let digest = match args.without_changes {
-        true => copy_without_changes(from, &to).await?,
-        false => copy(from, &to).await?,
+    let digest = if args.without_changes {
+        copy_without_changes(from, &to).await?
+    } else {
+        copy(from, &to).await?
     };
     let expected = args.sha256.as_ref();
     ensure!(

@@ -9,7 +9,7 @@
 //! metastore-archive restore    restores a backup into the volume of a new cluster's first member
 //! metastore-archive migrate    migrates the data of another cluster, which remains in use, into that volume
 //! metastore-archive prepare    restores a backup next to the data of a cluster's first member, or only tests it
-//! metastore-archive detach     gives the data of a stopped member a new identity, next to its present data
+//! metastore-archive detach     gives the data of a stopped member a new identity, next to its current data
 //! metastore-archive download   downloads a backup and its change archive, to copy them
 //! metastore-archive upload     uploads what `download` has downloaded to another location
 //! metastore-archive remove     deletes a backup and its change archive

@@ -9,6 +9,8 @@
 //!
 //! Does not depend on: how the operator works; this crate has no client and no runtime.
 
+// The comments of this crate are the descriptions in the CRDs and in the reference.
+#![warn(missing_docs)]
 // `KubeSchema` repeats each struct within a function, including `pub`.
 #![allow(unreachable_pub)]
 // Each column of `kubectl get` has a type, which clippy mistakes for a duplicated attribute.

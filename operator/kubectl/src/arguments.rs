@@ -57,7 +57,7 @@ pub(crate) enum PluginCommand {
     Backup(BackupArgs),
     /// Approve a supervised rollout for the last member.
     #[command(name = "approve", alias = "proceed")]
-    Proceed(ClusterArgs),
+    Approve(ClusterArgs),
     /// Restart all members, one after another and the leader last.
     Restart(ClusterArgs),
     #[command(flatten)]
@@ -95,7 +95,7 @@ mod tests {
         };
         for name in ["approve", "proceed"] {
             let arguments = parse(&format!("metastore {name} orders"));
-            assert!(matches!(arguments, Ok(PluginCommand::Proceed(_))), "{name}");
+            assert!(matches!(arguments, Ok(PluginCommand::Approve(_))), "{name}");
         }
         for name in ["replace-member", "replace"] {
             let arguments = parse(&format!("metastore {name} orders 1"));

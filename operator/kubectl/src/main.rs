@@ -4,13 +4,13 @@
 //! therefore has the permissions of its user, and interrupting it does not stop the operation. It does not connect to
 //! members.
 
+mod approve;
 mod arguments;
 mod backup;
 mod destination;
 mod follow;
 mod kubernetes;
 mod operator;
-mod proceed;
 mod restart;
 mod status;
 mod task;
@@ -46,7 +46,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             status::print_status(&kubernetes, cluster.as_deref()).await
         }
         PluginCommand::Backup(args) => backup::create_backup(&kubernetes, args).await,
-        PluginCommand::Proceed(cluster_args) => proceed::proceed(&kubernetes, cluster_args).await,
+        PluginCommand::Approve(cluster_args) => approve::approve(&kubernetes, cluster_args).await,
         PluginCommand::Restart(cluster_args) => restart::restart(&kubernetes, cluster_args).await,
         PluginCommand::Task(task) => task::run_task(&kubernetes, task).await,
     }

@@ -31,7 +31,7 @@ fn is_ready(pod: &Pod) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-/// Prints a warning if the status does not describe the present spec.
+/// Prints a warning if the status does not describe the current spec.
 pub(crate) fn warn_if_unobserved(cluster: &MetaStoreCluster) {
     let observed = cluster
         .status

@@ -142,7 +142,6 @@ impl AccessRecord {
 /// A call to the members. It is displayed as the equivalent etcdctl command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthCall {
-    /// Add a role.
     AddRole(String),
     /// Grant a role one kind of access to a range, and replace any other kind.
     GrantPermission(String, KeyRange, Grant),
@@ -158,7 +157,6 @@ pub enum AuthCall {
     GrantRole(String, String),
     /// Revoke a role (the second) from a user (the first).
     RevokeRole(String, String),
-    /// Delete a user.
     DeleteUser(String),
 }
 

@@ -250,7 +250,6 @@ pub enum BackupPhase {
     /// Not started: the cluster has no reachable member.
     #[default]
     Pending,
-    /// Running.
     Running {
         /// Time of the last progress.
         since: i64,
@@ -288,13 +287,11 @@ impl BackupPhase {
 /// A backup that a schedule created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledBackup {
-    /// Its name.
     pub name: String,
     /// Its start time.
     pub started_at: i64,
     /// Its result: see [`has_succeeded`].
     pub succeeded: Option<bool>,
-    /// Its progress.
     pub progress: BackupPhase,
     /// State of its change archive.
     pub changes: ChangeArchive,

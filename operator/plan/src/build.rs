@@ -36,7 +36,7 @@ pub use certificate::{
     trust_secret,
 };
 pub use claim_annotations::{
-    HOST_ANNOTATION, KEPT_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION,
+    HOST_ANNOTATION, RETAINED_ANNOTATION, SIZE_ANNOTATION, USED_BY_ANNOTATION,
     claim_annotation_patches, own_host_patch,
 };
 pub(crate) use extra_metadata::metadata_patch;
@@ -59,7 +59,6 @@ pub use stateful_set::{STORAGE_CLASS_ANNOTATION, set_halted_pod, set_incarnation
 const CLIENT_PORT: u16 = 2379;
 /// Additional client port that accepts only plaintext, while both are accepted.
 const PLAINTEXT_PORT: u16 = 2378;
-/// Peer port.
 const PEER_PORT: u16 = 2380;
 /// Port of metrics and health checks, plain HTTP.
 const METRICS_PORT: u16 = 2381;
@@ -83,7 +82,7 @@ pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
     objects
 }
 
-/// Returns the disruption budget to apply before this member is removed, if it differs from the present one. If the API
+/// Returns the disruption budget to apply before this member is removed, if it differs from the current one. If the API
 /// server just rejected the budget, `None`: repairs must not wait for it.
 pub fn budget_after_removal(observed: &ObservedCluster, member: u64) -> Option<Value> {
     let is_same = min_available(observed, Some(member)) == min_available(observed, None);
@@ -93,7 +92,7 @@ pub fn budget_after_removal(observed: &ObservedCluster, member: u64) -> Option<V
     (!is_same && !is_rejected).then_some(budget)
 }
 
-/// Returns objects that an earlier spec may have requested and the present one does not, so that they are deleted.
+/// Returns objects that an earlier spec may have requested and the current one does not, so that they are deleted.
 pub fn obsolete_objects(cluster: &ClusterObject) -> Vec<Value> {
     let mut other = cluster.clone();
     let spec = &mut other.spec;

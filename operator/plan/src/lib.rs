@@ -44,8 +44,8 @@ pub use observed::{
     ConflictCause, ContainerResult, DataHash, DatabaseSize, ExpiredCertificates, Health,
     InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState, Member,
     MigrationPod, MigrationReport, ObjectConflict, ObservedCluster, Ordinal, PeerScheme, Pod,
-    PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState, Task, TlsRollout,
-    VolumeContent, VolumeIdentity, priority,
+    PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState, Task, TaskKind,
+    TaskPriority, TlsRollout, VolumeContent, VolumeIdentity,
 };
 pub use rules::preconditions::reason_details;
 pub use status::conditions::{conditions, even_members};

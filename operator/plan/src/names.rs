@@ -71,7 +71,7 @@ pub fn secrets(cluster: &ClusterObject) -> Secrets {
     }
 }
 
-/// Returns the name of a Secret that the present issuer fills. Those of different issuers exist side by side.
+/// Returns the name of a Secret that the current issuer fills. Those of different issuers exist side by side.
 pub(crate) fn issuer_secret(cluster: &ClusterObject, content: &str) -> String {
     match cluster.issuer_change.number {
         0 => format!("{}-{content}", cluster.name),

@@ -30,7 +30,7 @@ pub(crate) fn messages(conflicts: &[ObjectConflict]) -> String {
     all.join("; ").chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// Returns the missing pods that the API server refuses to create from the StatefulSet's present template, with its
+/// Returns the missing pods that the API server refuses to create from the StatefulSet's current template, with its
 /// response.
 pub(crate) fn refused_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
     let cluster = observed.cluster.name.as_str();
@@ -122,9 +122,10 @@ pub fn conflict_message(observed: &ObservedCluster) -> Option<(Reason, String)> 
         let is_former = conflicts
             .iter()
             .any(|conflict| conflict.cause == ConflictCause::Terminating);
-        let reason = match is_former {
-            true => Reason::FormerEnding,
-            false => Reason::ObjectRefused,
+        let reason = if is_former {
+            Reason::FormerEnding
+        } else {
+            Reason::ObjectRefused
         };
         return (!conflicts.is_empty()).then_some((reason, text));
     };

@@ -24,8 +24,7 @@ pub(crate) use restore::is_data_being_replaced;
 pub use restore::{
     BackupFile, BackupSearch, InPlaceRestore, MigrationPod, MigrationReport, RestoreProgress,
 };
-pub(crate) use task::{REPLACE_MEMBER_PRIORITY, is_emergency};
-pub use task::{Task, priority};
+pub use task::{Task, TaskKind, TaskPriority};
 pub use tls::{AcceptedSchemes, PeerScheme, TlsRollout};
 
 /// Number of a member's pod in its StatefulSet.
@@ -38,7 +37,7 @@ pub struct ObservedCluster {
     pub cluster: ClusterObject,
     /// The operator's record from the status.
     pub record: RecordedState,
-    /// Hash of the template for the spec (`build::template_hash`), or of the present template while a change
+    /// Hash of the template for the spec (`build::template_hash`), or of the current template while a change
     /// by a new operator version is deferred (`rollout::defer_operator_change`).
     pub template: String,
     /// The StatefulSet, if it exists.
@@ -67,7 +66,7 @@ pub struct ObservedCluster {
     pub fenced: Option<String>,
     /// The user's active task, if any.
     pub task: Option<Task>,
-    /// `minAvailable` of the present disruption budget, which was computed from the last known members. It is 0 while a
+    /// `minAvailable` of the current disruption budget, which was computed from the last known members. It is 0 while a
     /// quorum responds, or after the spec changed, because then the value is not needed.
     pub min_available: usize,
     /// State that maintenance needs.
@@ -81,11 +80,8 @@ pub struct ObservedCluster {
 /// The user's MetaStoreCluster.
 #[derive(Clone, Debug)]
 pub struct ClusterObject {
-    /// Its name.
     pub name: String,
-    /// Its namespace.
     pub namespace: String,
-    /// Its UID.
     pub uid: String,
     /// Its creation time, in seconds since 1970.
     pub created: i64,
@@ -101,14 +97,14 @@ pub struct ClusterObject {
     /// Whether the members require passwords. It is observed only if the spec requests `tls.client.passwordPort`.
     pub has_enabled_auth: bool,
     /// Value of the annotation `user_annotations::APPROVE_ROLLOUT`.
-    pub proceed: Option<String>,
+    pub rollout_approval: Option<String>,
     /// Whether the annotation `user_annotations::FINISH_MIGRATION` declares that the source's clients are stopped.
     pub switch_over: bool,
     /// The spec, already validated by the API server.
     pub spec: MetaStoreClusterSpec,
     /// Progress of enabling TLS.
     pub tls_rollout: TlsRollout,
-    /// The change of the issuer of certificates. The spec has the present issuer.
+    /// The change of the issuer of certificates. The spec has the current issuer.
     pub issuer_change: IssuerChange,
 }
 
@@ -128,7 +124,7 @@ pub struct RecordedState {
     pub members: BTreeSet<Ordinal>,
     /// The volume that each ordinal may start a member on.
     pub volumes: BTreeMap<Ordinal, VolumeIdentity>,
-    /// Number of the data that the cluster uses. It starts at 0 and grows with each in-place restore.
+    /// Incarnation of the data that the cluster uses. It starts at 0 and grows with each in-place restore.
     pub incarnation: i64,
     /// The newest revision that clients may have seen; 0 if unknown.
     pub revision: i64,
@@ -181,17 +177,13 @@ pub struct VolumeIdentity {
 /// A member according to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its ID.
     pub id: u64,
     /// The ordinal in its peer URL.
     pub ordinal: Ordinal,
-    /// Whether it is a learner.
     pub learner: bool,
-    /// Whether it is the leader.
     pub is_leader: bool,
     /// How the other members connect to it.
     pub peer_scheme: PeerScheme,
-    /// Its health.
     pub health: Health,
 }
 
@@ -283,8 +275,8 @@ impl ObservedCluster {
 
     /// Returns whether the claim with this UID has data from before a recovery. If the cluster was recreated, only the
     /// claim's annotation shows that.
-    pub(crate) fn is_kept(&self, uid: &str) -> bool {
-        let is_marked = |claim: &Claim| claim.has_kept_annotation && claim.uid == uid;
+    pub(crate) fn is_retained(&self, uid: &str) -> bool {
+        let is_marked = |claim: &Claim| claim.has_retained_annotation && claim.uid == uid;
         self.record.retained_claims.contains(uid) || self.claims.values().any(is_marked)
     }
 }

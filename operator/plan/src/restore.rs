@@ -10,9 +10,10 @@ use crate::{BackupJob, JobAction, JobChange, JobInputs, ObservedCluster, Plan, R
 pub(crate) fn change_jobs(observed: &ObservedCluster) -> Vec<Plan> {
     let bootstrap = observed.cluster.spec.bootstrap.as_ref();
     let migrates = bootstrap.is_some_and(|bootstrap| bootstrap.migrate.is_some());
-    let reason = match migrates && observed.restoration.is_some() {
-        true => Reason::Migrating,
-        false => Reason::Restoring,
+    let reason = if migrates && observed.restoration.is_some() {
+        Reason::Migrating
+    } else {
+        Reason::Restoring
     };
     let jobs = observed.restore_jobs.iter();
     jobs.filter_map(|job| next_change(observed, job))

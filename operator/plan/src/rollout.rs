@@ -67,7 +67,7 @@ fn refused_members(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal,
     })
 }
 
-/// Returns whether the state of a pod is evidence about the StatefulSet's present template.
+/// Returns whether the state of a pod is evidence about the StatefulSet's current template.
 fn depends_on_template(
     observed: &ObservedCluster,
     set: &StatefulSetState,
@@ -106,7 +106,7 @@ pub enum TemplateSource {
     Record,
 }
 
-/// Returns where to find the template with the StatefulSet's present hash; `None` if that template is about to change
+/// Returns where to find the template with the StatefulSet's current hash; `None` if that template is about to change
 /// and unknown. Call this with the result of [`defer_operator_change`].
 pub fn template_source(observed: &ObservedCluster) -> Option<TemplateSource> {
     let present = Some(&observed.set.as_ref()?.template);
@@ -127,7 +127,7 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
     }
 }
 
-/// Returns whether an earlier operator has created the template for the present spec, with fixed resources for the init containers.
+/// Returns whether an earlier operator has created the template for the current spec, with fixed resources for the init containers.
 /// Such a cluster keeps that template until its spec requests another one. A deferred change would not wait that long: it is applied as
 /// soon as any member fails, and after a change that was taken back. `present` is the hash of the StatefulSet's template.
 pub fn has_fixed_init_resources(
@@ -212,14 +212,14 @@ pub(crate) fn rejected_change(observed: &ObservedCluster) -> Option<&FailedTempl
 
 /// Returns whether this pod, the last one to be updated, waits for approval of a supervised rollout. The leader is
 /// always the last. Reverting a change needs no approval.
-pub(crate) fn awaits_proceed(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+pub(crate) fn awaits_approval(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let (Some(set), Some(pod)) = (&observed.set, observed.pods.get(&ordinal)) else {
         return false;
     };
     let cluster = &observed.cluster;
     let is_new_template = observed.record.rollout.template.as_ref() != Some(&set.template);
     let approval = approval(&observed.record.rollout, &set.template);
-    let is_approved = cluster.proceed.as_ref() == Some(&approval);
+    let is_approved = cluster.rollout_approval.as_ref() == Some(&approval);
     let is_leader = observed
         .member(ordinal)
         .is_some_and(|member| member.is_leader);
@@ -247,7 +247,7 @@ pub(crate) fn records_stable_template(observed: &ObservedCluster, step: &Step) -
     }) && observed.pods.values().all(|pod| pod.template == *template)
 }
 
-/// Returns whether another template may repair a pod: it has a problem with the StatefulSet's present one, or is not
+/// Returns whether another template may repair a pod: it has a problem with the StatefulSet's current one, or is not
 /// stable with one that is just as untested as the next.
 fn may_need_other_template(
     observed: &ObservedCluster,
@@ -263,7 +263,7 @@ fn may_need_other_template(
 }
 
 /// Rule: the template changes only while all members are stable, because a pod that fails restarts from the new
-/// template. Members that do not run with the present template, or whose pods the API server refuses, do not count: the change
+/// template. Members that do not run with the current template, or whose pods the API server refuses, do not count: the change
 /// may repair them. A return to the template that all members ran last is always allowed.
 pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &Step) -> bool {
     let (Step::SetTemplate { template }, Some(set)) = (step, &observed.set) else {
@@ -283,7 +283,7 @@ pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &St
             let ordinal = member.ordinal;
             is_stable_member(observed, member) || fails(&ordinal) || is_refused(ordinal)
         }),
-        // Pods that still run the former template may restore the quorum when they restart from the present one, unless the
+        // Pods that still run the former template may restore the quorum when they restart from the current one, unless the
         // API server refuses that one.
         None => {
             let all_run_present = outdated_pods(observed, set).next().is_none();

@@ -67,7 +67,7 @@ pub const STAGES: &[Stage] = &[
     replace_volumes::replace_volumes,
     expand_volumes::expand_volumes,
     claim_metadata::update_claim_template,
-    leader_zone::move_leader_to_preferred_zone,
+    leader_zone::transfer_leadership_to_preferred_zone,
     // The remaining stages only report what the cluster waits for.
     stop_copy::explain_copied_volumes,
     rolling_update::explain_held_rollout,

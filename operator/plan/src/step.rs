@@ -22,7 +22,6 @@ pub use reason::Reason;
 pub enum Step {
     /// No change.
     NoOp,
-    /// Create the StatefulSet.
     CreateStatefulSet {
         /// Number of its pods.
         replicas: i32,
@@ -34,7 +33,6 @@ pub enum Step {
     },
     /// Record the empty volume for an ordinal's next member.
     RecordVolume {
-        /// The ordinal.
         ordinal: Ordinal,
         /// ID of the volume.
         volume: String,
@@ -50,7 +48,6 @@ pub enum Step {
         /// How the member starts.
         mode: StartMode,
     },
-    /// Add a learner.
     AddLearner {
         /// Ordinal of its pod.
         ordinal: Ordinal,
@@ -79,21 +76,20 @@ pub enum Step {
     },
     /// Transfer leadership.
     MoveLeader {
-        /// ID of the present leader.
+        /// ID of the current leader.
         from: u64,
         /// ID of the next leader.
         to: u64,
     },
     /// Change the number of pods.
     Scale {
-        /// The present number.
+        /// The current number.
         from: i32,
         /// The next number.
         to: i32,
     },
     /// Delete the volume of an ordinal, and its pod if it has one.
     DeleteVolume {
-        /// The ordinal.
         ordinal: Ordinal,
         /// UID of the claim.
         claim: String,
@@ -108,7 +104,7 @@ pub enum Step {
         /// Hash of the template.
         template: String,
     },
-    /// Record that a member fails with the present template, and return to the former one.
+    /// Record that a member fails with the current template, and return to the former one.
     RevertTemplate {
         /// Hash of the former template.
         template: String,
@@ -117,19 +113,16 @@ pub enum Step {
     },
     /// Delete a pod without the confirmation of its node.
     ForceDeletePod {
-        /// The pod's ordinal.
         ordinal: Ordinal,
         /// The pod's UID.
         pod: String,
     },
     /// Prevent the pod of one ordinal, or of none, from starting its member after its next restart.
     SetHaltedMember {
-        /// The ordinal.
         ordinal: Option<Ordinal>,
     },
-    /// Evict a pod, so that it restarts from the present template.
+    /// Evict a pod, so that it restarts from the current template.
     EvictPod {
-        /// The pod's ordinal.
         ordinal: Ordinal,
         /// The pod's UID.
         pod: String,
@@ -165,7 +158,6 @@ pub enum Step {
     Restore,
     /// Replace or stop a Job that restores or migrates data.
     ChangeJob {
-        /// The change.
         change: JobChange,
     },
     /// Inform the migration pod that the source's clients are stopped.
@@ -180,17 +172,17 @@ pub enum Step {
     },
     /// Test with a Job whether a backup can replace the cluster's data.
     TryRestore {
-        /// Number of the restored data.
+        /// Incarnation of the restored data.
         incarnation: i64,
     },
     /// Restore a backup next to the first member's data.
     PrepareRestore {
-        /// Number of the restored data.
+        /// Incarnation of the restored data.
         incarnation: i64,
     },
     /// Record that the cluster uses the restored data from now on.
     RecordRestoredData {
-        /// Number of the restored data.
+        /// Incarnation of the restored data.
         incarnation: i64,
         /// ID of the first member's volume.
         volume: String,
@@ -200,9 +192,9 @@ pub enum Step {
         /// Number of the pods.
         replicas: i32,
     },
-    /// Create the Job that gives the data on the first member's copied volume a new identity, next to the present data.
+    /// Create the Job that gives the data on the first member's copied volume a new identity, next to the current data.
     PrepareDetach {
-        /// Number of the new data.
+        /// Incarnation of the new data.
         incarnation: i64,
     },
     /// Give a copy whose data are replaced its own keys and pod template, and mark its claims as its own.
@@ -214,17 +206,13 @@ pub enum Step {
     },
     /// Compact the history.
     Compact {
-        /// The revision to compact to.
         revision: i64,
     },
-    /// Disarm an alarm.
     DisarmAlarm {
-        /// The alarm.
         alarm: Alarm,
     },
     /// Expand a volume to the size in the spec.
     ExpandVolume {
-        /// The volume's ordinal.
         ordinal: Ordinal,
         /// UID of the claim.
         claim: String,

@@ -8,7 +8,7 @@
 //! first step.
 //!
 //! Tasks come after repairs, and wait until all members are stable. A task that has not finished within an hour fails
-//! with its present message, so that the next one can start. Tasks that rescue a cluster neither wait nor time out.
+//! with its current message, so that the next one can start. Tasks that rescue a cluster neither wait nor time out.
 
 mod compact;
 mod defragment;
@@ -22,15 +22,13 @@ mod restore;
 use metastore_crd::{ConditionType, MetaStoreTaskSpec};
 
 use crate::members::unreachable_node::append_unreachable_node;
-use crate::observed::is_emergency;
-use crate::{ConditionUpdate, ObservedCluster, Plan, Reason, Task};
+use crate::{ConditionUpdate, ObservedCluster, Plan, Reason, Task, TaskKind};
 
 /// Time limit of a task, in seconds. Tasks that rescue a cluster have none.
 const TIMEOUT_SECONDS: i64 = 3600;
 
 /// State of a task.
 enum State {
-    /// It has finished.
     Finished {
         succeeded: bool,
         reason: Reason,
@@ -109,26 +107,32 @@ pub fn unassigned_task_condition(
 
 /// Returns the task with all that must be recorded before its first step.
 pub fn start_task(observed: &ObservedCluster, task: &Task) -> Task {
-    let spec = &task.spec;
-    let member = || replace_member::target_member_id(observed, spec.replace_member.as_ref()?);
-    let fenced =
-        || replace_member::fenced_pod(observed, spec.replace_member.as_ref()?, task.created);
-    let revision = || compact::target_revision(observed, spec.compact.as_ref()?);
-    Task {
-        created: task.created,
-        started_at: task.started_at.or(Some(observed.maintenance.now)),
-        member: task.member.or_else(member),
-        // Only at the start: a later pod of that name may be on another node.
-        fenced: match task.started_at {
-            None => fenced(),
-            Some(_) => task.fenced.clone(),
-        },
-        revision: task.revision.or_else(revision),
-        spec: spec.clone(),
+    let mut started = task.clone();
+    started.started_at = task.started_at.or(Some(observed.maintenance.now));
+    match task.kind() {
+        TaskKind::ReplaceMember(request) => {
+            let member = || replace_member::target_member_id(observed, request);
+            started.member = task.member.or_else(member);
+            // Only at the start: a later pod of that name may be on another node.
+            if task.started_at.is_none() {
+                started.fenced = replace_member::fenced_pod(observed, request, task.created);
+            }
+        }
+        TaskKind::Compact(request) => {
+            let revision = || compact::target_revision(observed, request);
+            started.revision = task.revision.or_else(revision);
+        }
+        TaskKind::RecoverQuorum(_)
+        | TaskKind::Restore(_)
+        | TaskKind::DetachCopy(_)
+        | TaskKind::Defragment(_)
+        | TaskKind::MoveLeader(_)
+        | TaskKind::Unsupported => {}
     }
+    started
 }
 
-/// Returns the present condition of a task.
+/// Returns the current condition of a task.
 pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdate {
     let (status, reason, message) = match task_state(observed, task) {
         State::Finished {
@@ -150,17 +154,17 @@ pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdat
 
 /// Returns the proposed steps of the active task.
 pub(crate) fn steps(observed: &ObservedCluster) -> Vec<Plan> {
-    steps_if(observed, |task| !is_emergency(task))
+    steps_if(observed, |task| !task.kind().is_emergency())
 }
 
 /// Returns them for a task that rescues the cluster.
 pub(crate) fn urgent_steps(observed: &ObservedCluster) -> Vec<Plan> {
-    steps_if(observed, is_emergency)
+    steps_if(observed, |task| task.kind().is_emergency())
 }
 
-fn steps_if(observed: &ObservedCluster, is_included: fn(&MetaStoreTaskSpec) -> bool) -> Vec<Plan> {
+fn steps_if(observed: &ObservedCluster, is_included: fn(&Task) -> bool) -> Vec<Plan> {
     let task = observed.task.as_ref();
-    let started = task.filter(|task| task.started_at.is_some() && is_included(&task.spec));
+    let started = task.filter(|task| task.started_at.is_some() && is_included(task));
     match started.map(|task| task_state(observed, task)) {
         Some(State::Running { steps, .. }) => steps,
         _ => Vec::new(),
@@ -176,7 +180,8 @@ fn task_state(observed: &ObservedCluster, task: &Task) -> State {
     let since = task.started_at.unwrap_or(observed.maintenance.now);
     match with_unreachable_node(observed, state) {
         State::Running { message, .. }
-            if !is_emergency(&task.spec) && observed.maintenance.now - since > TIMEOUT_SECONDS =>
+            if !task.kind().is_emergency()
+                && observed.maintenance.now - since > TIMEOUT_SECONDS =>
         {
             State::Finished {
                 succeeded: false,
@@ -205,22 +210,16 @@ fn with_unreachable_node(observed: &ObservedCluster, state: State) -> State {
 }
 
 fn state_by_kind(observed: &ObservedCluster, task: &Task) -> State {
-    let spec = &task.spec;
-    if let Some(request) = &spec.recover_quorum {
-        recover_quorum::state(observed, request)
-    } else if let Some(request) = &spec.restore {
-        restore::state(observed, task, request)
-    } else if spec.detach_copy.is_some() {
-        detach_copy::state(observed, task)
-    } else if let Some(request) = &spec.defragment {
-        defragment::state(observed, task, request)
-    } else if let Some(request) = &spec.compact {
-        compact::state(observed, task, request)
-    } else if let Some(request) = &spec.move_leader {
-        move_leader::state(observed, request)
-    } else if let Some(request) = &spec.replace_member {
-        replace_member::state(observed, task, request)
-    } else {
-        State::rejected("this operator version does not support the requested operation")
+    match task.kind() {
+        TaskKind::RecoverQuorum(request) => recover_quorum::state(observed, request),
+        TaskKind::Restore(request) => restore::state(observed, task, request),
+        TaskKind::DetachCopy(_) => detach_copy::state(observed, task),
+        TaskKind::Defragment(request) => defragment::state(observed, task, request),
+        TaskKind::Compact(request) => compact::state(observed, task, request),
+        TaskKind::MoveLeader(request) => move_leader::state(observed, request),
+        TaskKind::ReplaceMember(request) => replace_member::state(observed, task, request),
+        TaskKind::Unsupported => {
+            State::rejected("this operator version does not support the requested operation")
+        }
     }
 }

@@ -152,7 +152,7 @@ pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool 
 /// Returns whether a claim was created for this cluster, and nothing shows that a member has ever run on it.
 fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
     let is_marked =
-        claim.host.is_some() || claim.has_used_by_annotation || claim.has_kept_annotation;
+        claim.host.is_some() || claim.has_used_by_annotation || claim.has_retained_annotation;
     claim.created >= observed.cluster.created && !is_marked
 }
 

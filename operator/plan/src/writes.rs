@@ -29,7 +29,6 @@ use crate::{ClusterObject, ConflictCause, ObservedCluster, Ordinal};
 /// One write. Each is independent of the others: if one is rejected, the next ones follow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Create a CA.
     CreateCa {
         /// Whether it is the peer CA, not the client CA.
         peer: bool,
@@ -64,7 +63,6 @@ pub enum Write {
     },
     /// Change the metadata of a claim.
     PatchClaim {
-        /// Its ordinal.
         ordinal: Ordinal,
         /// The merge patch. It contains the claim's UID.
         patch: Value,
@@ -78,7 +76,6 @@ pub enum Write {
     },
     /// Check with a dry run whether a claim can be expanded. Nothing is stored.
     CheckExpansion {
-        /// Its ordinal.
         ordinal: Ordinal,
         /// Its UID.
         claim: String,
@@ -109,7 +106,7 @@ pub struct ObservedCa {
     pub peer: bool,
     /// Its rotation.
     pub state: CaState,
-    /// Members that have not confirmed the present phase.
+    /// Members that have not confirmed the current phase.
     pub unconfirmed: Vec<Ordinal>,
     /// Time until which clients may present certificates of the former CA, in seconds since 1970.
     pub until: i64,
@@ -124,7 +121,7 @@ pub struct ObservedObjects {
     pub other_cas: BTreeSet<bool>,
     /// Whether the CAs of both issuers are known, and have to be stored.
     pub lacks_trust: bool,
-    /// Whether applications need another client certificate than the present one, and it exists.
+    /// Whether applications need another client certificate than the current one, and it exists.
     pub lacks_client_certificate: bool,
     /// Names of Secrets whose certificate is correct and need not be renewed yet.
     pub current_certificates: BTreeSet<String>,
@@ -163,7 +160,6 @@ pub struct WriteRule {
     pub allows: fn(&ObservedCluster, &ObservedObjects, &Write) -> bool,
 }
 
-/// All rules for writes.
 pub const WRITE_RULES: &[WriteRule] = &[
     WriteRule {
         name: "a paused cluster changes only where its certificates would expire",
@@ -230,7 +226,7 @@ fn propose_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -
     writes
 }
 
-/// Returns what a change to another issuer needs besides the certificates of the present one.
+/// Returns what a change to another issuer needs besides the certificates of the current one.
 fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) -> Vec<Write> {
     let mut writes = Vec::new();
     if let Some(other) = observed.cluster.with_other_issuer() {
@@ -401,7 +397,7 @@ fn rotates_confirmed_phase(
     is_next && has_stored_certificates(observed, objects)
 }
 
-/// Returns whether the certificates of the present phase are stored.
+/// Returns whether the certificates of the current phase are stored.
 fn has_stored_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -> bool {
     let has_cas = objects.has_ca(false) && objects.has_ca(true);
     has_cas && outdated_certificates(observed, objects).next().is_none()

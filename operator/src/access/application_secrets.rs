@@ -1,7 +1,7 @@
 //! Secrets in the namespaces of applications, in which the operator stores certificates of users.
 //!
 //! Guarantees: the operator creates no Secret in another namespace than the user's. It changes one only while an annotation there
-//! names the user, and removes only what it has stored. Does not depend on: how certificates are issued.
+//! names the user, and removes only what it has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,9 +119,10 @@ impl ApplicationSecrets {
                 Err(error) => return Err(error),
             }
         }
-        match has_changed {
-            true => self.write_record().await,
-            false => Ok(()),
+        if has_changed {
+            self.write_record().await
+        } else {
+            Ok(())
         }
     }
 

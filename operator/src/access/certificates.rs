@@ -45,9 +45,10 @@ impl UserCertificates {
         let objects = AccessObjects::read(&reader, namespace, name).await?;
         stored.remove_former(&objects.user_object_names()).await?;
         let cluster = &current.with_issuer_for_clients();
-        let authority = match issues_certificates(&cluster.spec) {
-            true => certificates.read_ca(&reader, cluster).await?,
-            false => None,
+        let authority = if issues_certificates(&cluster.spec) {
+            certificates.read_ca(&reader, cluster).await?
+        } else {
+            None
         };
         let trust = match trust_secret(current).filter(|_| current.issuer_change.trusts_both()) {
             Some(name) => {
@@ -103,12 +104,11 @@ impl UserCertificates {
             }
             existing => existing?,
         };
-        let issued = match desired.secret == name {
-            true => None,
-            false => {
-                let namespace = &cluster.namespace;
-                self.read_secret(reader, namespace, &desired.secret).await?
-            }
+        let issued = if desired.secret == name {
+            None
+        } else {
+            let namespace = &cluster.namespace;
+            self.read_secret(reader, namespace, &desired.secret).await?
         };
         let issuance = Issuance {
             issuer,

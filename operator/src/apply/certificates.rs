@@ -241,9 +241,10 @@ mod tests {
     async fn cert_manager_replaces_certificates_of_the_operator() {
         const MISSING: &str = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","reason":"NotFound","code":404}"#;
         let server = |request: Request| {
-            ready(match *request.method() == Method::PATCH {
-                true => (StatusCode::OK, r#"{"metadata":{}}"#),
-                false => (StatusCode::NOT_FOUND, MISSING),
+            ready(if *request.method() == Method::PATCH {
+                (StatusCode::OK, r#"{"metadata":{}}"#)
+            } else {
+                (StatusCode::NOT_FOUND, MISSING)
             })
         };
         let client = Client::new(Router::new().fallback(server), "shop");

@@ -13,9 +13,10 @@ pub(crate) fn conflict_from_error(
         kube::Error::Api(status) => Ok(ObjectConflict {
             kind: kind.to_owned(),
             name: name.to_owned(),
-            cause: match status.is_already_exists() {
-                true => ConflictCause::NameTaken,
-                false => ConflictCause::Rejected(status.message),
+            cause: if status.is_already_exists() {
+                ConflictCause::NameTaken
+            } else {
+                ConflictCause::Rejected(status.message)
             },
         }),
         error => Err(error),

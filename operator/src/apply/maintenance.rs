@@ -46,7 +46,6 @@ pub(super) async fn compact(
     Ok(record_in_status(client, object, write).await?)
 }
 
-/// Disarms an alarm.
 pub(super) async fn disarm_alarm(observation: &Observation, alarm: Alarm) -> Result<(), Error> {
     Ok(observation
         .members

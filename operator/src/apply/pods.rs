@@ -23,7 +23,7 @@ pub(super) async fn assign_volume(
 ) -> kube::Result<()> {
     let observed = &observation.observed;
     let (members, state): (Vec<Ordinal>, _) = match mode {
-        StartMode::NewCluster(founders) => ((0..*founders).collect(), "new"),
+        StartMode::NewCluster(initial_members) => ((0..*initial_members).collect(), "new"),
         StartMode::ExistingCluster(members) => (members.iter().copied().collect(), "existing"),
     };
     // The API server rejects a patch if the object's UID differs.

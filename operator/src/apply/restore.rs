@@ -97,9 +97,10 @@ pub(super) async fn prepare_restore(
 
 async fn apply_all(client: Client, cluster: &ClusterObject, objects: &[Value]) -> kube::Result<()> {
     for object in objects {
-        match object["kind"] == "Job" {
-            true => create_job(client.clone(), cluster, object).await?,
-            false => apply(client.clone(), object).await?,
+        if object["kind"] == "Job" {
+            create_job(client.clone(), cluster, object).await?
+        } else {
+            apply(client.clone(), object).await?
         }
     }
     Ok(())

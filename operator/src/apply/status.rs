@@ -41,11 +41,11 @@ pub(super) async fn record_initial_volumes(
     object: &MetaStoreCluster,
     volumes: &[String],
 ) -> kube::Result<()> {
-    let founders = i32::try_from(volumes.len()).ok();
+    let initial_members = i32::try_from(volumes.len()).ok();
     let volumes = (0..).zip(volumes).map(|(ordinal, id)| VolumeStatus {
         ordinal,
         id: id.clone(),
-        founders,
+        founders: initial_members,
     });
     write_volumes(client, object, volumes.collect()).await
 }

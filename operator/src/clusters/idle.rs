@@ -68,9 +68,10 @@ impl IdleCluster {
         // What the cluster waits for may depend on the time.
         let is_settled = *plan == Plan::idle() && statuses.len() == observation.observed.pods.len();
         // The checks of many clusters are spread over the interval.
-        let pause = match is_settled {
-            true => CHECK_INTERVAL.mul_f64(rand::rng().random_range(0.5..1.0)),
-            false => Duration::ZERO,
+        let pause = if is_settled {
+            CHECK_INTERVAL.mul_f64(rand::rng().random_range(0.5..1.0))
+        } else {
+            Duration::ZERO
         };
         let reader = Reader::cached(context.client.clone(), context.caches.clone());
         let unwatched = ObjectVersions::of_unwatched(&reader, observation, &context.runbooks);

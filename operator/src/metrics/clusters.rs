@@ -228,7 +228,6 @@ impl ClusterMetrics {
         self.update(object, |state| state.conditions = conditions);
     }
 
-    /// Sets the metrics for a cluster's certificates.
     pub(crate) fn set_certificates(
         &self,
         object: &MetaStoreCluster,

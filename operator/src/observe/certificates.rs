@@ -204,9 +204,12 @@ impl Certificates {
             return Some(issue_failed_condition(&self.conflicts));
         }
         let next = self.other.as_ref().zip(cluster.with_other_issuer());
-        let missing = next.map(|(other, cluster)| match other.lacks_cert_manager {
-            true => vec![cert_manager_missing_condition().message],
-            false => other.unissued(&cluster),
+        let missing = next.map(|(other, cluster)| {
+            if other.lacks_cert_manager {
+                vec![cert_manager_missing_condition().message]
+            } else {
+                other.unissued(&cluster)
+            }
         });
         let (errors, missing) = (self.errors(cluster), missing.unwrap_or_default());
         if let Some(expired) = expired_before_change_condition(cluster, &errors, &missing) {
@@ -221,9 +224,10 @@ impl Certificates {
         // With cert-manager, members also check the common name.
         let is_user_provided =
             cluster.spec.tls.secrets.is_some() && condition.reason == Reason::AsWanted;
-        Some(match is_user_provided && self.is_ca_shared(cluster) {
-            true => shared_ca_condition(),
-            false => condition,
+        Some(if is_user_provided && self.is_ca_shared(cluster) {
+            shared_ca_condition()
+        } else {
+            condition
         })
     }
 

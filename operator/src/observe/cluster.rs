@@ -28,7 +28,7 @@ pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> Cluster
         has_assigned_ids: false,
         has_fixed_init_resources: false,
         has_enabled_auth: false,
-        proceed: APPROVE_ROLLOUT.value(object.annotations()).cloned(),
+        rollout_approval: APPROVE_ROLLOUT.value(object.annotations()).cloned(),
         switch_over: is_switch_over_requested(object),
         spec,
         tls_rollout: TlsRollout::default(),

@@ -49,9 +49,10 @@ pub(super) async fn observe_issuer_change(
     };
     let trust = combined_trust(cluster, tls);
     objects.lacks_trust = trust.as_ref().is_some_and(|trust| !is_stored(trust));
-    let expired = match other.issuer_change.is_former {
-        true => other_tls.expired(&other),
-        false => tls.expired(cluster),
+    let expired = if other.issuer_change.is_former {
+        other_tls.expired(&other)
+    } else {
+        tls.expired(cluster)
     };
     let is_complete = trust.as_ref().is_some_and(is_stored)
         && tls.is_complete(cluster)

@@ -37,7 +37,6 @@ pub(super) trait Watched:
         self.labels().get(CLUSTER_LABEL).map(String::as_str)
     }
 
-    /// Returns a reference to this cluster.
     fn cluster_reference(&self) -> Option<ObjectRef<MetaStoreCluster>> {
         let cluster = ObjectRef::new(self.cluster()?);
         Some(cluster.within(self.meta().namespace.as_deref()?))

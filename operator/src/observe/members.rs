@@ -18,7 +18,6 @@ use crate::members::MemberClient;
 /// Maximum number of log entries that an up-to-date member may lag behind.
 const MAX_FOLLOWER_LAG: u64 = 1_000;
 
-/// Responses of the members.
 pub(super) struct MemberResponses {
     pub(super) members: MemberClient,
     /// The list of members; `None` without a quorum.

@@ -15,7 +15,7 @@ use metastore_plan::build::backup_jobs::{
 };
 use metastore_plan::{
     BackupFile, BackupJob, BackupSearch, ClusterObject, ObservedCluster, RecordedState,
-    RestoreProgress,
+    RestoreProgress, TaskKind,
 };
 use serde_json::Value;
 
@@ -138,8 +138,7 @@ pub(crate) async fn restore_jobs(
     if cluster.spec.bootstrap.is_some() && !record.is_bootstrapped() {
         names.push(restore_name(cluster));
     }
-    let task = active_task(tasks)
-        .filter(|task| task.spec.restore.is_some() || task.spec.detach_copy.is_some());
+    let task = active_task(tasks).filter(|task| TaskKind::of(&task.spec).has_restore_jobs());
     if let Some(uid) = task.and_then(MetaStoreTask::uid) {
         names.extend([restore_trial_job_name(&uid), restore_job_name(&uid)]);
     }
@@ -158,9 +157,10 @@ pub(crate) fn selected_backup(
 ) -> Option<String> {
     jobs.iter().find_map(|job| {
         let (file, _) = job.found_backup()?;
-        let source = match job.name == restore_name(cluster) {
-            true => cluster.spec.bootstrap.as_ref()?.restore.as_ref()?,
-            false => &restore_task(tasks)?.1.source,
+        let source = if job.name == restore_name(cluster) {
+            cluster.spec.bootstrap.as_ref()?.restore.as_ref()?
+        } else {
+            &restore_task(tasks)?.1.source
         };
         Some(location(&file_in(&source_location(source), file)))
     })

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, MetaStoreTask, TaskRecord};
 use metastore_plan::task::{self, history};
-use metastore_plan::{ClusterObject, ConditionUpdate, RecordedState, Task, priority};
+use metastore_plan::{ClusterObject, ConditionUpdate, RecordedState, Task, TaskKind};
 
 use super::cluster::created;
 use super::reader::Reader;
@@ -48,7 +48,7 @@ pub(crate) async fn tasks_of_cluster(
 /// Returns the active task: the unfinished one with the highest priority, and the oldest of these.
 pub(crate) fn active_task(tasks: &[MetaStoreTask]) -> Option<&MetaStoreTask> {
     let unfinished = tasks.iter().filter(|task| finished_at(task).is_none());
-    unfinished.min_by_key(|unfinished| priority(&unfinished.spec))
+    unfinished.min_by_key(|unfinished| TaskKind::of(&unfinished.spec).priority())
 }
 
 /// Returns a task with what was recorded when it started.

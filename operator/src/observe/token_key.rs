@@ -10,7 +10,6 @@ use super::reader::Reader;
 /// Name of the key in the Secret.
 pub(crate) const TOKEN_KEY: &str = "tls.key";
 
-/// The state of the key.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TokenKeyState {
     /// It exists, or is not needed.
@@ -21,7 +20,6 @@ pub(super) enum TokenKeyState {
     Invalid(ObjectConflict),
 }
 
-/// Returns the state of the key.
 pub(super) async fn token_key_state(
     reader: &Reader,
     cluster: &ClusterObject,

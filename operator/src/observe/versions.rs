@@ -91,7 +91,6 @@ impl ObjectVersions {
         )
     }
 
-    /// Adds the version of a Secret.
     pub(crate) fn add_secret(&mut self, namespace: &str, name: &str, version: Option<String>) {
         self.0.push((ObjectId::secret(namespace, name), version));
     }

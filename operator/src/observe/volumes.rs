@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use metastore_crd::Metadata;
 use metastore_plan::build::{
-    CLUSTER_KIND, HOST_ANNOTATION, KEPT_ANNOTATION, SIZE_ANNOTATION, STORAGE_CLASS_ANNOTATION,
+    CLUSTER_KIND, HOST_ANNOTATION, RETAINED_ANNOTATION, SIZE_ANNOTATION, STORAGE_CLASS_ANNOTATION,
     USED_BY_ANNOTATION, recorded_metadata,
 };
 use metastore_plan::{Claim, ClusterObject, Ordinal, volumes};
@@ -103,7 +103,7 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
             .and_then(|pending| Some(pending.last_transition_time.as_ref()?.0.as_second())),
         expansion_error: None,
         owned: owner == Some(true),
-        has_kept_annotation: annotations.contains_key(KEPT_ANNOTATION),
+        has_retained_annotation: annotations.contains_key(RETAINED_ANNOTATION),
         has_used_by_annotation: annotations
             .get(USED_BY_ANNOTATION)
             .is_some_and(|uid| uid == cluster),
@@ -173,7 +173,7 @@ mod tests {
             pending_since: Some(60),
             expansion_error: None,
             owned: false,
-            has_kept_annotation: false,
+            has_retained_annotation: false,
             has_used_by_annotation: false,
             host: None,
         };
@@ -227,11 +227,11 @@ mod tests {
     #[test]
     fn reads_annotations_of_retained_claims() {
         let state = |cluster: &str| {
-            let annotations = json!({ KEPT_ANNOTATION: "true", USED_BY_ANNOTATION: "6f1c" });
+            let annotations = json!({ RETAINED_ANNOTATION: "true", USED_BY_ANNOTATION: "6f1c" });
             let claim = json!({ "metadata": { "uid": "1", "annotations": annotations } });
             let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
             let state = claim_state(&claim, cluster).unwrap();
-            (state.has_kept_annotation, state.has_used_by_annotation)
+            (state.has_retained_annotation, state.has_used_by_annotation)
         };
         assert_eq!(state("6f1c"), (true, true));
         assert_eq!(state("77aa"), (true, false));

@@ -38,9 +38,10 @@ pub(crate) async fn update_task_status(
         return Ok(());
     };
     let now = Time(Timestamp::now());
-    let status = match history::is_recorded(history_of(object), task) {
-        true => status(object, observation, task, &now),
-        false => unrecorded(task, &now),
+    let status = if history::is_recorded(history_of(object), task) {
+        status(object, observation, task, &now)
+    } else {
+        unrecorded(task, &now)
     };
     if task.status.as_ref() == Some(&status) {
         return Ok(());

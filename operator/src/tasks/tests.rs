@@ -86,14 +86,16 @@ impl Stored {
                     if let (Some(field), Some(status)) = (drops, object["status"].as_object_mut()) {
                         status.remove(field);
                     }
-                    match is_task {
-                        true => stored.1 = Some(object),
-                        false => stored.0 = object,
+                    if is_task {
+                        stored.1 = Some(object)
+                    } else {
+                        stored.0 = object
                     }
                 }
-                let object = match is_task {
-                    true => stored.1.clone().unwrap_or_default(),
-                    false => stored.0.clone(),
+                let object = if is_task {
+                    stored.1.clone().unwrap_or_default()
+                } else {
+                    stored.0.clone()
                 };
                 if method == Method::DELETE {
                     stored.1 = None;

@@ -26,7 +26,7 @@ const FORMER_DATA_PREFIX: &str = "data.before-";
 pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
     let data = volume.join(DATA);
     if current_incarnation(volume)? < incarnation {
-        // The present data are the former ones: the restored data are moved here only after the number has been
+        // The current data are the former ones: the restored data are moved here only after the number has been
         // written.
         if data.try_exists()? {
             rename(

@@ -100,7 +100,7 @@ impl Cluster {
         self.wait_until_observed()
     }
 
-    /// Waits until the operator has observed the present spec.
+    /// Waits until the operator has observed the current spec.
     pub fn wait_until_observed(&self) -> Result<()> {
         let generation = &self.object()?["metadata"]["generation"];
         let condition = format!("jsonpath={{.status.observedGeneration}}={generation}");

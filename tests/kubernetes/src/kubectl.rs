@@ -32,7 +32,7 @@ fn apply_with(flags: &[&str], object: &Value) -> Result<()> {
     kubectl_with_input(&[&command[..], flags].concat(), &object.to_string()).map(drop)
 }
 
-/// Copies the present data of a Secret into one that belongs to the user.
+/// Copies the current data of a Secret into one that belongs to the user.
 pub fn copy_secret(from: &str, to: &str) -> Result<()> {
     let data = get(&format!("secret/{from}"))?["data"].clone();
     let metadata = json!({ "name": to });

@@ -13,7 +13,6 @@ const BUCKET: &str = "backups";
 pub struct S3(());
 
 impl S3 {
-    /// Starts it.
     pub fn start() -> Result<Self> {
         for object in objects() {
             apply(&object)?;

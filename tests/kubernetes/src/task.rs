@@ -9,10 +9,8 @@ use crate::cluster::Cluster;
 use crate::kubectl::{apply, get};
 use crate::wait_until;
 
-/// Result of a task.
 #[derive(Debug)]
 pub struct TaskResult {
-    /// Whether it succeeded.
     pub succeeded: bool,
     /// Message of its condition.
     pub message: String,

@@ -1,7 +1,6 @@
 //! The client certificates that users request for their applications.
 //!
 //! Guarantees: a certificate contains no name with which a client would have the permissions of root, of the operator or of a member.
-//! Does not depend on: how certificates are issued and stored.
 
 use super::ready::not_ready_condition;
 use super::{ROOT_NAME, inactive_condition};

@@ -38,7 +38,7 @@ pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
 }
 
 /// Returns whether an expired backup must remain because it belongs to a former cluster with the same name. `created` is
-/// the time when the present cluster was created: it may be empty, and its backups must not displace the last ones with
+/// the time when the current cluster was created: it may be empty, and its backups must not displace the last ones with
 /// data. Those of the former cluster are retained as if there were no others.
 pub fn is_needed_for_former_cluster(
     backup: &str,

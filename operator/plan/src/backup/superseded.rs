@@ -6,7 +6,7 @@ use metastore_crd::{Destination, MetaStoreBackup, MetaStoreBackupSchedule};
 use super::has_succeeded;
 use super::managed::scheduled_time;
 
-/// Returns whether a backup, or a copy, is superseded by the present spec of its schedule.
+/// Returns whether a backup, or a copy, is superseded by the current spec of its schedule.
 pub fn is_superseded(schedule: &MetaStoreBackupSchedule, backup: &MetaStoreBackup) -> bool {
     let spec = &schedule.spec;
     let destination: Option<&Destination> = match &backup.spec.copy_of {

@@ -189,7 +189,7 @@ fn bootstrap_job(cluster: &ClusterObject, pod: &Value) -> Value {
 }
 
 /// Returns the argument with which that Job marks the volume. It identifies the source, too: the complete data of a former
-/// source must not count as those of the present one.
+/// source must not count as those of the current one.
 fn marker_argument(cluster: &ClusterObject) -> String {
     let request = JobInputs::for_bootstrap(cluster).request;
     format!("--cluster={}/{}", cluster.uid, request.unwrap_or_default())

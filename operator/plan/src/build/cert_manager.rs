@@ -35,9 +35,10 @@ pub fn certificate_issuer<'a>(
     certificate: &Certificate,
 ) -> Option<&'a IssuerReference> {
     let issuers = cluster.spec.tls.cert_manager.as_ref()?;
-    Some(match certificate.peer {
-        true => &issuers.peer_issuer,
-        false => &issuers.client_issuer,
+    Some(if certificate.peer {
+        &issuers.peer_issuer
+    } else {
+        &issuers.client_issuer
     })
 }
 

@@ -16,7 +16,6 @@ pub const MAX_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 pub struct Certificate {
     /// Name of the Secret.
     pub secret: String,
-    /// Common name.
     pub common_name: String,
     /// DNS names and IP addresses.
     pub names: Vec<String>,

@@ -11,7 +11,7 @@ use crate::volumes::{needs_size_record, too_small_message};
 use crate::{Claim, ObservedCluster, Ordinal, VolumeContent};
 
 /// Annotation of a claim with data from before a recovery.
-pub const KEPT_ANNOTATION: &str = "metastore.io/kept";
+pub const RETAINED_ANNOTATION: &str = "metastore.io/kept";
 /// Annotation of a claim that is older than its cluster: the UID of the cluster whose member uses it now.
 pub const USED_BY_ANNOTATION: &str = "metastore.io/taken-up-by";
 /// Annotation of a claim with the size that a spec has requested for it. The operator replaces such a claim if the spec requests a
@@ -32,8 +32,8 @@ pub fn claim_annotation_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Val
 fn patch(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<Value> {
     let cluster = &observed.cluster;
     let mut annotations = BTreeMap::new();
-    if !claim.has_kept_annotation && observed.record.retained_claims.contains(&claim.uid) {
-        annotations.insert(KEPT_ANNOTATION, "true");
+    if !claim.has_retained_annotation && observed.record.retained_claims.contains(&claim.uid) {
+        annotations.insert(RETAINED_ANNOTATION, "true");
     }
     let is_older = claim.created < cluster.created;
     if is_older && !claim.has_used_by_annotation && is_in_use(observed, ordinal) {
@@ -71,7 +71,7 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
     (claim.host.is_none() && is_own).then(|| member_host(cluster, ordinal))
 }
 
-/// Returns whether the volume contains the data of the present member with this ordinal, not those of another cluster.
+/// Returns whether the volume contains the data of the current member with this ordinal, not those of another cluster.
 fn is_in_use(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let member = observed.member(ordinal).map(|member| member.id);
     let pod = observed.pods.get(&ordinal).filter(|_| member.is_some());

@@ -8,7 +8,6 @@ use super::password_port::PROXY_CONTAINER;
 use super::{cluster_object, pod};
 use crate::{ClusterObject, Ordinal};
 
-/// Returns the name of that pod.
 pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
     format!("{}-recovery", cluster.name)
 }

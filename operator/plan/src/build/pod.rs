@@ -377,9 +377,12 @@ fn jwt_flag(jwt: &Jwt) -> String {
 /// the common name.
 fn tls_flags(cluster: &ClusterObject) -> Vec<(&'static str, String)> {
     let file = |side: &str, name: &str| format!("/etc/metastore/{side}/{name}");
-    let trusted = |side: &str| match cluster.issuer_change.trusts_both() {
-        true => file("trust", &format!("{side}.crt")),
-        false => file(side, "ca.crt"),
+    let trusted = |side: &str| {
+        if cluster.issuer_change.trusts_both() {
+            file("trust", &format!("{side}.crt"))
+        } else {
+            file(side, "ca.crt")
+        }
     };
     let mut flags = vec![
         ("cert-file", file("server", "tls.crt")),

@@ -3,7 +3,7 @@
 //!
 //! A phase ends when TLS handshakes with every member confirm it, because a changed Secret reaches a member's files
 //! only later. Clients cannot be checked, so the former CA stays trusted until all its client certificates have
-//! expired, unless the user skips this wait. Does not depend on: how keys are stored, or how members are checked.
+//! expired, unless the user skips this wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,7 +60,7 @@ pub struct CaState {
     pub phase: RotationPhase,
     /// Remaining lifetime of the signing CA.
     pub remaining_lifetime: Duration,
-    /// The user's present rotation request.
+    /// The user's current rotation request.
     pub rotation_request: Option<String>,
     /// The rotation request at the time of the last rotation.
     pub rotated_for: Option<String>,
@@ -100,13 +100,13 @@ pub struct TlsProbeResults {
     pub other: TlsProbeResult,
 }
 
-/// Returns whether no new phase may start, because the cluster is paused or a certificate of the present phase could
+/// Returns whether no new phase may start, because the cluster is paused or a certificate of the current phase could
 /// not be stored. Members are checked, but clients are not, and would be locked out with an outdated certificate.
 pub fn is_paused(cluster: &ClusterObject, conflicts: &[ObjectConflict]) -> bool {
     cluster.spec.paused || !conflicts.is_empty()
 }
 
-/// Returns the phase that starts now; `None` if the present one continues. `unconfirmed` are the members that have
+/// Returns the phase that starts now; `None` if the current one continues. `unconfirmed` are the members that have
 /// not confirmed it.
 pub fn next(ca: &CaState, unconfirmed: &[Ordinal]) -> Option<RotationPhase> {
     match ca.phase {

@@ -200,9 +200,10 @@ pub fn issuer_change_condition(
     };
     let needs_other =
         !change.is_cancelled() && !other.issuer_change.is_former && !missing.is_empty();
-    let message = match needs_other {
-        true => format!("{goal}: {}", missing.join("; ")),
-        false => goal.to_owned(),
+    let message = if needs_other {
+        format!("{goal}: {}", missing.join("; "))
+    } else {
+        goal.to_owned()
     };
     Some(certificates_condition(
         true,
@@ -292,9 +293,10 @@ pub fn ca_rotation_condition(
         .map(describe)
         .collect::<Vec<_>>()
         .join("; ");
-    let reason = match rotations.iter().all(|rotation| rotation.until.is_some()) {
-        true => Reason::FormerAuthorityTrusted,
-        false => Reason::RotatingAuthority,
+    let reason = if rotations.iter().all(|rotation| rotation.until.is_some()) {
+        Reason::FormerAuthorityTrusted
+    } else {
+        Reason::RotatingAuthority
     };
     certificates_condition(true, reason, message)
 }

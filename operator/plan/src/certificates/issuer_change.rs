@@ -8,13 +8,13 @@
 //! 4. Members restart once more, and trust only the next issuer.
 //!
 //! In each phase members accept the certificates of the phase before and after it, and each phase starts only when all members run
-//! the template of the present one. The cluster's status records the phase.
+//! the template of the current one. The cluster's status records the phase.
 //!
 //! If the user requests the former issuer again, the phases run backwards: members present its certificates again, then clients
 //! receive them, and the user approves the end. In the last phase it is too late for that. The change then ends, and a new one starts.
 //!
 //! Members whose certificates have expired reject each other, so they cannot move one by one. They move together as soon as no member
-//! serves. Does not depend on: how certificates are issued, or how members are checked.
+//! serves.
 
 use metastore_crd::IssuerPhase;
 
@@ -78,7 +78,7 @@ pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
     is_safe.then_some(Step::ChangeIssuer { phase })
 }
 
-/// Rule: the next phase starts when all members run the present one, also after a restart. A step back does not wait for that: members
+/// Rule: the next phase starts when all members run the current one, also after a restart. A step back does not wait for that: members
 /// accept the certificates of both phases. Neither does the replacement of expired certificates, because no member serves.
 pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::ChangeIssuer { phase } = step else {

@@ -5,8 +5,7 @@
 //! 3. When all peer URLs are `https`, members restart once more and accept only TLS from each other. Clients may use
 //!    plaintext for as long as the spec allows it.
 //!
-//! The pod template and the peer URLs are the only record of the progress. Does not depend on: how either is read, or
-//! the source of the certificates.
+//! The pod template and the peer URLs are the only record of the progress.
 
 use crate::rollout::{outdated_pods, rejected_change};
 use crate::{Member, ObservedCluster, PeerScheme, Reason, Step, TlsRollout};

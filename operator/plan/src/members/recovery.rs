@@ -154,7 +154,7 @@ pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option
 }
 
 /// Returns claims of the other members that may contain data and that outlive their pods.
-pub fn claims_to_keep(
+pub fn claims_to_retain(
     observed: &ObservedCluster,
     survivor: Ordinal,
 ) -> impl Iterator<Item = (Ordinal, &Claim)> {

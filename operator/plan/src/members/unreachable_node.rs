@@ -1,7 +1,6 @@
 //! What a user can do about a pod that cannot terminate because its node is unreachable.
 
-use crate::observed::REPLACE_MEMBER_PRIORITY;
-use crate::{ObservedCluster, Pod, priority};
+use crate::{ObservedCluster, Pod, TaskPriority};
 
 pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<String> {
     let mut pods = observed.pods.iter();
@@ -19,7 +18,7 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
     let can_start = observed
         .task
         .as_ref()
-        .is_none_or(|task| priority(&task.spec) > REPLACE_MEMBER_PRIORITY);
+        .is_none_or(|task| task.kind().priority() > TaskPriority::Repair);
     if can_start && observed.member(ordinal).is_some() {
         message += &format!(
             ", and a MetaStoreTask with `replaceMember: {{ordinal: {ordinal}, fenced: true}}` creates a new member"

@@ -3,11 +3,8 @@
 /// An object that could not be created or updated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectConflict {
-    /// Its kind.
     pub kind: String,
-    /// Its name.
     pub name: String,
-    /// The cause.
     pub cause: ConflictCause,
 }
 

@@ -16,19 +16,17 @@ pub enum ExpiredCertificates {
 /// The issuers of a cluster's certificates. The cluster's spec has the one whose certificates the members present.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IssuerChange {
-    /// Number of issuers before the present one.
+    /// Number of issuers before the current one.
     pub number: i32,
-    /// The issuer that the user requests, unless it is the present one.
+    /// The issuer that the user requests, unless it is the current one.
     pub requested: Option<CertificateIssuer>,
     /// The other issuer during a change: the next one, or the former one.
     pub other: Option<CertificateIssuer>,
-    /// The phase of the change.
     pub phase: Option<IssuerPhase>,
     /// Number of the last issuer to which a change was cancelled.
     pub cancelled: Option<i32>,
     /// The certificates of the issuer to replace that have expired.
     pub expired: Option<ExpiredCertificates>,
-    /// Whether this is the former issuer of a change.
     pub is_former: bool,
     /// Whether the Secrets that the next phase needs are complete, and all members accept the certificates of the other issuer as far
     /// as they should.
@@ -38,7 +36,7 @@ pub struct IssuerChange {
 }
 
 impl IssuerChange {
-    /// Separates the issuer that the user requests from the present one, which the status records. Afterwards `tls` has the present
+    /// Separates the issuer that the user requests from the current one, which the status records. Afterwards `tls` has the current
     /// one.
     pub fn read(tls: &mut Tls, record: Option<&IssuerStatus>) -> Self {
         let Some(record) = record else {
@@ -99,7 +97,7 @@ impl IssuerChange {
         }
     }
 
-    /// Returns which present certificates have expired before members could move to the next issuer.
+    /// Returns which current certificates have expired before members could move to the next issuer.
     pub fn expired_before_change(&self) -> Option<ExpiredCertificates> {
         self.expired.filter(|_| !presents_new(self.phase))
     }
@@ -120,7 +118,7 @@ impl IssuerChange {
     }
 
     /// Returns whether clients receive certificates of the next issuer from the operator. If the user provides them instead, clients
-    /// need their present ones, which must not expire, until the user has replaced them.
+    /// need their current ones, which must not expire, until the user has replaced them.
     fn replaces_client_certificates(&self) -> bool {
         let next = self.other.as_ref().filter(|next| next.secrets.is_none());
         self.phase == Some(IssuerPhase::ReplaceClientCertificates) && next.is_some()
@@ -198,7 +196,7 @@ impl ClusterObject {
     }
 }
 
-/// Returns whether the present issuer in this phase is the one to which the cluster moves.
+/// Returns whether the current issuer in this phase is the one to which the cluster moves.
 fn presents_new(phase: Option<IssuerPhase>) -> bool {
     matches!(
         phase,

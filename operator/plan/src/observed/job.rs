@@ -7,9 +7,7 @@ use serde::{Deserialize, Serialize};
 /// State of a Job that works with backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupJob {
-    /// Its name.
     pub name: String,
-    /// Its UID.
     pub uid: String,
     /// What it was created from.
     pub inputs: JobInputs,
@@ -32,7 +30,6 @@ pub struct BackupJob {
 /// Result of a terminated container.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct ContainerResult {
-    /// Whether it succeeded.
     pub succeeded: bool,
     /// Its termination message.
     pub message: String,

@@ -13,7 +13,7 @@ pub struct MaintenanceState {
     pub revision: i64,
     /// Database sizes of the reachable members.
     pub database_sizes: BTreeMap<Ordinal, DatabaseSize>,
-    /// Memory in bytes that each reachable member needs for its present data and clients. Members of earlier versions do not
+    /// Memory in bytes that each reachable member needs for its current data and clients. Members of earlier versions do not
     /// report it.
     pub required_memory: BTreeMap<Ordinal, u64>,
     /// Active alarms.
@@ -31,7 +31,6 @@ pub struct MaintenanceState {
 /// A revision with the time at which it was the newest, or at which the cluster was compacted to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionAt {
-    /// The revision.
     pub revision: i64,
     /// Seconds since 1970.
     pub at: i64,
@@ -81,13 +80,11 @@ impl ObservedCluster {
 /// An alarm. It applies to the whole cluster until it is disarmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alarm {
-    /// The kind of the alarm.
     pub kind: AlarmKind,
     /// ID of the member that the alarm names; 0 for none.
     pub member: u64,
 }
 
-/// Kinds of alarms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlarmKind {
     /// The quota is exceeded. The cluster rejects writes that need space.
@@ -102,7 +99,6 @@ pub enum AlarmKind {
 pub struct DataHash {
     /// Revision of the last compaction.
     pub compacted: i64,
-    /// The hash.
     pub hash: u32,
 }
 

@@ -6,14 +6,13 @@ use metastore_crd::Metadata;
 
 use crate::Ordinal;
 
-/// The StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatefulSetState {
     /// Number of its pods.
     pub replicas: i32,
     /// Hash of its pod template.
     pub template: String,
-    /// Number of the data that its pods use: see [`RecordedState::incarnation`].
+    /// Incarnation of the data that its pods use: see [`crate::RecordedState::incarnation`].
     pub incarnation: i64,
     /// Size of the volumes in its claim template, in bytes.
     pub storage: i64,
@@ -30,19 +29,17 @@ pub struct StatefulSetState {
 /// The pod of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
-    /// Its UID.
     pub uid: String,
     /// Its creation time, in seconds since 1970.
     pub created: i64,
     /// Hash of the template from which it was created.
     pub template: String,
-    /// Number of the data that it uses: see [`RecordedState::incarnation`].
+    /// Incarnation of the data that it uses: see [`crate::RecordedState::incarnation`].
     pub incarnation: i64,
     /// Whether its annotation prevents it from starting its member.
     pub halted: bool,
     /// Whether it is terminating, or will be together with a deleted cluster of the same name.
     pub is_terminating: bool,
-    /// Whether it is ready.
     pub ready: bool,
     /// Whether it has been ready for so long that it is unlikely to crash soon.
     pub is_available: bool,
@@ -86,13 +83,11 @@ impl Pod {
 /// The pod in which a survivor becomes the only member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsolationPod {
-    /// Its UID.
     pub uid: String,
     /// Whether its scheduling gate is removed.
     pub may_start: bool,
     /// Whether its member serves.
     pub ready: bool,
-    /// Whether it is terminating.
     pub is_terminating: bool,
 }
 
@@ -112,7 +107,6 @@ pub enum VolumeContent {
 /// The PersistentVolumeClaim of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
-    /// Its UID.
     pub uid: String,
     /// Its creation time, in seconds since 1970.
     pub created: i64,
@@ -140,7 +134,7 @@ pub struct Claim {
     /// Whether the cluster owns it, so that Kubernetes deletes it with the cluster.
     pub owned: bool,
     /// Whether its annotation marks data from before a recovery.
-    pub has_kept_annotation: bool,
+    pub has_retained_annotation: bool,
     /// Whether its annotation records that a member of this cluster uses it.
     pub has_used_by_annotation: bool,
     /// DNS name of the member for which its volume was made, according to its annotation.

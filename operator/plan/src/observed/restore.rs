@@ -43,7 +43,6 @@ impl InPlaceRestore {
     }
 }
 
-/// The file of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupFile {
     /// Its location; `path` includes the file name, unless there is a `search`.
@@ -84,7 +83,6 @@ pub enum MigrationReport {
     Other,
     /// All changes up to this revision are replicated.
     Replicating(i64),
-    /// The source is unreachable.
     SourceUnreachable,
     /// The source, at this revision, still receives writes although its clients should be stopped.
     SourceStillWritten(i64),

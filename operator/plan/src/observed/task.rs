@@ -1,14 +1,13 @@
 //! The task that a user requests.
 
-use metastore_crd::MetaStoreTaskSpec;
-
-/// The [`priority`] of a task that replaces a member.
-pub(crate) const REPLACE_MEMBER_PRIORITY: u8 = 1;
+use metastore_crd::{
+    Compact, DefragmentMembers, DetachCopy, MetaStoreTaskSpec, MoveLeader, RecoverQuorum,
+    ReplaceMember, RestoreInPlace,
+};
 
 /// A requested task, with the target that was recorded when it started.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
-    /// Its spec.
     pub spec: MetaStoreTaskSpec,
     /// Its creation time, in seconds since 1970.
     pub created: i64,
@@ -34,20 +33,102 @@ impl Task {
             revision: None,
         }
     }
-}
 
-/// Returns the priority of a task, the lowest first: a task that waits for a quorum or a member must not block one that
-/// restores it. Tasks with the same priority run in order of their age.
-pub fn priority(task: &MetaStoreTaskSpec) -> u8 {
-    if is_emergency(task) {
-        0
-    } else if task.replace_member.is_some() {
-        REPLACE_MEMBER_PRIORITY
-    } else {
-        2
+    pub fn kind(&self) -> TaskKind<'_> {
+        TaskKind::of(&self.spec)
     }
 }
 
-pub(crate) fn is_emergency(task: &MetaStoreTaskSpec) -> bool {
-    task.recover_quorum.is_some() || task.restore.is_some() || task.detach_copy.is_some()
+/// The operation of a task. The spec has an optional field for each, of which the API server accepts exactly one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum TaskKind<'a> {
+    RecoverQuorum(&'a RecoverQuorum),
+    Restore(&'a RestoreInPlace),
+    DetachCopy(&'a DetachCopy),
+    Defragment(&'a DefragmentMembers),
+    Compact(&'a Compact),
+    MoveLeader(&'a MoveLeader),
+    ReplaceMember(&'a ReplaceMember),
+    /// An operation that only a later version of the operator knows.
+    Unsupported,
+}
+
+/// The order in which tasks run: a task that waits for a quorum or a member must not block one that restores it. Tasks with the
+/// same priority run in order of their age.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TaskPriority {
+    /// The task rescues the cluster. It neither waits for stable members nor times out.
+    Emergency,
+    Repair,
+    Maintenance,
+}
+
+impl<'a> TaskKind<'a> {
+    pub fn of(spec: &'a MetaStoreTaskSpec) -> Self {
+        // Without `..`, so that a new field does not compile until it has a kind.
+        let MetaStoreTaskSpec {
+            cluster_name: _,
+            ttl_seconds_after_finished: _,
+            recover_quorum,
+            restore,
+            detach_copy,
+            defragment,
+            compact,
+            move_leader,
+            replace_member,
+        } = spec;
+        let kinds = [
+            recover_quorum.as_ref().map(Self::RecoverQuorum),
+            restore.as_ref().map(Self::Restore),
+            detach_copy.as_ref().map(Self::DetachCopy),
+            defragment.as_ref().map(Self::Defragment),
+            compact.as_ref().map(Self::Compact),
+            move_leader.as_ref().map(Self::MoveLeader),
+            replace_member.as_ref().map(Self::ReplaceMember),
+        ];
+        let kind = kinds.into_iter().flatten().next();
+        kind.unwrap_or(Self::Unsupported)
+    }
+
+    pub fn priority(self) -> TaskPriority {
+        match self {
+            Self::RecoverQuorum(_) | Self::Restore(_) | Self::DetachCopy(_) => {
+                TaskPriority::Emergency
+            }
+            Self::ReplaceMember(_) => TaskPriority::Repair,
+            Self::Defragment(_) | Self::Compact(_) | Self::MoveLeader(_) | Self::Unsupported => {
+                TaskPriority::Maintenance
+            }
+        }
+    }
+
+    pub(crate) fn is_emergency(self) -> bool {
+        self.priority() == TaskPriority::Emergency
+    }
+
+    /// Returns whether Jobs prepare the data that replace those of the cluster.
+    pub fn has_restore_jobs(self) -> bool {
+        match self {
+            Self::Restore(_) | Self::DetachCopy(_) => true,
+            Self::RecoverQuorum(_)
+            | Self::Defragment(_)
+            | Self::Compact(_)
+            | Self::MoveLeader(_)
+            | Self::ReplaceMember(_)
+            | Self::Unsupported => false,
+        }
+    }
+
+    /// Returns whether the task destroys data or members, so that its run must stay recorded. `task/history.rs` has the names
+    /// with which these kinds are recorded.
+    pub(crate) fn is_destructive(self) -> bool {
+        match self {
+            Self::Restore(_) | Self::RecoverQuorum(_) | Self::ReplaceMember(_) => true,
+            Self::DetachCopy(_)
+            | Self::Defragment(_)
+            | Self::Compact(_)
+            | Self::MoveLeader(_)
+            | Self::Unsupported => false,
+        }
+    }
 }

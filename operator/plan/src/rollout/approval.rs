@@ -13,14 +13,14 @@ const MAX_BYTES: usize = 16;
 
 /// Returns the value that approves the next change to this template.
 pub fn approval(rollout: &RolloutStatus, template: &str) -> String {
-    let first = proceed_value(template).to_owned();
+    let first = short_template_hash(template).to_owned();
     let next = (2..=MAX_USED + 2).map(|number| format!("{first}-{number}"));
     let mut values = std::iter::once(first.clone()).chain(next);
     let unused = values.find(|value| !rollout.used_approvals.contains(value));
     unused.unwrap_or(first)
 }
 
-/// Returns the values that approve no change any more. The present one is among them unless it is for a change that has not reached all
+/// Returns the values that approve no change any more. The current one is among them unless it is for a change that has not reached all
 /// members yet.
 pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
     let rollout = &observed.record.rollout;
@@ -31,7 +31,7 @@ pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
         .into_iter()
         .flatten()
         .filter(|template| rollout.template.as_ref() != Some(*template));
-    let value = observed.cluster.proceed.as_ref();
+    let value = observed.cluster.rollout_approval.as_ref();
     let value = value.filter(|value| value.len() <= MAX_BYTES && !used.contains(value));
     if let Some(value) = value
         && !pending.any(|template| approval(rollout, template) == *value)
@@ -44,6 +44,6 @@ pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
 }
 
 /// Returns a short name for a template, made from its hash.
-pub fn proceed_value(template: &str) -> &str {
+pub fn short_template_hash(template: &str) -> &str {
     template.get(..8).unwrap_or(template)
 }

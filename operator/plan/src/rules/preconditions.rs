@@ -13,7 +13,7 @@ use crate::members::alarm::{active_alarms, removal_keeps_consistent_majority};
 use crate::members::halted_member;
 use crate::members::unreachable_node::unreachable_node_message;
 use crate::restore::{blocked_message, migration, retry_message, skipped_files_note};
-use crate::rollout::approval::{approval, proceed_value};
+use crate::rollout::approval::{approval, short_template_hash};
 use crate::rollout::restart::restart_message;
 use crate::rollout::{outdated_pods, rejected_change};
 use crate::rules::Rule;
@@ -140,7 +140,7 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
         Reason::RolloutFailed => failed_change(observed),
         Reason::VolumeTooSmall => volumes::too_small_message(observed),
         Reason::Updating => restart_message(observed),
-        Reason::WaitingForProceed => proceed_prompt(observed),
+        Reason::WaitingForProceed => approval_prompt(observed),
         Reason::DataKept => leftover_claims_message(observed),
         Reason::Migrating => retry_message(observed).or(migration::migration_message(observed)),
         Reason::Restoring => retry_message(observed).or(selected_backup_message(observed)),
@@ -328,11 +328,11 @@ pub(crate) fn deferred_change_message(observed: &ObservedCluster) -> Option<Stri
         "this operator version uses another pod template, which is applied together with the next change; to apply it now: \
          `kubectl patch metastorecluster {} --type merge -p '{{\"spec\":{{\"pod\":{{\"annotations\":{{\"renewed\":\"{}\"}}}}}}}}'`",
         observed.cluster.name,
-        proceed_value(desired),
+        short_template_hash(desired),
     ))
 }
 
-fn proceed_prompt(observed: &ObservedCluster) -> Option<String> {
+fn approval_prompt(observed: &ObservedCluster) -> Option<String> {
     let set = observed.set.as_ref()?;
     let (ordinal, _) = outdated_pods(observed, set).next()?;
     let name = &observed.cluster.name;

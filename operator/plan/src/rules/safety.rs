@@ -11,7 +11,6 @@ use crate::{
     Health, Member, ObservedCluster, Pod, Reason, StartMode, Step, VolumeContent, rollout,
 };
 
-/// All safety rules.
 pub const SAFETY_RULES: &[Rule] = &[
     Rule {
         name: "a cluster is bootstrapped only once",
@@ -133,7 +132,9 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
     };
     recorded.is_some_and(|identity| {
         let is_recorded_mode = match (mode, identity.initial_members) {
-            (StartMode::NewCluster(founders), Some(recorded)) => *founders == recorded && is_member,
+            (StartMode::NewCluster(initial_members), Some(recorded)) => {
+                *initial_members == recorded && is_member
+            }
             (StartMode::ExistingCluster(_), None) => true,
             _ => false,
         };
@@ -285,7 +286,7 @@ fn restored_data_needs_stopped_pods(observed: &ObservedCluster, step: &Step) -> 
 
 fn keeps_recovery_data(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
-        Step::DeleteVolume { claim, .. } => !observed.is_kept(claim),
+        Step::DeleteVolume { claim, .. } => !observed.is_retained(claim),
         _ => true,
     }
 }

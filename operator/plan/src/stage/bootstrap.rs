@@ -182,7 +182,7 @@ pub(super) fn assign_volumes(observed: &ObservedCluster) -> Vec<Plan> {
 /// Returns the recorded way to start the member of an ordinal; `None` if it cannot start yet.
 fn start_mode(observed: &ObservedCluster, ordinal: Ordinal) -> Option<StartMode> {
     match observed.record.volumes.get(&ordinal)?.initial_members {
-        Some(founders) => Some(StartMode::NewCluster(founders)),
+        Some(initial_members) => Some(StartMode::NewCluster(initial_members)),
         None => observed.member(ordinal).map(|_| {
             let members = observed.members.iter().flatten();
             StartMode::ExistingCluster(members.map(|member| member.ordinal).collect())

@@ -2,7 +2,7 @@
 //! recreated, because its claim templates are immutable.
 
 use super::rolling_update::restart_pod;
-use crate::rollout::{awaits_proceed, forbids_interruption};
+use crate::rollout::{awaits_approval, forbids_interruption};
 use crate::volumes::{desired_bytes, next_to_expand, undersized_volumes};
 use crate::{Claim, ObservedCluster, Ordinal, Plan, Pod, Reason, StatefulSetState, Step};
 
@@ -72,7 +72,7 @@ fn restart_to_resize(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim
     let pod = observed.pods.get(&ordinal);
     let pod = pod.filter(|pod| !pod.is_terminating && pod.created <= since);
     let may_restart =
-        |pod: &&Pod| !awaits_proceed(observed, ordinal) && !forbids_interruption(observed, pod);
+        |pod: &&Pod| !awaits_approval(observed, ordinal) && !forbids_interruption(observed, pod);
     let Some(pod) = pod.filter(may_restart) else {
         return Vec::new();
     };

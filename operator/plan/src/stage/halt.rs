@@ -31,9 +31,10 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
 
 /// Returns whether a pod runs although the template halts it, or the reverse.
 fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> bool {
-    match set.halted == Some(ordinal) {
-        true => !pod.halted,
-        false => pod.halted && !pod.ready,
+    if set.halted == Some(ordinal) {
+        !pod.halted
+    } else {
+        pod.halted && !pod.ready
     }
 }
 

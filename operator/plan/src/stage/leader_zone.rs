@@ -6,7 +6,7 @@ use crate::rollout::outdated_pods;
 use crate::{Member, ObservedCluster, Plan, Reason, Step};
 
 /// Transfers leadership to a member in a better zone.
-pub(super) fn move_leader_to_preferred_zone(observed: &ObservedCluster) -> Vec<Plan> {
+pub(super) fn transfer_leadership_to_preferred_zone(observed: &ObservedCluster) -> Vec<Plan> {
     let mut outdated = observed
         .set
         .iter()

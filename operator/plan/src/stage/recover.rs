@@ -5,7 +5,7 @@
 //! with its usual flags, and the others join as after any volume loss
 //! (docs/decisions/0031-recovery-from-one-member.md).
 
-use crate::members::recovery::claims_to_keep;
+use crate::members::recovery::claims_to_retain;
 use crate::proposals::wait_for_termination;
 use crate::{IsolationPod, ObservedCluster, Ordinal, Plan, Reason, Step};
 
@@ -42,7 +42,7 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
 }
 
 fn record_survivor(observed: &ObservedCluster, survivor: Ordinal) -> Step {
-    let claims = claims_to_keep(observed, survivor);
+    let claims = claims_to_retain(observed, survivor);
     Step::RecordSurvivor {
         survivor,
         kept: claims.map(|(_, claim)| claim.uid.clone()).collect(),

@@ -27,9 +27,12 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
     if !observed.pods.is_empty() {
         return vec![wait_for_termination(observed, Reason::FormerEnding)];
     }
-    let start = |reason| match observed.is_volume_terminating(0) {
-        true => Plan::wait(Reason::VolumeLeaving),
-        false => Plan::new(Step::Restore, reason),
+    let start = |reason| {
+        if observed.is_volume_terminating(0) {
+            Plan::wait(Reason::VolumeLeaving)
+        } else {
+            Plan::new(Step::Restore, reason)
+        }
     };
     vec![match restoration {
         RestoreProgress::WaitingForBackup => Plan::wait(Reason::BackupAwaited),

@@ -3,7 +3,7 @@
 //! happens.
 
 use crate::proposals::transfer_leadership;
-use crate::rollout::{awaits_proceed, forbids_interruption, outdated_pods, revert_target};
+use crate::rollout::{awaits_approval, forbids_interruption, outdated_pods, revert_target};
 use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 
 /// Reverts a change with which a member fails, before it reaches the others.
@@ -50,14 +50,14 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
     let restarts = outdated
         .into_iter()
         .filter(|(ordinal, pod)| {
-            !awaits_proceed(observed, *ordinal) && !forbids_interruption(observed, pod)
+            !awaits_approval(observed, *ordinal) && !forbids_interruption(observed, pod)
         })
         .flat_map(|(ordinal, pod)| restart_pod(observed, ordinal, pod, Reason::Updating));
     steps.extend(restarts);
     steps
 }
 
-/// Restarts pods that fail with a former template from the present one.
+/// Restarts pods that fail with a former template from the current one.
 pub(super) fn restart_failed_pods(observed: &ObservedCluster) -> Vec<Plan> {
     let is_unavailable = |ordinal| {
         let member = observed.member(ordinal);
@@ -83,10 +83,11 @@ pub(super) fn explain_held_rollout(observed: &ObservedCluster) -> Vec<Plan> {
         .flat_map(|set| outdated_pods(observed, set));
     let outdated: Vec<_> = outdated.collect();
     match outdated[..] {
-        [(last, _)] if awaits_proceed(observed, last) => {
-            vec![Plan::wait(match is_restarting {
-                true => Reason::Updating,
-                false => Reason::WaitingForProceed,
+        [(last, _)] if awaits_approval(observed, last) => {
+            vec![Plan::wait(if is_restarting {
+                Reason::Updating
+            } else {
+                Reason::WaitingForProceed
             })]
         }
         [(_, pod), ..] if forbids_interruption(observed, pod) => {

@@ -3,7 +3,7 @@
 use crate::ObservedCluster;
 use crate::volumes::parse_quantity;
 
-/// Returns a warning if a member needs more memory for its present data and clients than the limit in the spec. The members
+/// Returns a warning if a member needs more memory for its current data and clients than the limit in the spec. The members
 /// report how much they need.
 pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
     let resources = observed.cluster.spec.resources.as_ref()?;

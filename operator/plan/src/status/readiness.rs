@@ -30,9 +30,7 @@ pub enum Progress {
 pub struct Readiness {
     /// How far it is fulfilled.
     pub progress: Progress,
-    /// The reason.
     pub reason: Reason,
-    /// The message.
     pub message: String,
 }
 
@@ -98,7 +96,7 @@ impl Readiness {
     }
 
     /// Returns the readiness of a cluster from its other `conditions`: all requested members vote, serve clients and
-    /// run the present spec. Maintenance, such as a defragmentation, does not change it.
+    /// run the current spec. Maintenance, such as a defragmentation, does not change it.
     pub fn of_cluster(
         observed: &ObservedCluster,
         plan: &Plan,
@@ -140,9 +138,10 @@ impl Readiness {
         let is_rejected = |conflict: &ObjectConflict| conflict.cause != ConflictCause::Terminating;
         let waits = observed.conflicts.iter().any(is_rejected);
         Self {
-            progress: match !waits && is_in_progress(observed, plan) {
-                true => Progress::Reconciling,
-                false => Progress::Waiting,
+            progress: if !waits && is_in_progress(observed, plan) {
+                Progress::Reconciling
+            } else {
+                Progress::Waiting
             },
             reason,
             message,
@@ -168,9 +167,10 @@ fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
 /// A hibernated cluster is as requested when no pod is left.
 fn hibernated(observed: &ObservedCluster) -> Readiness {
     Readiness {
-        progress: match observed.pods.is_empty() {
-            true => Progress::Ready,
-            false => Progress::Reconciling,
+        progress: if observed.pods.is_empty() {
+            Progress::Ready
+        } else {
+            Progress::Reconciling
         },
         reason: Reason::Hibernated,
         message: Reason::Hibernated.sentence().into(),

@@ -11,8 +11,6 @@ pub struct ConditionUpdate {
     pub condition: ConditionType,
     /// Its status; `None` is `Unknown`.
     pub status: Option<bool>,
-    /// Its reason.
     pub reason: Reason,
-    /// Its message.
     pub message: String,
 }

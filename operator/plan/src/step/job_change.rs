@@ -1,11 +1,9 @@
 //! Changes to Jobs.
 
-/// A change to a Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobChange {
     /// The Job's name.
     pub job: String,
-    /// The Job's UID.
     pub uid: String,
     /// What is done.
     pub action: JobAction,
@@ -14,9 +12,9 @@ pub struct JobChange {
 /// What is done to a Job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobAction {
-    /// Delete it after its pods, so that the next one is created from the present specs.
+    /// Delete it after its pods, so that the next one is created from the current specs.
     Delete,
-    /// Record the results of its containers in [`RESULTS_ANNOTATION`], and suspend it, which deletes its pod.
+    /// Record the results of its containers in `RESULTS_ANNOTATION`, and suspend it, which deletes its pod.
     Suspend {
         /// Value of the annotation.
         results: String,

@@ -7,7 +7,6 @@ use crate::{Reason, Step};
 /// The next step for a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The step.
     pub step: Step,
     /// Why it is taken, or why no step is taken.
     pub reason: Reason,
@@ -16,7 +15,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns a plan with a step. The next pass follows immediately.
+    /// Returns a plan with a step. The next pass follows after a second.
     pub fn new(step: Step, reason: Reason) -> Self {
         Self {
             step,

@@ -12,11 +12,11 @@ use metastore_crd::{ConditionType, MetaStoreTask, MetaStoreTaskSpec, TaskRecord}
 use serde_json::Value;
 
 use crate::hash::hash_of;
-use crate::{ConditionUpdate, Reason};
+use crate::{ConditionUpdate, Reason, TaskKind};
 
 /// Maximum number of recorded runs of each of the two classes. A record has some 250 bytes; names may add 250 more.
 pub const MAX_RECORDS: usize = 256;
-/// Kinds of tasks that destroy data or members.
+/// Recorded names of the kinds for which [`TaskKind::is_destructive`] holds.
 const DESTRUCTIVE: [&str; 3] = ["restore", "recoverQuorum", "replaceMember"];
 /// Fields of the spec that do not determine what is done.
 const NOT_HASHED: [&str; 2] = ["clusterName", "ttlSecondsAfterFinished"];
@@ -66,7 +66,7 @@ pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
             let mut harmless = history
                 .iter()
                 .filter(|record| !is_destructive(&record.kind));
-            !is_destructive(&kind(&task.spec)) && harmless.nth(MAX_RECORDS - 1).is_some()
+            !TaskKind::of(&task.spec).is_destructive() && harmless.nth(MAX_RECORDS - 1).is_some()
         }
     }
 }
@@ -112,7 +112,7 @@ fn is_run_of(record: &TaskRecord, task: &MetaStoreTask) -> bool {
 
 /// Harmless tasks with a generated name are not recorded: the next one gets another name.
 fn needs_record(task: &MetaStoreTask) -> bool {
-    task.metadata.generate_name.is_none() || is_destructive(&kind(&task.spec))
+    task.metadata.generate_name.is_none() || TaskKind::of(&task.spec).is_destructive()
 }
 
 fn is_destructive(kind: &str) -> bool {
@@ -180,9 +180,10 @@ fn without_defaults(value: Value) -> Value {
 fn without_oldest(records: Vec<TaskRecord>) -> Vec<TaskRecord> {
     let (mut destructive, mut harmless) = (0, 0);
     let is_retained = |record: &TaskRecord| {
-        let count = match is_destructive(&record.kind) {
-            true => &mut destructive,
-            false => &mut harmless,
+        let count = if is_destructive(&record.kind) {
+            &mut destructive
+        } else {
+            &mut harmless
         };
         *count += 1;
         *count <= MAX_RECORDS

@@ -5,7 +5,7 @@ use metastore_crd::{ConditionType, RecoverQuorum, RecoveryStatus};
 
 use super::State;
 use crate::members::recovery::{
-    claims_to_keep, members_without_log_id, recovery_blocker, uncertain_survivor_reason,
+    claims_to_retain, members_without_log_id, recovery_blocker, uncertain_survivor_reason,
 };
 use crate::{ClusterObject, ObservedCluster, Ordinal, Reason, Task};
 
@@ -39,7 +39,7 @@ pub fn recovery_status(
             .zip(greatest)
             .and_then(|(log_id, greatest)| i64::try_from(log_id.entries_behind(*greatest)).ok()),
         quorum_lost_at: unavailable.map(|condition| condition.last_transition_time.clone()),
-        kept_claims: claims_to_keep(observed, survivor)
+        kept_claims: claims_to_retain(observed, survivor)
             .map(|(ordinal, _)| format!("data-{}", observed.name_of(ordinal)))
             .collect(),
     }

@@ -1,7 +1,7 @@
 //! Replaces the cluster's data with a backup.
 //!
 //! 1. A Job tests whether the backup can be restored, while the cluster serves.
-//! 2. All pods are deleted, and another Job restores the backup on the first member's volume, next to the present data.
+//! 2. All pods are deleted, and another Job restores the backup on the first member's volume, next to the current data.
 //! 3. The status records that the cluster uses the restored data. Until then the task can fail or be deleted, and the
 //!    members return unchanged. Afterwards the restore cannot be undone, and it is finished without the task
 //!    (`stage/restored_data.rs`).

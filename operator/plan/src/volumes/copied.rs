@@ -72,16 +72,17 @@ pub(crate) fn avoids_copied_volume(observed: &ObservedCluster, step: &Step) -> b
 pub(crate) fn copied_volume_message(observed: &ObservedCluster) -> Option<String> {
     let (ordinal, host) = copied_volumes(observed).next()?;
     let name = observed.name_of(ordinal);
-    let solution = match is_copy(observed) {
-        true => format!(
+    let solution = if is_copy(observed) {
+        format!(
             "No member starts, because it would join the original cluster. To get an independent cluster with the copied data, run \
              `kubectl metastore detach-copy {}`, or create a MetaStoreTask with `detachCopy: {{}}`. If the data are not needed, \
              delete the claims",
             observed.cluster.name,
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "No member starts on it. To replace it with a new member: `kubectl delete --ignore-not-found pvc/data-{name} pod/{name}`"
-        ),
+        )
     };
     wrong_domain_message(observed).or(Some(format!(
         "the volume of {name} was made for {host}. {solution}"

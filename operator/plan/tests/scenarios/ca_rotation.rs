@@ -202,9 +202,10 @@ impl World {
     fn probe_results(&self) -> BTreeMap<Ordinal, TlsProbeResults> {
         let probe = |member: &Files, presented: Option<u32>| {
             let accepts = presented.is_some_and(|presented| member.trusted.contains(&presented));
-            match accepts && member.issuer == self.signer {
-                true => TlsProbeResult::Accepted,
-                false => TlsProbeResult::Rejected,
+            if accepts && member.issuer == self.signer {
+                TlsProbeResult::Accepted
+            } else {
+                TlsProbeResult::Rejected
             }
         };
         let members = self.members.iter().map(|member| TlsProbeResults {

@@ -230,7 +230,6 @@ fn the_change_archive_ends_after_a_permanent_error_or_a_failed_backup() {
     assert_eq!(state(&pending), ChangeArchive::Pending { since: 2 * HOUR });
 }
 
-/// Returns a successful backup.
 fn successful_backup(name: &str, started_at: i64, changes: ChangeArchive) -> ScheduledBackup {
     ScheduledBackup {
         name: name.into(),

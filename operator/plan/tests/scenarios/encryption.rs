@@ -175,7 +175,7 @@ fn the_condition_names_the_remaining_steps() {
 /// Three members that the plan changes.
 struct SimulatedCluster {
     observed: ObservedCluster,
-    /// Flags in the present pod template.
+    /// Flags in the current pod template.
     template: Vec<String>,
     /// Flags of each pod.
     pods: [Vec<String>; 3],
@@ -230,7 +230,7 @@ impl SimulatedCluster {
         self.observed.template = template_hash(&self.observed.cluster);
     }
 
-    /// Restarts a pod from the present template.
+    /// Restarts a pod from the current template.
     fn restart(&mut self, ordinal: Ordinal) {
         self.pods[usize::try_from(ordinal).unwrap()].clone_from(&self.template);
         restart_pod(&mut self.observed, ordinal);

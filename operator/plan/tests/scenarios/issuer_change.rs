@@ -81,9 +81,10 @@ fn member(cluster: &ClusterObject) -> Side {
         volumes.iter().any(|volume| volume["name"] == "trust")
     );
     Side {
-        trusts: match trusts_both {
-            true => issuers(cluster).1,
-            false => [presents.clone()].into(),
+        trusts: if trusts_both {
+            issuers(cluster).1
+        } else {
+            [presents.clone()].into()
         },
         presents,
         verifies_names: flags.contains("--peer-cert-allowed-cn="),
@@ -94,9 +95,10 @@ fn member(cluster: &ClusterObject) -> Side {
 fn client(cluster: &ClusterObject) -> Side {
     let (presents, both) = issuers(cluster);
     Side {
-        trusts: match cluster.issuer_change.trusts_both() {
-            true => both,
-            false => [presents.clone()].into(),
+        trusts: if cluster.issuer_change.trusts_both() {
+            both
+        } else {
+            [presents.clone()].into()
         },
         presents,
         verifies_names: false,
@@ -110,7 +112,7 @@ struct SimulatedCluster {
     requested: Tls,
     /// The operator's record in the status.
     record: IssuerStatus,
-    /// What the present pod template contains.
+    /// What the current pod template contains.
     template: Side,
     pods: [Side; 3],
     clients: [Side; 2],
@@ -144,16 +146,17 @@ impl SimulatedCluster {
             cluster.issuer_change.phase == Some(IssuerPhase::ReplaceClientCertificates);
         let next = cluster.with_other_issuer().filter(|_| is_replaced);
         let (presents, _) = issuers(next.as_ref().unwrap_or(cluster));
-        // Otherwise the present issuer fills the Secret itself, and adds no other CA.
+        // Otherwise the current issuer fills the Secret itself, and adds no other CA.
         let fills_secret = matches!(
             cluster.issuer_change.phase,
             Some(IssuerPhase::TrustBoth | IssuerPhase::RestoreClientCertificates)
         );
         let is_copied = client_secret_source(cluster).is_some() || !fills_secret;
         Side {
-            trusts: match cluster.issuer_change.trusts_both() && is_copied {
-                true => issuers(cluster).1,
-                false => [presents.clone()].into(),
+            trusts: if cluster.issuer_change.trusts_both() && is_copied {
+                issuers(cluster).1
+            } else {
+                [presents.clone()].into()
             },
             presents,
             verifies_names: false,
@@ -339,7 +342,7 @@ fn a_cancelled_change_ends_when_clients_have_their_former_certificates() {
     assert_eq!(simulated.observed.cluster.issuer_approval(), "2-6f1c");
 }
 
-/// Returns the steps until the change has ended or nothing more happens, if certificates of the present issuer have expired. Members
+/// Returns the steps until the change has ended or nothing more happens, if certificates of the current issuer have expired. Members
 /// that present them accept no connections.
 fn steps_after_expiry(simulated: &mut SimulatedCluster, expired: ExpiredCertificates) -> String {
     let members = simulated.observed.members.take();
@@ -577,7 +580,7 @@ fn until_a_change_starts_cert_manager_stops_when_the_operator_issues_certificate
     assert!(deleted(&simulated).is_empty());
 }
 
-/// Otherwise the next phase would start although members do not run the present one.
+/// Otherwise the next phase would start although members do not run the current one.
 #[test]
 fn a_new_operator_version_defers_no_template_that_a_phase_needs() {
     let mut simulated = SimulatedCluster::new(OPERATOR, ISSUER);
@@ -615,7 +618,7 @@ fn the_condition_describes_what_the_change_waits_for() {
         cluster.issuer_change.other = cluster.issuer_change.requested.clone();
         cluster.issuer_change.phase = phase;
         cluster.issuer_change.is_prepared = is_prepared;
-        // The simulated user has approved the change, because the clients have the present certificate.
+        // The simulated user has approved the change, because the clients have the current certificate.
         cluster.issuer_change.is_approved = false;
         let missing: Vec<_> = missing
             .iter()

@@ -41,7 +41,7 @@ const ANNOTATIONS: [&str; 22] = [
     build::TEMPLATE_ANNOTATION,
     build::STORAGE_CLASS_ANNOTATION,
     build::SIZE_ANNOTATION,
-    build::KEPT_ANNOTATION,
+    build::RETAINED_ANNOTATION,
     build::USED_BY_ANNOTATION,
     build::HOST_ANNOTATION,
     APPROVE_ROLLOUT.name,

@@ -285,7 +285,11 @@ fn data_from_before_a_recovery_are_kept_until_their_claims_are_deleted() {
     );
     // The cluster was recreated since, and its status has no record of the recovery.
     let mut recreated = observed("replicas 3 bootstrapped\n0 voter leader\n1 foreign\n2 voter");
-    recreated.claims.get_mut(&1).unwrap().has_kept_annotation = true;
+    recreated
+        .claims
+        .get_mut(&1)
+        .unwrap()
+        .has_retained_annotation = true;
     check_observed(&recreated, expect!["(DataKept)"]);
 }
 

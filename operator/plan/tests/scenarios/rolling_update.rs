@@ -437,11 +437,11 @@ fn a_supervised_rollout_waits_for_approval_before_the_last_member() {
         ],
     );
     check(
-        &format!("replicas 3 bootstrapped supervised proceed=former\n{last}"),
+        &format!("replicas 3 bootstrapped supervised approval=former\n{last}"),
         expect!["(WaitingForProceed)"],
     );
     check(
-        &format!("replicas 3 bootstrapped supervised proceed=new\n{last}"),
+        &format!("replicas 3 bootstrapped supervised approval=new\n{last}"),
         expect!["MoveLeader { from: 100, to: 101 } (Updating)"],
     );
     // Leadership has moved meanwhile, but the last member waits in any case.
@@ -454,7 +454,7 @@ fn a_supervised_rollout_waits_for_approval_before_the_last_member() {
 #[test]
 fn an_approval_is_valid_for_one_change_also_if_it_stays_in_a_manifest() {
     let mut approved_cluster = observed(
-        "replicas 3 bootstrapped supervised proceed=new\n0 voter leader\n1 voter\n2 voter",
+        "replicas 3 bootstrapped supervised approval=new\n0 voter leader\n1 voter\n2 voter",
     );
     assert_eq!(
         approved_cluster.record.rollout.template.as_deref(),
@@ -470,10 +470,10 @@ fn an_approval_is_valid_for_one_change_also_if_it_stays_in_a_manifest() {
     assert_eq!(used_approvals(&approved_cluster), used);
 
     // The spec changes and returns to its former state.
-    let with_value = |proceed: &str| {
-        let text = "replicas 3 bootstrapped supervised proceed=";
+    let with_value = |value: &str| {
+        let text = "replicas 3 bootstrapped supervised approval=";
         let mut observed = observed(&format!(
-            "{text}{proceed}\n0 voter leader outdated\n1 voter\n2 voter"
+            "{text}{value}\n0 voter leader outdated\n1 voter\n2 voter"
         ));
         assert_eq!(observed.record.rollout.template.as_deref(), Some("former"));
         observed.record.rollout.used_approvals.clone_from(&used);

@@ -1,7 +1,7 @@
 //! One-time operations that users request.
 
 use expect_test::{Expect, expect};
-use metastore_plan::{ObservedCluster, RevisionAt, Task, priority, task};
+use metastore_plan::{ObservedCluster, RevisionAt, Task, task};
 
 use crate::observed;
 use crate::steps::check_observed;
@@ -326,7 +326,7 @@ fn a_task_does_not_apply_to_a_recreated_cluster() {
 
 #[test]
 fn repair_tasks_run_before_tasks_that_wait_for_them() {
-    let priority = |request: &str| priority(&new_task(request).spec);
+    let priority = |request: &str| new_task(request).kind().priority();
     let recovery = priority("recoverQuorum: {survivor: 0, confirm: 6f1c}");
     let replacement = priority("replaceMember: {ordinal: 1}");
     assert!(recovery < replacement);

@@ -7,7 +7,7 @@
 //!                              (recorded as the only member), and the state of its pod: `isolation=gated`, `isolation=started`,
 //!                              `isolation=ready`, `isolation=terminating`; for a restore `backup=missing`, `backup=ready`,
 //!                              `backup=running`, `backup=failed`, `backup=done`; for a rollout `unrecorded` (no template is recorded),
-//!                              `failed` (the requested template is recorded as failed), `supervised`, `proceed=<value>`;
+//!                              `failed` (the requested template is recorded as failed), `supervised`, `approval=<value>`;
 //!                              `halted=<ordinal>` (the StatefulSet names that pod).
 //! 0 voter leader               An ordinal: `voter` or `learner`, `leader`, `unreachable`, `lagging`. Its pod runs on a volume with the
 //! 2 voter unreachable empty    member's data unless it is `no-pod`, `terminating`, `unready`, `outdated` (former template), `empty` (empty
@@ -45,7 +45,7 @@ pub(crate) fn cluster(spec: &str) -> ClusterObject {
         has_assigned_ids: false,
         has_fixed_init_resources: false,
         has_enabled_auth: false,
-        proceed: None,
+        rollout_approval: None,
         switch_over: false,
         spec,
         tls_rollout: TlsRollout::default(),
@@ -76,7 +76,6 @@ fn isolation_pod(state: &str) -> IsolationPod {
     }
 }
 
-/// Returns the progress of a restore.
 pub(crate) fn restore_progress(state: &str) -> RestoreProgress {
     match state {
         "missing" => RestoreProgress::WaitingForBackup,
@@ -98,7 +97,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     cluster.spec.paused = has("paused");
     cluster.spec.hibernated = has("hibernated");
     cluster.spec.rollout.supervised = has("supervised");
-    cluster.proceed = value("proceed=").map(str::to_owned);
+    cluster.rollout_approval = value("approval=").map(str::to_owned);
     let desired = cluster.spec.replicas;
     let mut observed = ObservedCluster {
         cluster,
@@ -241,9 +240,10 @@ pub(crate) fn original_host(ordinal: Ordinal) -> String {
 }
 
 fn claim_host(cluster: &ClusterObject, ordinal: Ordinal, words: &[&str]) -> Option<String> {
-    match words.contains(&"copied-claim") {
-        true => Some(original_host(ordinal)),
-        false => (!words.contains(&"unmarked")).then(|| member_host(cluster, ordinal)),
+    if words.contains(&"copied-claim") {
+        Some(original_host(ordinal))
+    } else {
+        (!words.contains(&"unmarked")).then(|| member_host(cluster, ordinal))
     }
 }
 

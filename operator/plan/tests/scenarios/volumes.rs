@@ -218,7 +218,7 @@ fn claims_record_what_a_recreated_cluster_needs() {
         });
         expected.assert_eq(&lines.collect::<Vec<_>>().join("\n"));
         for claim in observed.claims.values_mut() {
-            (claim.has_kept_annotation, claim.has_used_by_annotation) = (true, true);
+            (claim.has_retained_annotation, claim.has_used_by_annotation) = (true, true);
         }
         assert!(claim_annotation_patches(&observed).is_empty());
     };

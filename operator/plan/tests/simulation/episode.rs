@@ -96,7 +96,7 @@ fn initial_observation() -> ObservedCluster {
         has_assigned_ids: false,
         has_fixed_init_resources: false,
         has_enabled_auth: false,
-        proceed: None,
+        rollout_approval: None,
         switch_over: false,
         spec,
         tls_rollout: TlsRollout::default(),
@@ -142,7 +142,7 @@ impl<'a> Episode<'a> {
         }
     }
 
-    /// Adds the last steps and the present state to a violation.
+    /// Adds the last steps and the current state to a violation.
     fn describe(&self, violation: &str) -> Violation {
         let from = self.history.len().saturating_sub(25);
         let (steps, members) = (self.history[from..].join("\n"), &self.observed.members);
@@ -457,7 +457,6 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     }
 }
 
-/// Returns a task that replaces a member.
 fn replace_member_task(ordinal: Ordinal) -> Task {
     new_task(&format!("replaceMember: {{ordinal: {ordinal}}}"))
 }

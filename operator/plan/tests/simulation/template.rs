@@ -113,7 +113,7 @@ impl Running {
 }
 
 impl World {
-    /// Returns whether the `next` template is untested, and a member is unavailable for another reason than the present one.
+    /// Returns whether the `next` template is untested, and a member is unavailable for another reason than the current one.
     pub(crate) fn changes_too_early(&self, next: &String) -> bool {
         let (present, tested) = (
             &self.set.as_ref().unwrap().template,

@@ -28,7 +28,7 @@ pub(crate) type Violation = String;
 pub(crate) struct Running {
     pub(crate) uid: u64,
     pub(crate) template: String,
-    /// Number of the data that it uses.
+    /// Incarnation of the data that it uses.
     pub(crate) incarnation: i64,
     pub(crate) up: bool,
     /// Whether its member is halted.
@@ -137,7 +137,7 @@ pub(crate) struct World {
     pub(crate) deleted_claims: BTreeSet<u64>,
     /// Number of acknowledged writes.
     pub(crate) acknowledged: u64,
-    /// `minAvailable` of the present disruption budget.
+    /// `minAvailable` of the current disruption budget.
     pub(crate) min_available: usize,
     /// A pod whose member was removed a moment ago, and that Kubernetes still considers ready.
     removed: Option<u64>,
@@ -148,7 +148,7 @@ pub(crate) struct World {
 }
 
 /// The IDs of initial members derive from their names and the token, so a repeated bootstrap creates the same ones.
-fn founder_id(ordinal: Ordinal) -> u64 {
+fn initial_member_id(ordinal: Ordinal) -> u64 {
     (1 << 32) + u64::try_from(ordinal).unwrap()
 }
 
@@ -324,21 +324,23 @@ impl World {
         ordinal: Ordinal,
         mode: &StartMode,
     ) -> Result<bool, Violation> {
-        if let (StartMode::NewCluster(founders), true) = (mode, self.members.is_empty()) {
-            let founder = |ordinal| Entry {
-                id: founder_id(ordinal),
+        if let (StartMode::NewCluster(initial_members), true) = (mode, self.members.is_empty()) {
+            let initial_member = |ordinal| Entry {
+                id: initial_member_id(ordinal),
                 ordinal,
                 learner: false,
                 peer_scheme: PeerScheme::Https,
                 has_run: false,
             };
-            self.members = (0..*founders).map(founder).collect();
+            self.members = (0..*initial_members).map(initial_member).collect();
         }
         let is_running = self.members.iter().any(|member| self.is_alive(member));
         let all: BTreeSet<Ordinal> = self.members.iter().map(|member| member.ordinal).collect();
         let mut members = self.members.iter_mut();
         let member = match mode {
-            StartMode::NewCluster(_) => members.find(|member| member.id == founder_id(ordinal)),
+            StartMode::NewCluster(_) => {
+                members.find(|member| member.id == initial_member_id(ordinal))
+            }
             // The other members reject a new one whose list is incomplete.
             StartMode::ExistingCluster(listed) if *listed != all => return Ok(false),
             StartMode::ExistingCluster(_) => members.find(|member| member.ordinal == ordinal),

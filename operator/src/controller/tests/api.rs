@@ -74,7 +74,6 @@ impl RecordedApi {
         std::mem::take(&mut self.0.lock().requests)
     }
 
-    /// Returns a Secret.
     pub(super) fn secret(&self, namespace: &str, name: &str) -> Option<Secret> {
         let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
         let text = self.0.lock().objects.get(&path)?.clone();
@@ -212,10 +211,13 @@ impl ApiState {
         match *method {
             Method::PATCH => merge(&mut merged, &written),
             Method::POST if version.is_null() => merged = written,
-            Method::PUT if version == written["metadata"]["resourceVersion"] => match is_status {
-                true => merged["status"] = written["status"].clone(),
-                false => merged = written,
-            },
+            Method::PUT if version == written["metadata"]["resourceVersion"] => {
+                if is_status {
+                    merged["status"] = written["status"].clone()
+                } else {
+                    merged = written
+                }
+            }
             Method::POST | Method::PUT => return failure(StatusCode::CONFLICT, "Conflict"),
             _ => return failure(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
         }

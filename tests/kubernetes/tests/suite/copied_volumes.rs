@@ -132,9 +132,10 @@ fn a_restore_into_the_same_namespace_continues_and_owns_its_secrets() -> Result<
     );
     ensure!(cluster.authority()? == authority, "the CA was replaced");
     for name in &names {
-        let owner = match name.ends_with("-web") {
-            true => get("metastoreuser/reborn-web")?,
-            false => cluster.object()?,
+        let owner = if name.ends_with("-web") {
+            get("metastoreuser/reborn-web")?
+        } else {
+            cluster.object()?
         };
         let owners = get(name)?["metadata"]["ownerReferences"].take();
         ensure!(

@@ -66,9 +66,12 @@ fn members_and_the_operator_serve_at_addresses_of_every_family() -> Result<()> {
         ensure!(healthy == "ok\n", "{family}: {healthy}");
     }
 
-    let urls = addresses.iter().map(|address| match address.contains(':') {
-        true => format!("https://[{address}]:2379"),
-        false => format!("https://{address}:2379"),
+    let urls = addresses.iter().map(|address| {
+        if address.contains(':') {
+            format!("https://[{address}]:2379")
+        } else {
+            format!("https://{address}:2379")
+        }
     });
     let urls = urls.collect::<Vec<_>>().join(",");
     // The certificate does not contain the addresses of the service.

@@ -81,7 +81,7 @@ impl BackupJob {
             .filter(|_| lingers_after_failure(pod));
     }
 
-    /// Returns the pod of the present attempt.
+    /// Returns the pod of the current attempt.
     pub fn active_pod(pods: &[Pod]) -> Option<&Pod> {
         pods.iter().rfind(|pod| {
             pod.metadata.deletion_timestamp.is_none()

@@ -40,7 +40,7 @@ pub fn restore_trial_job(
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
 }
 
-/// Returns the Job that restores a backup into the first member's volume, next to the present data. `operator` is the
+/// Returns the Job that restores a backup into the first member's volume, next to the current data. `operator` is the
 /// user as which members authenticate the operator.
 pub fn restore_job(
     observed: &ObservedCluster,
@@ -56,7 +56,7 @@ pub fn restore_job(
     owned_job("MetaStoreTask", &task.metadata, job(cluster, &name, &pod))
 }
 
-/// Returns the Job that gives the data on the first member's copied volume a new identity, next to the present data. It has no
+/// Returns the Job that gives the data on the first member's copied volume a new identity, next to the current data. It has no
 /// certificate and knows no address of the original.
 pub fn detach_job(
     observed: &ObservedCluster,

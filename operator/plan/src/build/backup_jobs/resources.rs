@@ -25,9 +25,10 @@ pub(super) fn small_resources(cluster: &ClusterObject) -> Value {
     if let Some(limit) = limits.get("memory") {
         let bytes = limit.as_str().and_then(parse_quantity);
         let is_too_low = bytes.is_some() && bytes < parse_quantity(MIN_MEMORY_LIMIT);
-        resources["limits"]["memory"] = match is_too_low {
-            true => json!(MIN_MEMORY_LIMIT),
-            false => limit.clone(),
+        resources["limits"]["memory"] = if is_too_low {
+            json!(MIN_MEMORY_LIMIT)
+        } else {
+            limit.clone()
         };
     }
     resources

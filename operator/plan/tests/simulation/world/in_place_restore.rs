@@ -9,7 +9,7 @@ use super::{Violation, World};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Jobs {
     tried: bool,
-    /// The first member's volume, if it has restored data next to the present ones.
+    /// The first member's volume, if it has restored data next to the current ones.
     prepared: Option<u64>,
 }
 

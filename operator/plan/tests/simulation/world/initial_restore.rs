@@ -5,7 +5,7 @@ use metastore_plan::{
     BackupFile, JobInputs, MigrationPod, PeerScheme, RestoreProgress, VolumeIdentity,
 };
 
-use super::{Entry, World, founder_id};
+use super::{Entry, World, initial_member_id};
 
 /// Source of the initial data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl World {
         if self.restored.is_some() {
             return;
         }
-        let id = founder_id(0);
+        let id = initial_member_id(0);
         self.disks.remove(&0);
         self.claim(0, self.storage);
         self.bootstrap_from_backup(id);

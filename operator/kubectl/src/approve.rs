@@ -8,7 +8,7 @@ use kube::api::{Patch, PatchParams};
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::Reason;
 use metastore_plan::build::TEMPLATE_ANNOTATION;
-use metastore_plan::rollout::approval::{approval, proceed_value};
+use metastore_plan::rollout::approval::{approval, short_template_hash};
 use metastore_plan::user_annotations::APPROVE_ROLLOUT;
 use serde_json::json;
 
@@ -18,7 +18,7 @@ use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;
 
 /// Approves the rollout and prints its progress.
-pub(crate) async fn proceed(
+pub(crate) async fn approve(
     kubernetes: &KubeClient,
     cluster_args: &ClusterArgs,
 ) -> anyhow::Result<()> {
@@ -29,7 +29,7 @@ pub(crate) async fn proceed(
         condition.message.as_str()
     });
     ensure!(
-        progress.is_some_and(asks_to_proceed),
+        progress.is_some_and(asks_for_approval),
         "{name} does not wait for approval: {message}"
     );
     let template = pending_template(kubernetes, name).await?;
@@ -70,7 +70,7 @@ fn find_condition(cluster: &MetaStoreCluster, condition: ConditionType) -> Optio
     condition.find_in(cluster.status.iter().flat_map(|status| &status.conditions))
 }
 
-fn asks_to_proceed(condition: &Condition) -> bool {
+fn asks_for_approval(condition: &Condition) -> bool {
     condition.reason == Reason::WaitingForProceed.name()
 }
 
@@ -81,7 +81,7 @@ fn is_rolled_out(cluster: &MetaStoreCluster) -> bool {
     let approved = APPROVE_ROLLOUT.value(cluster.annotations());
     // A number follows if the same change was approved before.
     let approved = approved.and_then(|approved| approved.split('-').next());
-    last.any(|last| approved == Some(proceed_value(last)))
+    last.any(|last| approved == Some(short_template_hash(last)))
 }
 
 /// Progress of an approved rollout.
@@ -96,7 +96,7 @@ impl TrackedObject for MetaStoreCluster {
         }
         // The condition still waits for approval until the operator has read the annotation.
         let progress = find_condition(self, ConditionType::Progressing)
-            .filter(|condition| !asks_to_proceed(condition));
+            .filter(|condition| !asks_for_approval(condition));
         let Some(progress) = progress else {
             return Progress::default();
         };
