@@ -84,7 +84,7 @@ impl Election {
         Ok(response.kvs().first().cloned())
     }
 
-    /// Returns a stream with the present leader, each new leader, and each new value. If leaders change faster than the stream is read,
+    /// Returns a stream with the current leader, each new leader, and each new value. If leaders change faster than the stream is read,
     /// some can be skipped, but never the last one.
     ///
     /// The stream ends after an error. It waits while the cluster is unreachable.

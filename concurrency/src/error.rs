@@ -29,9 +29,10 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 /// The error itself, if the same request would fail again.
 pub(crate) async fn recover(client: &Client, error: ClientError) -> Result<(), ClientError> {
-    let error = match is_stale(&error) {
-        true => client.refresh_token().await.err(),
-        false => Some(error),
+    let error = if is_stale(&error) {
+        client.refresh_token().await.err()
+    } else {
+        Some(error)
     };
     match error {
         Some(error) if !is_transient(&error) => return Err(error),

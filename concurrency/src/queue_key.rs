@@ -1,8 +1,7 @@
 //! A queue of keys under one prefix, in the order of their creation. The owner of the first key holds the lock or the leadership.
 //!
 //! The key is the prefix and the lease in hexadecimal, as in Go's package, so that clients of both can use the same queue. Guarantees:
-//! a dropped key is deleted, with its lease at the latest; a waiter watches only its own key and the previous one. Does not
-//! depend on: the purpose of the queue.
+//! a dropped key is deleted, with its lease at the latest; a waiter watches only its own key and the previous one.
 //!
 //! The server's Lock and Election services repeat this recipe in `server/api/src/lock_queue.rs`: they call the member that they
 //! run in, not a client, and this crate must not depend on the server's.

@@ -181,7 +181,7 @@ impl Stm {
         Ok(kv)
     }
 
-    /// Commits the transaction, or returns the present values of the keys that were read.
+    /// Commits the transaction, or returns the current values of the keys that were read.
     async fn commit(self) -> Result<Result<TxnResponse, ReadValues>, Error> {
         let reads: Vec<Vec<u8>> = self.reads.keys().cloned().collect();
         let rereads = reads.iter().map(|key| TxnOp::get(key.clone(), None));

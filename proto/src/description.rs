@@ -45,7 +45,6 @@ pub struct Field {
 }
 
 /// The type of a value; the protocol uses no others.
-#[allow(missing_docs)]
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
     Bool,

@@ -6,7 +6,7 @@
 //! each service has a tonic client and server. Knows no behaviour.
 
 // Generated code carries the comments of its .proto file and nothing else, and routes all methods in one function.
-#![allow(missing_docs, clippy::too_many_lines)]
+#![allow(clippy::too_many_lines)]
 
 pub mod description;
 #[cfg(feature = "gzip")]

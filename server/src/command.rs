@@ -106,7 +106,7 @@ pub const COMMANDS: &[Command] = &[
     },
 ];
 
-/// Former names of subcommands, which keep working, with the present ones.
+/// Former names of subcommands, which keep working, with the current ones.
 const FORMER_NAMES: [(&str, &str); 2] = [("follow", "archive-changes"), ("probe", "check")];
 
 /// Runs the program as `etcdutl` if it was called by this name, for example through a link. `arguments` are those after the

@@ -15,6 +15,7 @@ mod discovery;
 mod error;
 mod load;
 mod log_config;
+mod log_options;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use metastore_data_dir::Location;
-use metastore_node::AutoCompaction;
+use metastore_node::{AutoCompaction, ConsistencyChecks, MemberRules, RaftSettings};
 use metastore_transport::tls::TlsOptions;
 use metastore_transport::url::Url;
 
@@ -36,15 +37,12 @@ pub use load::{LoadError, load};
 /// All settings of a member.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The member's name.
     pub name: String,
-    /// Data storage.
     pub data: DataStorage,
-    /// Timing of raft.
-    pub raft: Raft,
+    pub raft: RaftSettings,
+    pub peer_dial: PeerDial,
     /// Where the member listens.
     pub listen: Listen,
-    /// Advertised URLs.
     pub advertise: Advertise,
     /// The initial cluster, and changes of its members.
     pub cluster: Cluster,
@@ -58,29 +56,23 @@ pub struct Config {
     pub grpc: Grpc,
     /// HTTP on the client port.
     pub http: Http,
-    /// Authentication.
     pub auth: Auth,
-    /// Compaction of the history.
     pub compaction: Compaction,
     /// Consistency checks between members.
-    pub checks: Checks,
+    pub checks: ConsistencyChecks,
     /// Interval between progress notifications of a watch that requests them (--watch-progress-notify-interval).
     pub watch_progress_interval: Duration,
-    /// A request that takes longer to apply is logged (--warning-apply-duration).
-    pub warning_apply: Duration,
     /// A unary request that takes longer is logged (--warning-unary-request-duration).
     pub warning_unary_request: Duration,
     /// The collector for spans, if tracing is enabled (--enable-distributed-tracing).
     pub tracing: Option<Tracing>,
     /// Whether clients can request profiles of the process (--enable-pprof).
     pub profiles: bool,
-    /// The feature gates.
     pub features: FeatureGates,
     /// Lock all memory into RAM (--memory-mlock).
     pub lock_memory: bool,
 }
 
-/// Data storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataStorage {
     /// --data-dir, or `<name>.etcd`; --wal-dir and --storage-engine.
@@ -89,25 +81,11 @@ pub struct DataStorage {
     pub value_cache_bytes: usize,
     /// --engine-memory-bytes.
     pub engine_memory_bytes: usize,
-    /// --raft-log-retention-bytes.
-    pub log_retention_bytes: u64,
-    /// False with --unsafe-no-fsync.
-    pub fsync: bool,
 }
 
-/// Timing of raft.
+/// Outgoing connections to other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Raft {
-    /// --heartbeat-interval.
-    pub heartbeat: Duration,
-    /// --election-timeout, a whole number of heartbeats as in etcd.
-    pub election: Duration,
-    /// --pre-vote.
-    pub pre_vote: bool,
-    /// --initial-election-tick-advance.
-    pub early_election: bool,
-    /// --raft-read-timeout, at least 5s.
-    pub read_timeout: Duration,
+pub struct PeerDial {
     /// --raft-write-timeout, at least 5s.
     pub write_timeout: Duration,
     /// The local address of connections to other members (gate SetMemberLocalAddr).
@@ -129,7 +107,6 @@ pub struct Listen {
     pub reuse_port: bool,
 }
 
-/// Advertised URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertise {
     /// --initial-advertise-peer-urls.
@@ -151,10 +128,7 @@ pub struct Cluster {
     pub state: ClusterState,
     /// --force-new-cluster.
     pub force_new: bool,
-    /// --strict-reconfig-check.
-    pub strict_reconfig_check: bool,
-    /// --max-learners.
-    pub max_learners: usize,
+    pub member_rules: MemberRules,
 }
 
 /// --initial-cluster-state.
@@ -198,7 +172,6 @@ pub struct Grpc {
 pub struct Keepalive {
     /// Idle time before a ping.
     pub interval: Duration,
-    /// Timeout of its response.
     pub timeout: Duration,
 }
 
@@ -213,10 +186,8 @@ pub struct Http {
     pub extensive_metrics: bool,
 }
 
-/// A list of allowed names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowList {
-    /// All names are allowed.
     All,
     /// Only these names are allowed.
     Listed(BTreeSet<String>),
@@ -232,7 +203,6 @@ impl AllowList {
     }
 }
 
-/// Authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Auth {
     /// --auth-token.
@@ -245,7 +215,6 @@ pub struct Auth {
     pub client_cert: bool,
 }
 
-/// The type of tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthToken {
     /// Random tokens, which only this member knows.
@@ -269,7 +238,6 @@ pub struct Tracing {
     pub sampled_per_million: u32,
 }
 
-/// Compaction of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
     /// --auto-compaction-mode and --auto-compaction-retention, if enabled.
@@ -278,17 +246,4 @@ pub struct Compaction {
     pub batch_limit: Option<usize>,
     /// --compaction-sleep-interval; `None` for the store's default.
     pub sleep_interval: Option<Duration>,
-}
-
-/// Checks that all members have the same data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checks {
-    /// --corrupt-check-time, if enabled.
-    pub corrupt_interval: Option<Duration>,
-    /// --compact-hash-check-time, if the gate CompactHashCheck is enabled.
-    pub compact_hash_interval: Option<Duration>,
-    /// The gate InitialCorruptCheck.
-    pub initial: bool,
-    /// --downgrade-check-time, if enabled.
-    pub downgrade_interval: Option<Duration>,
 }

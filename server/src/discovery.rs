@@ -21,7 +21,6 @@ use crate::logging::DeferredEvent;
 /// Why the discovery has failed, with etcd's messages.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The flags are inconsistent.
     #[error(transparent)]
     Flags(#[from] ConfigError),
     /// The SRV records do not describe a cluster with this member.

@@ -1,7 +1,6 @@
 //! Durations in Go's notation: `1h0m0s`, `100ms`, `1us`, `-1.5h`.
 //!
-//! Parses what Go's `time.ParseDuration` parses and formats as `Duration.String`, with the same error messages. Does
-//! not depend on flags.
+//! Parses what Go's `time.ParseDuration` parses and formats as `Duration.String`, with the same error messages.
 
 use std::fmt;
 use std::time::Duration;
@@ -33,7 +32,6 @@ pub enum Error {
     /// A unit that Go does not know.
     #[error("time: unknown unit {unit:?} in duration {duration:?}")]
     UnknownUnit {
-        /// The invalid unit.
         unit: String,
         /// The whole string.
         duration: String,
@@ -41,12 +39,10 @@ pub enum Error {
 }
 
 impl GoDuration {
-    /// Creates a duration from milliseconds.
     pub const fn from_millis(milliseconds: i64) -> Self {
         Self(milliseconds * 1_000_000)
     }
 
-    /// Creates a duration from seconds.
     pub const fn from_secs(seconds: i64) -> Self {
         Self(seconds * 1_000_000_000)
     }

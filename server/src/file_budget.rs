@@ -21,7 +21,6 @@ const OTHER_LOG_FILES: u64 = 5;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("file descriptor limit of etcd process is too low; please set higher")]
 pub struct LimitTooLow {
-    /// The limit.
     pub limit: u64,
     /// More than this is needed.
     pub minimum: u64,
@@ -31,7 +30,6 @@ pub struct LimitTooLow {
 pub struct FileBudget {
     /// SST files that the engine keeps open.
     pub engine_files: u32,
-    /// Connections to the peer port.
     pub peers: Arc<ConnectionLimit>,
     /// Connections to ports that only serve metrics.
     pub metrics: Arc<ConnectionLimit>,

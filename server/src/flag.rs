@@ -20,14 +20,12 @@ mod yaml_value;
 
 use value::Kind;
 
-/// One flag.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
     /// Its name without dashes.
     pub name: &'static str,
     /// Its heading in usage and documentation.
     pub section: Section,
-    /// The kind of its values.
     pub kind: Kind,
     /// The default, as a user would type it.
     pub default: &'static str,
@@ -39,7 +37,6 @@ pub struct Flag {
     pub file: FileKey,
 }
 
-/// The effect of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// As documented by etcd.
@@ -50,7 +47,6 @@ pub enum Effect {
 
 /// A heading of the usage text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)]
 pub enum Section {
     Member,
     MetaStore,

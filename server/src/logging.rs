@@ -30,7 +30,6 @@ use subscriber::LogSubscriber;
 
 /// The level of an event, with zap's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[allow(missing_docs)]
 pub enum Level {
     Debug,
     Info,

@@ -98,7 +98,7 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
             .log();
         process::file_limit()
     });
-    let files = match FileBudget::new(file_limit, config.data.log_retention_bytes) {
+    let files = match FileBudget::new(file_limit, config.raft.log_retention_bytes) {
         Ok(files) => files,
         Err(error) => {
             DeferredEvent::fatal(error.to_string())

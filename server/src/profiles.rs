@@ -55,7 +55,6 @@ pub fn sample_allocations() -> io::Result<()> {
         .exec())
 }
 
-/// The profiler of this process.
 pub struct ProcessProfiler;
 
 impl Profiler for ProcessProfiler {

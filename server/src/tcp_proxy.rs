@@ -1,7 +1,7 @@
 //! Forwards TCP connections to one of several members (`server/proxy/tcpproxy`).
 //!
 //! Guarantees that an unreachable endpoint is not used until it is reachable again. Among the others, the endpoints
-//! with the best priority are used in turn or by weight (RFC 2782). Does not depend on the protocol on the connections.
+//! with the best priority are used in turn or by weight (RFC 2782).
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,6 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Endpoint {
     /// Name or address.
     pub host: String,
-    /// Its port.
     pub port: u16,
     /// Only the reachable endpoints with the lowest value are used.
     pub priority: u16,
@@ -27,7 +26,6 @@ pub struct Endpoint {
     pub weight: u16,
 }
 
-/// The proxy.
 pub struct TcpProxy {
     remotes: Vec<Remote>,
     retry: Duration,

@@ -16,13 +16,11 @@ use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
 
 use crate::config;
 
-/// etcd's instrumentation scope.
 const INSTRUMENTATION_SCOPE: &str = "go.etcd.io/etcd";
 
 /// Timeout for sending the last spans.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The exporter of this process.
 pub struct TraceExporter(SdkTracerProvider);
 
 impl TraceExporter {

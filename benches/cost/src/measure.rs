@@ -11,12 +11,10 @@ use tokio::time::timeout;
 use crate::callgrind::{self, CountingStart};
 use crate::client::{self, Client, Operation, WATCHES};
 use crate::clock::Clock;
-use crate::settle::settle;
+use crate::settle::{OPERATION_TIMEOUT, settle};
 
 /// Under callgrind a member is some fifty times slower, on a busy machine even more.
 const START: Duration = Duration::from_secs(300);
-/// How long one operation may take on a very busy machine.
-pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a cluster is started.
 const START_ATTEMPTS: usize = 5;
 /// Operations before the first count: connections, caches and buffers grow at first.
@@ -37,7 +35,6 @@ const FLAGS: [&str; 5] = [
     "--unsafe-no-fsync",
 ];
 
-/// The programs of a measurement.
 #[derive(Clone, Debug)]
 pub struct Programs {
     /// The member.

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-use crate::measure::OPERATION_TIMEOUT;
+/// How long one operation may take on a very busy machine.
+pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The interval between two checks of the threads.
 const POLL_INTERVAL: Duration = Duration::from_micros(500);
@@ -22,9 +23,10 @@ pub(crate) async fn settle(processes: &[u32]) -> Result<()> {
             started.elapsed() < OPERATION_TIMEOUT,
             "a member does not come to rest"
         );
-        asleep = match processes.iter().all(|id| is_asleep(*id)) {
-            true => asleep + 1,
-            false => 0,
+        asleep = if processes.iter().all(|id| is_asleep(*id)) {
+            asleep + 1
+        } else {
+            0
         };
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -30,14 +30,12 @@ pub struct Difference {
 const HEAD: &str = "| operation | instructions |\n|---|---|\n";
 
 impl Table {
-    /// Reads the page.
     pub fn read(path: &Path) -> Result<Self> {
         let text =
             fs::read_to_string(path).with_context(|| format!("the table {}", path.display()))?;
         Self::parse(&text).with_context(|| format!("{} holds no such table", path.display()))
     }
 
-    /// Writes the page.
     pub fn write(&self, path: &Path) -> Result<()> {
         let page = format!("{}\n{}", include_str!("introduction.md"), self.text());
         fs::write(path, page).with_context(|| format!("writing {}", path.display()))

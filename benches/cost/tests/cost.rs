@@ -40,9 +40,10 @@ fn main() -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let table = match arguments.update || arguments.print {
-        true => None,
-        false => Some(Table::read(&arguments.table)?),
+    let table = if arguments.update || arguments.print {
+        None
+    } else {
+        Some(Table::read(&arguments.table)?)
     };
     let programs = Programs {
         metastore: arguments.metastore,
@@ -50,9 +51,10 @@ fn main() -> Result<ExitCode> {
     };
     let counted = Table {
         compiler: arguments.compiler,
-        rows: match arguments.update {
-            true => runtime.block_on(medians(&programs))?,
-            false => runtime.block_on(count(&programs, table.as_ref()))?,
+        rows: if arguments.update {
+            runtime.block_on(medians(&programs))?
+        } else {
+            runtime.block_on(count(&programs, table.as_ref()))?
         },
     };
     if arguments.print {

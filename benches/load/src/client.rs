@@ -34,7 +34,6 @@ pub(crate) struct WatchLoad {
     pub(crate) per_second: u64,
 }
 
-/// Connects to a member.
 pub(crate) async fn connect(url: &str) -> Result<Channel> {
     Ok(Endpoint::from_shared(url.to_owned())?
         .tcp_nodelay(true)
@@ -290,7 +289,6 @@ async fn receive(
     Ok(delays)
 }
 
-/// Defragments a member.
 pub(crate) async fn defragment(url: &str) -> Result<()> {
     use metastore_proto::etcdserverpb::DefragmentRequest;
     use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;

@@ -30,7 +30,6 @@ impl Target {
     }
 }
 
-/// The paths of the programs.
 #[derive(Debug, Clone)]
 pub(crate) struct Programs {
     pub(crate) etcd: PathBuf,

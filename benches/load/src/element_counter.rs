@@ -1,7 +1,7 @@
 //! Counts the elements of a response while it is received.
 //!
 //! Copies nothing and skips values, because the client shares the machine with the servers. Guarantees: a complete
-//! response is distinguished from a truncated one. Does not depend on: HTTP.
+//! response is distinguished from a truncated one.
 
 use anyhow::{Result, bail};
 

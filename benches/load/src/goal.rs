@@ -1,8 +1,7 @@
 //! The goals of loads: bounds on MetaStore's figures, or on their ratio to etcd's in the same run.
 
 use crate::cluster::Target;
-use crate::record::Samples;
-use crate::report;
+use crate::record::{self, Samples};
 
 /// A bound on one figure.
 #[derive(Debug, Clone, Copy)]
@@ -73,9 +72,9 @@ impl Goal {
 
     /// A row of the table of goals; none when the figure was not measured.
     pub(crate) fn row(&self, load: &str, samples: &Samples) -> Option<String> {
-        let metastore = report::figure(samples, Target::MetaStore, self.figure)?;
+        let metastore = record::figure(samples, Target::MetaStore, self.figure)?;
         let value = if self.ratio {
-            metastore / report::figure(samples, Target::Etcd, self.figure)?
+            metastore / record::figure(samples, Target::Etcd, self.figure)?
         } else {
             metastore
         };

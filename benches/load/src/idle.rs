@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::bench::Bench;
 use crate::client;
-use crate::loads::Bench;
 use crate::sample::Sample;
 
 /// Time after the start or the last request. By then, buffers and threads that are no longer needed are released.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+use crate::bench::Bench;
 use crate::client;
 use crate::cluster::Cluster;
-use crate::loads::Bench;
 use crate::sample::Sample;
 
 /// More entries than etcd retains in its log for an unreachable member.

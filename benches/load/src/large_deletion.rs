@@ -5,8 +5,8 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, LeaseRevokeRequest};
 
+use crate::bench::Bench;
 use crate::client::{connect, fill_at_once, fill_with_lease, grant};
-use crate::loads::Bench;
 use crate::longest_wait::measure;
 use crate::sample::Sample;
 

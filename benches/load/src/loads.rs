@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+use crate::bench::Bench;
 use crate::client::{self, WatchLoad};
-use crate::cluster::{Cluster, Programs};
 use crate::goal::{Goal, metastore_at_least, metastore_at_most, ratio_at_least, ratio_at_most};
 use crate::idle;
 use crate::interference::{during_backup, during_compaction, during_defragment, during_snapshot};
@@ -16,25 +16,6 @@ use crate::page::{self, Page};
 use crate::process;
 use crate::sample::{Sample, parse};
 
-/// The share of each load: 1.0 is the full size.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Scale(pub(crate) f64);
-
-impl Scale {
-    pub(crate) fn of(self, total: u64) -> u64 {
-        ((total as f64 * self.0) as u64).max(100)
-    }
-}
-
-/// The environment of a load.
-pub(crate) struct Bench<'a> {
-    pub(crate) programs: &'a Programs,
-    pub(crate) cluster: &'a mut Cluster,
-    pub(crate) scale: Scale,
-    pub(crate) runtime: &'a tokio::runtime::Runtime,
-}
-
-/// A load with its goals.
 pub(crate) struct Load {
     pub(crate) name: &'static str,
     pub(crate) run: fn(&mut Bench<'_>) -> Result<Sample>,

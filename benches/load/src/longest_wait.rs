@@ -12,8 +12,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::bench::Bench;
 use crate::client::{connect, grant};
-use crate::loads::Bench;
 use crate::sample::Sample;
 
 /// The lease that is renewed meanwhile.

@@ -2,6 +2,7 @@
 //!
 //! The absolute numbers depend on the machine; the ratios are the result.
 
+mod bench;
 mod client;
 mod cluster;
 mod element_counter;
@@ -23,8 +24,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use clap::Parser;
 
+use bench::{Bench, Scale};
 use cluster::{Cluster, Programs, Target};
-use loads::{Bench, LOADS, Load, Scale};
+use loads::{LOADS, Load};
 use record::{Measurement, Record};
 
 #[derive(Parser)]

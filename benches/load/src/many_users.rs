@@ -7,8 +7,8 @@ use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::bench::Bench;
 use crate::client::connect;
-use crate::loads::Bench;
 use crate::longest_wait::measure;
 use crate::sample::Sample;
 

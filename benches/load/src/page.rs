@@ -1,7 +1,7 @@
 //! Pages of a list, which are read repeatedly.
 //!
 //! The client counts the keys of a response while it receives it, and stores nothing, because it shares the machine
-//! with the servers. Does not depend on: which server responds.
+//! with the servers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,7 +1,7 @@
 //! The measurements of each load, which are stored as JSON beside the report.
 //!
 //! A new measurement of a load replaces only the earlier one of this load, so that a run can be split, and an
-//! interrupted run keeps its completed loads. Does not depend on: goals and tables.
+//! interrupted run keeps its completed loads.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Target;
-use crate::sample::Sample;
+use crate::sample::{Sample, median};
 
 /// All samples of one load.
 pub(crate) type Samples = BTreeMap<Target, Vec<Sample>>;
@@ -71,6 +71,16 @@ impl Record {
     pub(crate) fn get(&self, load: &str) -> Option<&Measurement> {
         self.loads.get(load)
     }
+}
+
+/// The median of one figure of one target.
+pub(crate) fn figure(samples: &Samples, target: Target, name: &str) -> Option<f64> {
+    let figures: Vec<f64> = samples
+        .get(&target)?
+        .iter()
+        .filter_map(|sample| sample.figures.get(name).copied())
+        .collect();
+    (!figures.is_empty()).then(|| median(figures))
 }
 
 #[cfg(test)]

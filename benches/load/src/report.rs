@@ -9,8 +9,7 @@ use anyhow::Result;
 
 use crate::cluster::Target;
 use crate::loads::{LOADS, Load};
-use crate::record::{Measurement, Record, Samples};
-use crate::sample::median;
+use crate::record::{Measurement, Record, Samples, figure};
 
 /// The head of the table of figures.
 pub(crate) const HEAD: &str =
@@ -89,16 +88,6 @@ fn conditions(record: &Record) -> String {
         let _ = write!(text, "\n`{command}`\n");
     }
     text
-}
-
-/// The median of one figure of one target.
-pub(crate) fn figure(samples: &Samples, target: Target, name: &str) -> Option<f64> {
-    let figures: Vec<f64> = samples
-        .get(&target)?
-        .iter()
-        .filter_map(|sample| sample.figures.get(name).copied())
-        .collect();
-    (!figures.is_empty()).then(|| median(figures))
 }
 
 /// A row for each figure of a load: both medians and their ratio.

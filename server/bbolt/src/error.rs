@@ -17,7 +17,6 @@ pub enum Error {
     /// The content of a page is invalid.
     #[error("the database is damaged at page {page}: {what}")]
     Corrupt {
-        /// The page's number.
         page: u64,
         /// What is invalid.
         what: &'static str,

@@ -16,7 +16,6 @@ pub(crate) const IS_BUCKET: u32 = 1;
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 
-/// Page kinds.
 pub(crate) mod kind {
     pub(crate) const BRANCH: u16 = 0x01;
     pub(crate) const LEAF: u16 = 0x02;
@@ -24,7 +23,6 @@ pub(crate) mod kind {
     pub(crate) const FREELIST: u16 = 0x10;
 }
 
-/// The header of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) id: u64,

@@ -47,7 +47,6 @@ struct Page {
     bytes: Vec<u8>,
 }
 
-/// An element of a leaf.
 struct Element<'p> {
     flags: u32,
     key: &'p [u8],

@@ -36,7 +36,6 @@ pub struct BucketWriter<'w, W> {
 /// Writes pages to the output.
 struct PageWriter<W> {
     out: W,
-    /// The number of the next page.
     next: u64,
     /// The content of the current page.
     page: Vec<u8>,
@@ -311,7 +310,6 @@ impl<W: Write> PageWriter<W> {
         header.encode(&mut self.page);
     }
 
-    /// Writes the page and returns its number.
     fn end(&mut self) -> io::Result<u64> {
         let pages = self.page.len().div_ceil(PAGE_BYTES);
         self.page.resize(pages * PAGE_BYTES, 0);

@@ -4,8 +4,7 @@
 //! `simulation`, they are the same. With it, a simulation can run all threads of its members as coroutines on one
 //! thread, in an order that its seed determines, and with tokio's paused clock.
 //!
-//! Guarantees: threads that belong to no simulation are those of the operating system, even with the feature. Does not
-//! depend on: the work of the threads.
+//! Guarantees: threads that belong to no simulation are those of the operating system, even with the feature.
 
 #[cfg(feature = "simulation")]
 pub mod simulation;

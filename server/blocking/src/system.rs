@@ -59,7 +59,6 @@ impl TaskThread {
             .map(Self)
     }
 
-    /// Returns the runtime.
     #[must_use]
     pub fn handle(&self) -> &tokio::runtime::Handle {
         self.0.handle()

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use metastore_engine::{Batch, Engine, parent_directory};
+use metastore_engine::{Batch, Engine};
 use metastore_mvcc::Snapshot;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::types::PeerNode;
@@ -25,17 +25,12 @@ use metastore_state_machine::exported_state::{
     AuthState, InitialCluster, put_initial_cluster, put_origin,
 };
 
+use crate::directory::import_layout::Layout;
+use crate::directory::staging::{LOG, STAGING_DIR, finish_interrupted_rename, staged_log_path};
 use crate::directory::{self, DataDirectory, Location};
-use crate::etcd::Layout;
 use crate::file_lock::FileLock;
 use crate::identity::Identity;
 use crate::origin::origin_of;
-
-/// The subdirectory in which a data directory is built.
-pub(crate) const STAGING_DIR: &str = "restoring";
-/// The subdirectory of `<wal-dir>.restoring` in which the log is built. The outer directory has the lock against other
-/// builds, because the log locks its own directory.
-const LOG: &str = "log";
 
 /// Builds the data directory of a member of a new cluster. `fill` writes keys, leases and the like to the empty engine,
 /// and can use the given directory for temporary files. `bytes` is the approximate disk space that must be free; 0 if
@@ -230,36 +225,6 @@ impl Drop for StagedDataDir {
             tracing::warn!(%error, "an unfinished data directory is left");
         }
     }
-}
-
-/// Returns the directory in which a separate log is built. It is next to the final one, so that a rename can move it.
-fn staged_log_path(log: &Path) -> PathBuf {
-    let mut name = log.file_name().unwrap_or_default().to_owned();
-    name.push(".");
-    name.push(STAGING_DIR);
-    log.with_file_name(name)
-}
-
-/// Moves the log after `member` was renamed, and deletes the staging directories. Also called when a member starts, because
-/// the process that built the data directory may have been killed in between.
-pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
-    let staged = location.directory.join(STAGING_DIR);
-    if !staged.exists() {
-        return Ok(());
-    }
-    File::open(&location.directory)?.sync_all()?;
-    if let Some(log) = &location.log_directory
-        && staged_log_path(log).exists()
-    {
-        let log_staging = staged_log_path(log);
-        if log_staging.join(LOG).exists() {
-            fs::rename(log_staging.join(LOG), log)?;
-        }
-        fs::remove_dir(log_staging)?;
-        File::open(parent_directory(log))?.sync_all()?;
-    }
-    fs::remove_dir_all(&staged)?;
-    File::open(&location.directory)?.sync_all()
 }
 
 /// Rejects a non-empty directory. Remains of a killed process are ignored, even if the log's directory is inside, and so

@@ -6,8 +6,7 @@
 //!
 //! Guarantees that the restored history is the cluster's, revision by revision, or that the restore fails. Missing
 //! files are detected by their missing revisions, other corruption by the hash that a member has returned for its keys.
-//! Users and roles are those of the snapshot, because a watch does not report their changes. Does not depend on where
-//! the files are stored.
+//! Users and roles are those of the snapshot, because a watch does not report their changes.
 
 mod archiver;
 mod files;

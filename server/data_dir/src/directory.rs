@@ -9,10 +9,12 @@
 //! ```
 //!
 //! Guarantees that a directory of etcd, of another engine or of a later format is rejected before anything in it is
-//! changed. Does not depend on the content of `log` and `state`.
+//! changed.
 
+pub(crate) mod import_layout;
 mod log_path;
 mod marker;
+pub(crate) mod staging;
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
@@ -23,7 +25,7 @@ use metastore_engine::{Kind, parent_directory};
 use metastore_transport::go_errors;
 
 use crate::file_lock::FileLock;
-use crate::{builder, etcd, identity};
+use crate::identity;
 use marker::{FORMAT, MARKER, Marker, read_marker, read_matching};
 
 const LOCK: &str = "LOCK";
@@ -34,11 +36,9 @@ const PRIVATE_DIR_MODE: u32 = 0o700;
 /// Where a member stores its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
-    /// The data directory.
     pub directory: PathBuf,
     /// The directory of the log, if it is not in the data directory.
     pub log_directory: Option<PathBuf>,
-    /// The storage engine.
     pub engine: Kind,
 }
 
@@ -56,7 +56,6 @@ pub struct DataDirectory {
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum Error {
     #[error(
         "{} holds data of etcd, which MetaStore does not touch: restore a snapshot of that etcd into a new data \
@@ -159,7 +158,7 @@ impl DataDirectory {
         let member = location.directory.join("member");
         reject_etcd_data(location, &member)?;
         let is_new = read_matching(&member, location.engine)?.is_none();
-        let unfinished = location.directory.join(builder::STAGING_DIR);
+        let unfinished = location.directory.join(staging::STAGING_DIR);
         if is_new && unfinished.exists() {
             return Err(Error::Unfinished(unfinished));
         }
@@ -169,7 +168,7 @@ impl DataDirectory {
         }
         let lock = lock(&member)?;
         if !is_new {
-            builder::finish_interrupted_rename(location)
+            staging::finish_interrupted_rename(location)
                 .map_err(failure("settle", &location.directory))?;
         }
         // Another process may have changed the directory before it was locked.
@@ -217,7 +216,7 @@ impl DataDirectory {
     /// # Errors
     /// The directory does not exist or is in use.
     pub fn open_existing(directory: &Path) -> Result<(Self, Kind), Error> {
-        let layout = etcd::Layout::of(directory);
+        let layout = import_layout::Layout::of(directory);
         let imported = if Self::exists(directory) {
             None
         } else {
@@ -261,9 +260,9 @@ impl DataDirectory {
 
     /// Uses another directory for the log than the one that the member has last used.
     pub fn set_log(&mut self, directory: &Path) -> Result<(), Error> {
-        let is_imported = self.member.join(etcd::FINGERPRINT_FILE).exists();
+        let is_imported = self.member.join(import_layout::FINGERPRINT_FILE).exists();
         self.log = if is_imported {
-            etcd::log_directory(directory)?
+            import_layout::log_directory(directory)?
         } else {
             directory.to_owned()
         };

@@ -16,7 +16,6 @@ mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod import;
-mod layout;
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -25,15 +24,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 
-use crate::directory::{DataDirectory, Error, Location, names};
+use crate::directory::import_layout::{Layout, log_directory};
+use crate::directory::{DataDirectory, Location, names};
 use crate::file_lock::FileLock;
 pub use cleanup::{finish_import, revert_import};
 use fingerprint::EtcdFingerprint;
-pub(crate) use fingerprint::FILE as FINGERPRINT_FILE;
 use import::EtcdState;
 pub use import::{ImportProgress, ImportedEtcd};
-pub(crate) use layout::Layout;
-use layout::SUBDIRECTORY;
 
 /// The data directory of an etcd. etcd cannot start while this exists.
 #[derive(Debug)]
@@ -46,7 +43,6 @@ pub struct EtcdDirectory {
     lock: Option<FileLock>,
 }
 
-/// Where etcd's files are.
 #[derive(Debug, Clone)]
 struct EtcdFiles {
     snapshots: PathBuf,
@@ -202,16 +198,6 @@ impl EtcdFiles {
             }
         }
     }
-}
-
-/// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that contains such a log,
-/// which is the case if the flag names the subdirectory itself.
-pub(crate) fn log_directory(directory: &Path) -> Result<PathBuf, Error> {
-    let is_metastore_log = |name: &String| name.ends_with(".wal") && !name.contains('-');
-    Ok(match names(directory)?.iter().any(is_metastore_log) {
-        true => directory.to_owned(),
-        false => directory.join(SUBDIRECTORY),
-    })
 }
 
 #[cfg(test)]

@@ -18,9 +18,7 @@ pub(crate) const FILE: &str = "IDENTITY";
 
 /// The ids of the cluster and the member, and the initial members.
 pub struct Identity {
-    /// The id of the cluster.
     pub cluster_id: u64,
-    /// The id of the member.
     pub member_id: u64,
     /// The initial members; unused once the member has a log.
     pub members: Vec<InitialMember>,

@@ -1,7 +1,7 @@
 //! Copies the data of a running etcd: a snapshot, then every change, until its clients are switched over.
 //!
 //! Guarantees that the result equals the source, revision by revision: at the end both have the same `HashKV`. The
-//! source is only read. Does not depend on the members that will use the result.
+//! source is only read.
 
 mod changes;
 mod source;
@@ -57,14 +57,12 @@ pub enum MigrationControl {
     Continue,
     /// The clients have been stopped: copy the rest and finish.
     Finish,
-    /// Cancel the migration.
     Abort,
 }
 
 /// Called regularly with the progress. Returns what to do.
 pub type StageCallback<'o> = dyn FnMut(Stage) -> MigrationControl + 'o;
 
-/// The result of a migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MigrationResult {
     /// The source's newest revision.

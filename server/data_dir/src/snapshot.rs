@@ -14,10 +14,8 @@ use metastore_snapshot::{Export, Imported, RevisionBump, SnapshotFile, bump_revi
 
 use crate::change_archive::{RecoveryTarget, compact_replayed, replay};
 
-/// The progress of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStage {
-    /// Importing the snapshot.
     Importing(Imported),
     /// Applying the changes after the snapshot: the newest revision.
     Replaying(i64),
@@ -32,7 +30,6 @@ pub enum RestoreStage {
     Compacting,
 }
 
-/// The result of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restored {
     /// Number of records in the snapshot.

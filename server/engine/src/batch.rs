@@ -1,7 +1,7 @@
 //! A batch of changes in one contiguous buffer.
 //!
 //! Guarantees: operations take effect in the order in which they were added. Adding an operation allocates memory only
-//! when the buffer grows, and a cleared batch keeps its buffer. Does not depend on: the engine that applies the batch.
+//! when the buffer grows, and a cleared batch keeps its buffer.
 
 use crate::Keyspace;
 
@@ -25,23 +25,15 @@ pub struct Batch {
 pub enum Operation<'a> {
     /// Sets a row.
     Put {
-        /// The keyspace of the row.
         space: Keyspace,
-        /// The key of the row.
         key: &'a [u8],
         /// The new value of the row.
         value: &'a [u8],
     },
     /// Deletes a row, if it exists.
-    Delete {
-        /// The keyspace of the row.
-        space: Keyspace,
-        /// The key of the row.
-        key: &'a [u8],
-    },
+    Delete { space: Keyspace, key: &'a [u8] },
     /// Deletes the rows with `from <= key < to`.
     DeleteRange {
-        /// The keyspace of the rows.
         space: Keyspace,
         /// The first key that is deleted.
         from: &'a [u8],
@@ -82,7 +74,6 @@ impl Batch {
         self.add(DELETE_RANGE, space, from, to);
     }
 
-    /// Returns the number of operations.
     pub fn len(&self) -> usize {
         self.operations
     }

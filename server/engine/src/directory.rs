@@ -1,8 +1,7 @@
 //! The engine's directory: its format, and the lock that only one process can hold.
 //!
 //! Guarantees: opening a directory of another engine kind, of a newer format or with unexpected files fails before
-//! anything in it is changed. Two engines never have the same directory open. Does not depend on: the files that the
-//! engines store in it.
+//! anything in it is changed. Two engines never have the same directory open.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};

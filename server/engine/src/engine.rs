@@ -1,30 +1,13 @@
-//! The interface of an engine: keyspaces, reads, writes, snapshots.
+//! The interface of an engine: reads, writes, snapshots.
 //!
 //! The trait has only what `mvcc` needs, and does not follow RocksDB's interface. Batches are atomic and become durable
-//! at `flush`, not before: the raft log is the redo log. Does not depend on: revisions, raft, tokio.
+//! at `flush`, not before: the raft log is the redo log.
 
 use std::ops::ControlFlow;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::{Batch, Error};
-
-/// One of the ordered key-value maps of an engine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum Keyspace {
-    /// Records by revision. Keys are appended in ascending order, then deleted once.
-    Record = 0,
-    /// Index rows by revision. Keys are appended in ascending order, then deleted once.
-    Meta = 1,
-    /// A few thousand named rows, which can be overwritten.
-    System = 2,
-}
-
-impl Keyspace {
-    /// All keyspaces. The index of each one is its number on disk.
-    pub const ALL: [Keyspace; 3] = [Keyspace::Record, Keyspace::Meta, Keyspace::System];
-}
+use crate::{Batch, Error, Keyspace};
 
 /// The implementation of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -165,6 +148,5 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// Returns the total duration of all [`Engine::stalls`].
     fn stall_time(&self) -> Duration;
 
-    /// Returns the kind of this engine.
     fn kind(&self) -> Kind;
 }

@@ -9,6 +9,7 @@ mod engine;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod keyspace;
 mod memory;
 #[cfg(feature = "rocksdb")]
 mod rocks;
@@ -18,10 +19,9 @@ use std::sync::Arc;
 
 pub use batch::{Batch, Operation, Operations};
 pub use directory::{parent_directory, replace_file};
-pub use engine::{
-    Engine, EngineSnapshot, Keyspace, Kind, Options, ReadRows, ReclaimProgress, RowVisitor,
-};
+pub use engine::{Engine, EngineSnapshot, Kind, Options, ReadRows, ReclaimProgress, RowVisitor};
 pub use error::Error;
+pub use keyspace::Keyspace;
 
 /// Opens the engine in `directory` and creates the directory if it does not exist.
 ///

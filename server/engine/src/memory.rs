@@ -1,8 +1,7 @@
 //! The memory engine: all rows are in memory, and each flush writes all of them to one file.
 //!
 //! A batch is applied under a lock, which reads of a single row take as well. Longer reads, snapshots and flushes clone
-//! the roots of the trees. That costs three reference counts, so they never block writers. Does not depend on: the
-//! meaning of rows.
+//! the roots of the trees. That costs three reference counts, so they never block writers.
 
 mod dump;
 mod leaf;

@@ -1,7 +1,7 @@
 //! The RocksDB engine: one column family for each keyspace, atomic flushes, no write-ahead log.
 //!
 //! A flush writes the memtables of all column families, and one manifest record adds all new files. Therefore the files
-//! always contain complete batches. Does not depend on: the meaning of rows.
+//! always contain complete batches.
 //!
 //! Disk errors: if the disk is full, `write` and `flush` fail until disk space is available again. RocksDB checks that
 //! every five seconds, and no data is lost. All other errors of a write or sync are final: every later `write` and

@@ -117,9 +117,10 @@ fn member_attributes(request: ClusterMemberAttrSetRequest) -> CommandRequest {
 }
 
 fn downgrade(request: DowngradeInfoSetRequest) -> CommandRequest {
-    let target_version = match request.enabled {
-        true => request.ver,
-        false => String::new(),
+    let target_version = if request.enabled {
+        request.ver
+    } else {
+        String::new()
     };
     CommandRequest::Downgrade(Downgrade {
         enabled: request.enabled,
@@ -130,9 +131,10 @@ fn downgrade(request: DowngradeInfoSetRequest) -> CommandRequest {
 /// The outer option is as for [`password_hash`]. The inner one is none if etcd rejects the request.
 fn user_add(request: AuthUserAddRequest) -> Option<Option<UserAdd>> {
     let has_password = !request.options.is_some_and(|options| options.no_password);
-    let hash = match has_password {
-        true => password_hash(&request.password, &request.hashed_password)?,
-        false => Some(Bytes::new()),
+    let hash = if has_password {
+        password_hash(&request.password, &request.hashed_password)?
+    } else {
+        Some(Bytes::new())
     };
     Some(hash.map(|password_hash| UserAdd {
         name: request.name,

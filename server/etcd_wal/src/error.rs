@@ -20,7 +20,6 @@ pub enum Error {
     /// A segment has invalid data.
     #[error("{} is damaged at byte {offset}: {reason}", .path.display())]
     Corrupt {
-        /// The segment.
         path: PathBuf,
         /// The end of its last valid record.
         offset: u64,

@@ -13,7 +13,6 @@ use crate::{Configuration, Error};
 /// The term and index of an entry, as in etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// The term.
     pub term: u64,
     /// The index; the first one is 1.
     pub index: u64,
@@ -31,13 +30,9 @@ pub struct LogEnd {
 /// A log from some entry on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RaftLog {
-    /// The id of the cluster.
     pub cluster_id: u64,
-    /// The id of the member.
     pub member_id: u64,
-    /// The state of raft.
     pub hard_state: HardState,
-    /// The end of the log.
     pub end: LogEnd,
     /// Whether an incomplete record follows. etcd was killed while it was writing it, or the file is damaged.
     pub is_torn: bool,

@@ -13,7 +13,6 @@ use metastore_proto::membershippb::{
 };
 use prost::{Message, Oneof};
 
-/// A record of a segment.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Record {
     #[prost(int64, tag = "1")]
@@ -73,7 +72,6 @@ pub struct HardState {
 pub struct RaftEntry {
     #[prost(int32, tag = "1")]
     pub(crate) kind: i32,
-    /// The term of the entry.
     #[prost(uint64, tag = "2")]
     pub term: u64,
     /// The index of the entry; the first one is 1.
@@ -83,7 +81,6 @@ pub struct RaftEntry {
     pub(crate) data: Bytes,
 }
 
-/// The type of an entry.
 pub(crate) mod entry_kind {
     /// An entry with a request.
     pub(crate) const NORMAL: i32 = 0;
@@ -91,7 +88,6 @@ pub(crate) mod entry_kind {
     pub(crate) const CONFIGURATION_CHANGE: i32 = 1;
 }
 
-/// A change of the members.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct ConfChange {
     #[prost(int32, tag = "2")]
@@ -100,7 +96,6 @@ pub(crate) struct ConfChange {
     pub(crate) member_id: u64,
 }
 
-/// The type of a change.
 pub(crate) mod change {
     /// Adds a voter, or promotes a learner.
     pub(crate) const ADD_VOTER: i32 = 0;
@@ -110,7 +105,6 @@ pub(crate) mod change {
     pub(crate) const ADD_LEARNER: i32 = 3;
 }
 
-/// The request in an entry.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct InternalRaftRequest {
     #[prost(message, optional, tag = "100")]

@@ -101,9 +101,10 @@ impl SegmentReader {
         if record.kind != kind::CRC {
             *crc = crc32c::crc32c_append(*crc, &record.data);
             if record.crc != *crc {
-                return match self.has_unwritten_sector(&data) {
-                    true => self.end_at_torn_record("a sector was not written"),
-                    false => Err(self.corrupt("the checksum of a record is wrong")),
+                return if self.has_unwritten_sector(&data) {
+                    self.end_at_torn_record("a sector was not written")
+                } else {
+                    Err(self.corrupt("the checksum of a record is wrong"))
                 };
             }
         }
@@ -128,9 +129,10 @@ impl SegmentReader {
     /// etcd truncates its last segment before a record that is not complete.
     fn end_at_torn_record(&mut self, reason: &str) -> Result<Option<Record>, Error> {
         self.is_torn = self.is_last;
-        match self.is_last {
-            true => Ok(None),
-            false => Err(self.corrupt(reason)),
+        if self.is_last {
+            Ok(None)
+        } else {
+            Err(self.corrupt(reason))
         }
     }
 

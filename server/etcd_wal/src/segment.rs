@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use crate::Error;
 
-/// A segment file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Segment {
     number: u64,

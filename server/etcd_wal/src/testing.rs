@@ -14,11 +14,8 @@ use crate::record::kind;
 /// A log of one segment.
 #[derive(Debug, Clone, Copy)]
 pub struct TestLog<'e> {
-    /// The id of the cluster.
     pub cluster_id: u64,
-    /// The id of the member.
     pub member_id: u64,
-    /// The state of raft.
     pub hard_state: HardState,
     /// The last entry of a snapshot that was received before the entries.
     pub snapshot: Option<Position>,

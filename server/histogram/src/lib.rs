@@ -1,7 +1,6 @@
 //! A histogram that any crate can fill and that `/metrics` reports: a count for each bucket, and the sum of the values.
 //!
-//! Guarantees: observing a value takes no lock and allocates no memory. Does not depend on: what is measured, and the
-//! output format.
+//! Guarantees: observing a value takes no lock and allocates no memory.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -41,7 +40,6 @@ impl Histogram {
         }
     }
 
-    /// Adds a value.
     pub fn observe(&self, value: f64) {
         let bucket = self.bounds.partition_point(|bound| *bound < value);
         self.counts[bucket].fetch_add(1, Relaxed);

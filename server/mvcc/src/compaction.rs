@@ -8,29 +8,21 @@
 //! The index does not need it.
 //!
 //! Guarantees: if the process crashes at any point, the repeated compaction removes the rest. To ensure this, rows are
-//! deleted in the order of a key's revisions, and only after the engine contains the compaction revision. Does not
-//! depend on: the component that requested the compaction.
+//! deleted in the order of a key's revisions, and only after the engine contains the compaction revision.
 
 mod change_scan;
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use metastore_blocking::Condvar;
 use metastore_engine::{Batch, Keyspace};
-use parking_lot::Mutex;
 
-use crate::compaction_hashes::{CompactionHash, CompactionHashes, HashCompleteness};
-use crate::index::Version;
+use crate::compaction_hashes::{CompactionHash, HashCompleteness};
+use crate::index::{Index, Version};
 use crate::revision::Revision;
-use crate::shared::{Index, StoreInner};
+use crate::shared::StoreInner;
+use crate::system_rows::FINISHED_REVISION_KEY;
 use crate::{Error, human_size};
 use change_scan::ChangeScan;
-
-/// The key of the compaction revision in `System`. The value has 8 bytes, big-endian.
-pub(crate) const SCHEDULED_REVISION_KEY: &[u8] = b"mvcc/compaction/scheduled";
-/// The key of the last finished compaction's revision in `System`. The value has 8 bytes, big-endian.
-pub(crate) const FINISHED_REVISION_KEY: &[u8] = b"mvcc/compaction/finished";
 
 /// Number of keys that are cleaned up per lock of the index.
 const KEYS_PER_LOCK: usize = 4;
@@ -38,170 +30,6 @@ const KEYS_PER_LOCK: usize = 4;
 const VERSIONS_PER_LOCK: usize = 64;
 /// Delay before a failed step is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-type DoneCallback = Box<dyn FnOnce() + Send>;
-
-#[derive(Default)]
-struct CompactorState {
-    scheduled: i64,
-    /// The checkpoint that must be in the engine before the compaction starts.
-    checkpoint: u64,
-    finished: i64,
-    stop: bool,
-    waiting: Vec<(i64, DoneCallback)>,
-    /// Whether the previous compaction was finished when the current one was scheduled.
-    is_previous_finished: bool,
-    /// The hashes of finished compactions that were not interrupted and did not start before the end of the previous
-    /// one.
-    hashes: CompactionHashes,
-    /// The last error since the last finished compaction.
-    last_error: Option<Error>,
-}
-
-/// The scheduled compaction and its progress.
-#[derive(Default)]
-pub(crate) struct Compactor {
-    state: Mutex<CompactorState>,
-    changed: Condvar,
-    removed: AtomicU64,
-}
-
-impl Compactor {
-    /// Creates the state after the store was opened. An unfinished compaction resumes.
-    pub(crate) fn resume_from(scheduled: i64, finished: i64) -> Self {
-        if scheduled > finished {
-            tracing::info!(
-                scheduled_compact_revision = scheduled,
-                "resume scheduled compaction"
-            );
-        }
-        Self {
-            state: Mutex::new(CompactorState {
-                scheduled,
-                finished,
-                ..CompactorState::default()
-            }),
-            ..Self::default()
-        }
-    }
-
-    /// Schedules a compaction. It starts after the engine contains `checkpoint`.
-    pub(crate) fn schedule(&self, revision: i64, checkpoint: u64) {
-        let mut state = self.state.lock();
-        state.is_previous_finished = state.scheduled <= state.finished;
-        state.scheduled = revision;
-        state.checkpoint = checkpoint;
-        self.changed.notify_all();
-    }
-
-    pub(crate) fn is_done(&self, revision: i64) -> bool {
-        self.state.lock().finished >= revision
-    }
-
-    pub(crate) fn on_done(&self, revision: i64, done: DoneCallback) {
-        let mut state = self.state.lock();
-        if state.finished < revision && !state.stop {
-            state.waiting.push((revision, done));
-            return;
-        }
-        drop(state);
-        done();
-    }
-
-    /// Returns the number of removed revisions.
-    pub(crate) fn removed(&self) -> u64 {
-        self.removed.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn stop(&self) {
-        self.state.lock().stop = true;
-        self.changed.notify_all();
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.state.lock().stop
-    }
-
-    /// Returns the next task: the finished and the scheduled revision, and the checkpoint to wait for. Returns `None`
-    /// when the store stops.
-    fn next(&self) -> Option<(i64, i64, u64)> {
-        let mut state = self.state.lock();
-        while state.scheduled <= state.finished && !state.stop {
-            self.changed.wait(&mut state);
-        }
-        (!state.stop).then_some((state.finished, state.scheduled, state.checkpoint))
-    }
-
-    /// Records that a compaction failed partway. It will be finished, but its hash is lost.
-    fn record_interruption(&self, error: Error) {
-        let mut state = self.state.lock();
-        state.is_previous_finished = false;
-        state.last_error = Some(error);
-    }
-
-    /// Returns the last error of the current compaction, if there was one. The compaction retries after errors.
-    pub(crate) fn last_error(&self) -> Option<Error> {
-        self.state.lock().last_error.clone()
-    }
-
-    /// Sleeps between two steps. Returns false if the store stops.
-    fn sleep_unless_stopped(&self, pause: Duration) -> bool {
-        let mut state = self.state.lock();
-        let deadline = Instant::now() + pause;
-        while !state.stop && Instant::now() < deadline {
-            self.changed.wait_until(&mut state, deadline);
-        }
-        !state.stop
-    }
-
-    /// Returns the hash at `revision` if one of the last compactions finished there. Waits if the next compaction is
-    /// just completing that hash.
-    pub(crate) fn hash_at(&self, revision: i64) -> Option<CompactionHash> {
-        let mut state = self.state.lock();
-        loop {
-            let hash = state.hashes.get(revision)?;
-            if matches!(hash.part, HashCompleteness::Complete(_))
-                || state.scheduled == revision
-                || state.stop
-            {
-                return Some(hash);
-            }
-            self.changed.wait(&mut state);
-        }
-    }
-
-    /// Returns the revisions for which [`Compactor::hash_at`] returns a hash, newest first.
-    pub(crate) fn hashed_revisions(&self) -> Vec<i64> {
-        self.state.lock().hashes.revisions()
-    }
-
-    fn unfinished_hash(&self) -> Option<CompactionHash> {
-        self.state.lock().hashes.last_incomplete()
-    }
-
-    fn finish_hash(&self, hash: Option<u32>) {
-        self.state.lock().hashes.complete_last(hash);
-        self.changed.notify_all();
-    }
-
-    fn finish(&self, revision: i64, hash: CompactionHash) {
-        let mut state = self.state.lock();
-        state.finished = revision;
-        state.last_error = None;
-        if state.is_previous_finished {
-            state.hashes.add(hash);
-        }
-        let waiting = std::mem::take(&mut state.waiting);
-        let (ready, waiting): (Vec<_>, Vec<_>) = waiting
-            .into_iter()
-            .partition(|(target, _)| *target <= revision);
-        state.waiting = waiting;
-        drop(state);
-        for (_, callback) in ready {
-            callback();
-        }
-    }
-}
 
 /// Runs the compaction thread.
 pub(crate) fn run(shared: &StoreInner) {
@@ -243,7 +71,6 @@ fn finish_last_hash(shared: &StoreInner) {
     shared.compaction.finish_hash(hash);
 }
 
-/// The outcome of a compaction.
 enum CompactionOutcome {
     Done(CompactionHash),
     /// The store stops.
@@ -372,8 +199,7 @@ fn delete_rows(shared: &StoreInner, versions: &[Version]) -> bool {
     if !batch.is_empty() && !write_with_retries(shared, &batch) {
         return false;
     }
-    let removed = &shared.compaction.removed;
-    removed.fetch_add(versions.len() as u64, Ordering::Relaxed);
+    shared.compaction.count_removed(versions.len() as u64);
     true
 }
 
@@ -410,7 +236,7 @@ fn remove_garbage_batch<'k>(
 fn write_with_retries(shared: &StoreInner, batch: &Batch) -> bool {
     while let Err(error) = shared.engine.write(batch) {
         tracing::error!(%error, "failed to delete compacted revisions; retrying");
-        shared.compaction.state.lock().last_error = Some(error.into());
+        shared.compaction.record_error(error.into());
         if !shared.compaction.sleep_unless_stopped(RETRY_INTERVAL) {
             return false;
         }

@@ -12,7 +12,6 @@ const MAX_HASHES: usize = 10;
 /// The hash that one compaction computed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompactionHash {
-    /// The compaction revision.
     pub(crate) revision: i64,
     /// The revision of the previous compaction.
     pub(crate) previous: i64,
@@ -22,7 +21,6 @@ pub(crate) struct CompactionHash {
 /// Whether the hash covers all revisions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HashCompleteness {
-    /// The complete hash.
     Complete(u32),
     /// The hash of the revisions after the previous compaction, and the number of hashed bytes. The older revisions are
     /// hashed before the next compaction removes them, or when the hash is requested.

@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use crate::revision::Revision;
 
-/// The kind of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
     /// The key was written.
     Put,
-    /// The key was deleted.
     Delete,
 }
 
@@ -30,9 +28,7 @@ pub enum PrevKv {
 /// A change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// The kind of the change.
     pub kind: EventKind,
-    /// The revision of the change.
     pub revision: Revision,
     /// The encoded `mvccpb.KeyValue`, as watchers receive it. For a deletion it contains only the key and the mod
     /// revision.
@@ -46,7 +42,6 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns the changed key.
     pub fn key(&self) -> &[u8] {
         &self.kv[self.key.start as usize..self.key.end as usize]
     }

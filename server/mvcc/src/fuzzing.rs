@@ -7,7 +7,7 @@ use std::sync::Arc;
 use metastore_engine::{Batch, Engine, Keyspace, Kind};
 use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 
-use crate::compaction::FINISHED_REVISION_KEY;
+use crate::system_rows::FINISHED_REVISION_KEY;
 use crate::{Error, Options, Query, Store};
 
 /// Builds the index from its rows, and then reads, overwrites and deletes all keys. The first part of the input is the

@@ -12,8 +12,9 @@ use metastore_engine::{EngineSnapshot, Keyspace};
 use crate::Error;
 use crate::compaction_hashes::{CompactionHash, HashCompleteness};
 use crate::event::Event;
-use crate::read::key_range::KeyRange;
-use crate::read::scan::{Direction, Scan, ScanControl};
+use crate::key_range::KeyRange;
+use crate::query::Direction;
+use crate::read::scan::{Scan, ScanControl};
 use crate::recent_events::RecentChanges;
 use crate::record;
 use crate::revision::Revision;
@@ -346,7 +347,6 @@ impl<'s> Hasher<'s> {
         failed
     }
 
-    /// Adds the next record.
     fn add_record(&mut self, revision: Revision, row: &[u8]) -> Result<(), Error> {
         if revision.main > self.compact_revision {
             self.flush_pending_records()?;

@@ -1,8 +1,7 @@
 //! Exports the store's rows from a snapshot, and imports rows into an engine that no store uses yet. Backups and etcd's
 //! database format are built on it.
 //!
-//! Guarantees: an imported state equals the one that the original writes would have created, including its hashes. Does
-//! not depend on: the other formats.
+//! Guarantees: an imported state equals the one that the original writes would have created, including its hashes.
 //!
 //! etcd raises the revision of a restored store with an empty record (`unsafeBumpBucketsRevision` in
 //! `etcdutl/snapshot/v3_snapshot.go`), which is included in the hash from then on. The store does the same, without a
@@ -10,13 +9,13 @@
 
 use std::ops::ControlFlow;
 
-use metastore_engine::{Batch, Keyspace, ReadRows, RowVisitor};
+use metastore_engine::{Batch, Keyspace, RowVisitor};
 
-use crate::compaction::{FINISHED_REVISION_KEY, SCHEDULED_REVISION_KEY};
 use crate::meta_row::MetaRow;
-use crate::open::system_revision;
-use crate::persister::APPLIED_KEY;
 use crate::record::{KeyValue, is_deletion};
+use crate::system_rows::{
+    APPLIED_KEY, FINISHED_REVISION_KEY, SCHEDULED_REVISION_KEY, scan_prefix, system_revision,
+};
 use crate::{Error, Revision, Snapshot, Store};
 
 /// The compaction revisions of a store; -1 if it was never compacted.
@@ -30,7 +29,6 @@ pub struct CompactionState {
 
 /// Reads rows of the keyspace `System`.
 pub trait ReadSystemRows {
-    /// Returns the row with this name.
     fn read_system(&self, name: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
     /// Visits the rows whose name starts with `prefix`, in order.
@@ -57,21 +55,6 @@ impl ReadSystemRows for Snapshot {
     }
 }
 
-/// Visits the system rows whose name starts with `prefix`.
-pub(crate) fn scan_prefix(
-    rows: &(impl ReadRows + ?Sized),
-    prefix: &[u8],
-    visit: RowVisitor<'_>,
-) -> Result<(), Error> {
-    rows.scan(Keyspace::System, prefix, None, &mut |name, value| {
-        if !name.starts_with(prefix) {
-            return ControlFlow::Break(());
-        }
-        visit(name, value)
-    })?;
-    Ok(())
-}
-
 impl Snapshot {
     /// Visits all records in the order of their revisions. A record is an encoded `mvccpb.KeyValue`. It contains only
     /// the key for a deletion, and is empty if a restore raised the revision.
@@ -91,9 +74,10 @@ impl Snapshot {
                 };
                 visit(revision, record)
             })?;
-        match is_corrupt {
-            false => Ok(()),
-            true => Err(Error::Corrupt("a record's key is unreadable".to_owned())),
+        if is_corrupt {
+            Err(Error::Corrupt("a record's key is unreadable".to_owned()))
+        } else {
+            Ok(())
         }
     }
 

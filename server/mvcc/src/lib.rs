@@ -6,7 +6,6 @@
 
 mod compaction;
 mod compaction_hashes;
-mod deletion_run;
 mod error;
 mod event;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -15,6 +14,8 @@ mod hash;
 mod human_size;
 mod import_export;
 mod index;
+mod key_range;
+mod load;
 mod meta_row;
 mod metrics;
 mod open;
@@ -29,6 +30,7 @@ mod revision_pins;
 mod shared;
 mod size;
 mod store;
+mod system_rows;
 mod write;
 
 pub use error::Error;
@@ -38,15 +40,14 @@ pub use human_size::human_size;
 pub use import_export::{
     CompactionState, ReadSystemRows, put_applied, put_compaction_state, put_record,
 };
+pub use index::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
+pub use key_range::{KeyRange, RangeEnd, prefix_range_end};
 pub use metrics::DurationHistograms;
 pub use options::{Counters, Health, IndexSize, Options};
 pub use query::{Query, RangeResult, SortOrder, SortTarget};
-pub use read::key_range::{KeyRange, RangeEnd, prefix_range_end};
 pub use read::range_cursor::RangeCursor;
 pub use record::{KeyValue, is_deletion};
 pub use revision::{REVISION_KEY_BYTES, Revision};
 pub use revision_pins::Pin;
 pub use store::{Snapshot, Store};
-pub use write::{
-    DeleteResult, KeyMeta, LeasedKeys, PutResult, ReplacedKv, Txn, VisitedKey, Writer,
-};
+pub use write::{DeleteResult, Txn, VisitedKey, Writer};

@@ -2,7 +2,7 @@
 //!
 //! The key is the revision (12 bytes). The value consists of the kind (1 byte: 0 for a put, 1 for a deletion), as
 //! varints the record's length and, only for a put, create revision, version and lease, and then the changed key up to
-//! the end of the row. Guarantees: invalid rows are rejected. Does not depend on: the index.
+//! the end of the row. Guarantees: invalid rows are rejected.
 
 use crate::record::{put_varint, take_varint};
 
@@ -12,7 +12,6 @@ const KIND_DELETION: u8 = 1;
 /// The content of a row, without its revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MetaRow<'a> {
-    /// The changed key.
     pub(crate) key: &'a [u8],
     /// The revision that created the key; 0 for a deletion.
     pub(crate) create: i64,

@@ -40,7 +40,6 @@ impl Default for DurationHistograms {
     }
 }
 
-/// The counters of one store.
 #[derive(Debug, Default)]
 pub(crate) struct StoreMetrics {
     pub(crate) ranges: AtomicU64,

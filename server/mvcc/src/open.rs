@@ -1,386 +1,97 @@
-//! Builds the index from the rows of the engine.
-//!
-//! Guarantees: reads the index rows and the system rows once, and no values. Besides the index, this needs only a small
-//! fraction of its memory.
+//! Opens a store, or replaces its content, and starts its threads.
 
-use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
-use metastore_engine::{Engine, Keyspace, ReadRows};
+use arc_swap::ArcSwap;
+use metastore_blocking::{JoinHandle, spawn_thread};
+use metastore_engine::Engine;
+use parking_lot::RwLock;
 
-use crate::Error;
-use crate::compaction::{FINISHED_REVISION_KEY, SCHEDULED_REVISION_KEY};
-use crate::index::{KeyVersions, Tree, Version, sort_prefix};
-use crate::meta_row::MetaRow;
-use crate::persister::APPLIED_KEY;
-use crate::revision::Revision;
-use crate::shared::Index;
+use crate::compaction;
+use crate::load::load;
+use crate::metrics::StoreMetrics;
+use crate::persister;
+use crate::recent_events::RecentEvents;
+use crate::revision_pins::Pins;
+use crate::shared::checkpoints::Persister;
+use crate::shared::compactor::Compactor;
+use crate::shared::{Listeners, StoreInner};
+use crate::store::{Store, StoreSlot};
+use crate::{Error, Options, Writer};
 
-/// Size of the first batches of rows. The index is built from the first one, which is faster than adding keys to it.
-const MIN_BATCH_BYTES: usize = 10 << 20;
-/// A later batch has this fraction of the size of all rows before it. Then each leaf gets several keys at a time.
-const BATCH_SHARE: usize = 32;
-const MAX_BATCH_BYTES: usize = 256 << 20;
-
-/// The content of the engine, loaded into memory.
-pub(crate) struct LoadedStore {
-    pub(crate) index: Index,
-    pub(crate) revision: i64,
-    /// The compaction revision; -1 if never compacted.
-    pub(crate) scheduled: i64,
-    pub(crate) finished: i64,
-    pub(crate) applied: Option<Vec<u8>>,
-}
-
-/// Loads the whole store. The index caches at most `value_cache_bytes` of values.
-pub(crate) fn load(engine: &dyn Engine, value_cache_bytes: usize) -> Result<LoadedStore, Error> {
-    load_in_batches(engine, value_cache_bytes, MIN_BATCH_BYTES)
-}
-
-fn load_in_batches(
-    engine: &dyn Engine,
-    value_cache_bytes: usize,
-    min_batch_bytes: usize,
-) -> Result<LoadedStore, Error> {
-    let scheduled = system_revision(engine, SCHEDULED_REVISION_KEY)?;
-    let finished = system_revision(engine, FINISHED_REVISION_KEY)?;
-    let applied = engine.get(Keyspace::System, APPLIED_KEY)?;
-    let mut loader = IndexLoader {
-        index: Index::new(value_cache_bytes),
-        compacted: finished,
-        batch: RowBatch::default(),
-        min_batch_bytes,
-        loaded_bytes: 0,
-        newest: 1,
-    };
-    loader.read(engine)?;
-    let revision = loader.newest.max(scheduled);
-    let mut index = loader.index;
-    index.tip = revision;
-    Ok(LoadedStore {
-        index,
-        revision,
-        scheduled,
-        finished,
-        applied,
-    })
-}
-
-/// Reads a compaction revision. Returns -1 if there is none.
-pub(crate) fn system_revision(rows: &(impl ReadRows + ?Sized), name: &[u8]) -> Result<i64, Error> {
-    let Some(row) = rows.get(Keyspace::System, name)? else {
-        return Ok(-1);
-    };
-    let revision = <[u8; 8]>::try_from(&row[..]).map(i64::from_be_bytes);
-    // It can be the newest revision, which the next write increments.
-    let revision = revision
-        .ok()
-        .filter(|revision| (0..i64::MAX).contains(revision));
-    revision.ok_or_else(|| Error::Corrupt("a compaction revision is unreadable".to_owned()))
-}
-
-/// Loads the rows into an index, in batches. The rows of a batch are sorted by key, because neighbouring keys are in
-/// the same leaf.
-struct IndexLoader {
-    index: Index,
-    /// The revision of the last finished compaction.
-    compacted: i64,
-    batch: RowBatch,
-    min_batch_bytes: usize,
-    /// Size of all earlier batches.
-    loaded_bytes: usize,
-    /// The main revision of the last row.
-    newest: i64,
-}
-
-impl IndexLoader {
-    fn read(&mut self, engine: &dyn Engine) -> Result<(), Error> {
-        let mut corrupt = None;
-        engine.scan(Keyspace::Meta, &[], None, &mut |key, row| {
-            let read = Revision::from_key(key).zip(MetaRow::decode(row));
-            match read {
-                Some((revision, row)) => {
-                    self.push(revision, &row);
-                    ControlFlow::Continue(())
-                }
-                None => {
-                    corrupt = Some(key.to_vec());
-                    ControlFlow::Break(())
-                }
-            }
-        })?;
-        if let Some(key) = corrupt {
-            return Err(Error::Corrupt(format!(
-                "index row {key:02x?} is unreadable"
-            )));
-        }
-        self.add_batch();
-        Ok(())
-    }
-
-    fn push(&mut self, revision: Revision, row: &MetaRow<'_>) {
-        self.newest = self.newest.max(revision.main);
-        self.batch.push(revision, row);
-        let full = self.min_batch_bytes.max(self.loaded_bytes / BATCH_SHARE);
-        if self.batch.byte_len() >= full.min(MAX_BATCH_BYTES) {
-            self.add_batch();
-        }
-    }
-
-    fn add_batch(&mut self) {
-        let order = self.batch.sorted();
-        if self.loaded_bytes == 0 {
-            let entries = BatchEntries {
-                batch: &self.batch,
-                order: &order,
-                index: &mut self.index,
-                compacted: self.compacted,
-            };
-            let tree = Tree::from_sorted(entries);
-            self.index.tree = tree;
-        } else {
-            for (_, at) in &order {
-                let row = &self.batch.rows[*at as usize];
-                add_version(&mut self.index, self.batch.key(row), row, self.compacted);
-            }
-        }
-        self.loaded_bytes += self.batch.byte_len();
-        self.batch.clear();
-    }
-}
-
-/// Adds a version to the index, which must have all earlier ones of the key.
-fn add_version(index: &mut Index, key: &[u8], row: &Row, compacted: i64) {
-    let (mut superseded, mut is_new) = (None, false);
-    index.tree.edit(key, &mut |entry| match entry {
-        Some(entry) => {
-            superseded = Some(entry.current);
-            entry.push_version(row.version, row.lease);
-            None
-        }
-        None => {
-            let entry = row.new_entry(compacted);
-            is_new = entry.is_some();
-            entry
-        }
-    });
-    if is_new {
-        index.count_key(key);
-    }
-    index.count_write(&row.version, superseded.as_ref());
-}
-
-/// Converts the sorted rows of a batch to index entries, one at a time, as the tree requests them.
-struct BatchEntries<'b, 'i> {
-    batch: &'b RowBatch,
-    order: &'b [(u64, u32)],
-    /// Counts the keys and versions.
-    index: &'i mut Index,
-    compacted: i64,
-}
-
-impl<'b> Iterator for BatchEntries<'b, '_> {
-    type Item = (&'b [u8], KeyVersions);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (batch, mut item) = (self.batch, None::<Self::Item>);
-        while let Some(((_, at), rest)) = self.order.split_first() {
-            let row = &batch.rows[*at as usize];
-            let key = batch.key(row);
-            match &mut item {
-                Some((item, _)) if *item != key => break,
-                Some((_, entry)) => {
-                    self.index.count_write(&row.version, Some(&entry.current));
-                    entry.push_version(row.version, row.lease);
-                }
-                None => {
-                    self.index.count_write(&row.version, None);
-                    item = row.new_entry(self.compacted).map(|entry| (key, entry));
-                }
-            }
-            self.order = rest;
-        }
-        if let Some((key, _)) = &item {
-            self.index.count_key(key);
-        }
-        item
-    }
-}
-
-/// An index row. The arena contains its key.
-struct Row {
-    version: Version,
-    lease: i64,
-    key: u32,
-    key_len: u32,
-}
-
-impl Row {
-    /// Returns the entry of a key whose first version this is. There is none for a deletion that the last compaction
-    /// has kept, because only the engine needs it.
-    fn new_entry(&self, compacted: i64) -> Option<KeyVersions> {
-        let is_kept_deletion = !self.version.is_live() && self.version.main == compacted;
-        (!is_kept_deletion).then_some(KeyVersions {
-            value: None,
-            older: None,
-            current: self.version,
-            lease: self.lease,
-        })
-    }
-}
-
-/// Rows in the order of their revisions.
-#[derive(Default)]
-struct RowBatch {
-    arena: Vec<u8>,
-    rows: Vec<Row>,
-    /// Length of the prefix that all keys have in common.
-    shared: usize,
-}
-
-impl RowBatch {
-    fn byte_len(&self) -> usize {
-        self.arena.len() + self.rows.len() * size_of::<Row>()
-    }
-
-    /// Removes all rows, but keeps the memory for others.
-    fn clear(&mut self) {
-        self.arena.clear();
-        self.rows.clear();
-    }
-
-    fn push(&mut self, revision: Revision, row: &MetaRow<'_>) {
-        if self.rows.is_empty() {
-            self.shared = row.key.len();
-        } else {
-            let first = &self.arena[..self.shared];
-            let same = first.iter().zip(row.key).take_while(|(a, b)| a == b);
-            self.shared = same.count();
-        }
-        self.rows.push(Row {
-            version: Version {
-                main: revision.main,
-                create: row.create,
-                version: row.version,
-                sub: revision.sub,
-                record_len: row.record_len,
-            },
-            lease: row.lease,
-            key: self.arena.len() as u32,
-            key_len: row.key.len() as u32,
-        });
-        self.arena.extend_from_slice(row.key);
-    }
-
-    fn key(&self, row: &Row) -> &[u8] {
-        let start = row.key as usize;
-        &self.arena[start..start + row.key_len as usize]
-    }
-
-    /// Returns the positions of the rows, sorted by key and then by revision.
-    fn sorted(&self) -> Vec<(u64, u32)> {
-        let head = |row: &Row| sort_prefix(&self.key(row)[self.shared..]);
-        let rows = self.rows.iter().enumerate();
-        let mut order: Vec<_> = rows.map(|(at, row)| (head(row), at as u32)).collect();
-        order.sort_unstable_by(|a, b| {
-            a.0.cmp(&b.0)
-                .then_with(|| {
-                    let key = |at: u32| &self.key(&self.rows[at as usize])[self.shared..];
-                    key(a.1).cmp(key(b.1))
-                })
-                .then(a.1.cmp(&b.1))
-        });
-        order
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-    use std::sync::Arc;
-
-    use metastore_engine::{Batch, Kind, Options};
-    use proptest::prelude::*;
-
-    use super::*;
-
-    /// Creates an engine with these puts and deletions, which was last compacted at `compacted`.
-    fn filled_engine(directory: &Path, writes: &[(u8, bool)], compacted: i64) -> Arc<dyn Engine> {
-        let engine = metastore_engine::open(Kind::Memory, directory, Options::default());
-        let engine = engine.expect("an engine");
-        let (mut batch, mut row) = (Batch::new(), Vec::new());
-        batch.put(
-            Keyspace::System,
-            FINISHED_REVISION_KEY,
-            &compacted.to_be_bytes(),
-        );
-        for (main, (key, is_put)) in (2..).zip(writes) {
-            row.clear();
-            let meta = MetaRow {
-                key: &[*key],
-                create: if *is_put { main } else { 0 },
-                version: i64::from(*is_put),
-                lease: 0,
-                record_len: 10,
-            };
-            meta.encode(&mut row);
-            batch.put(Keyspace::Meta, &Revision::start_of(main).to_key(), &row);
-        }
-        engine.write(&batch).expect("written");
-        engine
-    }
-
-    #[test]
-    fn rows_with_the_greatest_revision_are_rejected() {
-        let mut row = Vec::new();
-        let meta = MetaRow {
-            key: b"a",
-            create: 2,
-            version: 1,
-            lease: 0,
-            record_len: 10,
+impl Store {
+    /// Opens the store over an engine. Reads the index rows, but no values.
+    pub fn open(engine: Arc<dyn Engine>, options: Options) -> Result<(Self, Writer), Error> {
+        let (shared, threads) = start(engine, options, CarriedState::default())?;
+        let slot = StoreSlot {
+            shared: ArcSwap::new(Arc::clone(&shared)),
         };
-        meta.encode(&mut row);
-        let revision = i64::MAX.to_be_bytes();
-        let key = Revision::start_of(i64::MAX).to_key();
-        for (keyspace, name, value) in [
-            (Keyspace::System, SCHEDULED_REVISION_KEY, &revision[..]),
-            (Keyspace::System, FINISHED_REVISION_KEY, &revision[..]),
-            (Keyspace::Meta, &key[..], &row[..]),
-        ] {
-            let directory = tempfile::tempdir().expect("a directory");
-            let engine = filled_engine(directory.path(), &[(1, true)], 0);
-            assert!(load(&*engine, 0).is_ok());
-            let mut batch = Batch::new();
-            batch.put(keyspace, name, value);
-            engine.write(&batch).expect("written");
-            assert!(load(&*engine, 0).is_err_and(|error| error.is_corruption()));
-        }
+        let store = Self {
+            slot: Arc::new(slot),
+        };
+        let writer = Writer::new(store.clone(), shared, threads);
+        Ok((store, writer))
     }
 
-    proptest! {
-        #[test]
-        fn index_is_independent_of_the_batch_size(
-            writes in proptest::collection::vec((0..20u8, any::<bool>()), 0..200),
-            compacted in 0..200i64,
-        ) {
-            let directory = tempfile::tempdir().expect("a directory");
-            let engine = filled_engine(directory.path(), &writes, compacted);
-            let load = |batch| load_in_batches(&*engine, 0, batch).expect("loaded");
-            let (single, multiple) = (load(usize::MAX), load(1));
-            prop_assert_eq!(single.revision, multiple.revision);
-            let (single, multiple) = (single.index, multiple.index);
-            prop_assert_eq!(single.size(), multiple.size());
-            prop_assert_eq!(single.size().versions, writes.len() as u64);
-            prop_assert_eq!(single.logical_bytes(), multiple.logical_bytes());
-            prop_assert_eq!(single.in_use_bytes(), multiple.in_use_bytes());
-            prop_assert_eq!(single.tree.live(), multiple.tree.live());
-            for key in 0..20 {
-                let (single, multiple) = (single.tree.get(&[key]), multiple.tree.get(&[key]));
-                for at in 0..202 {
-                    let version = |entry: Option<&KeyVersions>| entry?.at(at).copied();
-                    prop_assert_eq!(version(single), version(multiple));
-                }
-            }
-        }
+    /// Replaces the content by that of another engine, for all clones of this store at the same time. A member uses it
+    /// after it has received a snapshot. The writer of the old content must not be used any more. Reads in progress
+    /// finish on the old content. Callbacks are kept and receive the new revision.
+    pub fn replace_engine(&self, engine: Arc<dyn Engine>) -> Result<(Self, Writer), Error> {
+        let (options, carried) = {
+            let old = self.shared();
+            let carried = CarriedState {
+                listeners: Arc::clone(&old.listeners),
+                metrics: Arc::clone(&old.metrics),
+            };
+            (old.options.clone(), carried)
+        };
+        let (shared, threads) = start(engine, options, carried)?;
+        let old = self.slot.shared.swap(Arc::clone(&shared));
+        old.stop();
+        shared.notify_commit(shared.revision());
+        let writer = Writer::new(self.clone(), shared, threads);
+        Ok((self.clone(), writer))
     }
+}
+
+/// The state that is kept when the content is replaced.
+#[derive(Default)]
+struct CarriedState {
+    listeners: Arc<Listeners>,
+    metrics: Arc<StoreMetrics>,
+}
+
+/// Loads the content of an engine and starts the threads.
+fn start(
+    engine: Arc<dyn Engine>,
+    options: Options,
+    carried: CarriedState,
+) -> Result<(Arc<StoreInner>, Vec<JoinHandle>), Error> {
+    let loaded = load(&*engine, options.value_cache_bytes)?;
+    let shared = Arc::new(StoreInner {
+        engine,
+        options,
+        index: RwLock::new(loaded.index),
+        recent: RwLock::new(RecentEvents::starting_after(loaded.revision)),
+        revision: AtomicI64::new(loaded.revision),
+        compact_revision: AtomicI64::new(loaded.scheduled),
+        pins: Arc::new(Pins::new(loaded.scheduled)),
+        persister: Persister::new(loaded.applied.clone()),
+        compaction: Compactor::resume_from(loaded.scheduled, loaded.finished),
+        listeners: carried.listeners,
+        opened_applied: loaded.applied,
+        engine_reads: AtomicU64::new(0),
+        metrics: carried.metrics,
+    });
+    let threads = vec![
+        spawn("mvcc-persister", &shared, persister::run)?,
+        spawn("mvcc-compaction", &shared, compaction::run)?,
+    ];
+    Ok((shared, threads))
+}
+
+fn spawn(name: &str, shared: &Arc<StoreInner>, run: fn(&StoreInner)) -> Result<JoinHandle, Error> {
+    let shared = Arc::clone(shared);
+    spawn_thread(name, move || run(&shared)).map_err(|error| Error::Thread(error.to_string()))
 }

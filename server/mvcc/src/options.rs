@@ -71,7 +71,6 @@ pub struct IndexSize {
     pub versions: u64,
 }
 
-/// Counters for the metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Size of committed transactions that are not written to the engine yet.
@@ -90,13 +89,10 @@ pub struct Counters {
     pub compacted_revisions: u64,
     /// Number of values that were read from the engine.
     pub engine_reads: u64,
-    /// Number of range requests.
     pub ranges: u64,
-    /// Number of put operations.
     pub puts: u64,
     /// Total size of the keys and values of all puts.
     pub put_bytes: u64,
-    /// Number of range deletions.
     pub deletions: u64,
     /// Number of transactions with more than one operation.
     pub transactions: u64,

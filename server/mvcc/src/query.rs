@@ -2,7 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::read::scan::Direction;
+/// The order in which a scan visits the keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Direction {
+    /// Smallest first.
+    Ascending,
+    /// Greatest first.
+    Descending,
+}
 
 /// The sort criterion of a range request (etcd's `SortTarget`, same numbers).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -16,7 +23,6 @@ pub enum SortTarget {
     Create,
     /// The revision that last changed the key.
     Mod,
-    /// The value.
     Value,
 }
 
@@ -26,9 +32,7 @@ pub enum SortOrder {
     /// Not specified. If the criterion is not the key, etcd first applies the limit and then sorts in ascending order.
     #[default]
     None,
-    /// Ascending.
     Ascend,
-    /// Descending.
     Descend,
 }
 
@@ -43,9 +47,7 @@ pub struct Query {
     pub limit: i64,
     /// The revision to read; 0 or less for the newest.
     pub revision: i64,
-    /// The sort order.
     pub order: SortOrder,
-    /// The sort criterion.
     pub target: SortTarget,
     /// Do not return values. Unless the keys are sorted by value, leases are not returned either, as in etcd 3.7.
     pub keys_only: bool,

@@ -5,12 +5,12 @@
 //! deletions are added as runs, whose events do not exist yet.
 //!
 //! Guarantees: contains all events that the engine does not have, and the newest of the others within a budget. Growth
-//! does not move existing events. Does not depend on: the engine, the index.
+//! does not move existing events.
 
 use std::collections::VecDeque;
 
-use crate::deletion_run::DeletionRun;
 use crate::event::{Event, PrevKv};
+use crate::index::deletion_run::DeletionRun;
 use crate::revision::Revision;
 
 /// Maximum number of events in a chunk.
@@ -156,7 +156,6 @@ impl RecentEvents {
         }
     }
 
-    /// Appends the events of a run.
     pub(crate) fn append_run(&mut self, run: DeletionRun) {
         let (first, bytes) = (self.next, size_of::<Chunk>() + run.memory_cost());
         self.next += u64::from(run.count);

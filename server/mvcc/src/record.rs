@@ -2,9 +2,10 @@
 //! conversion.
 //!
 //! Guarantees: the encoding equals the one that etcd stores (fields in ascending order, without zero and empty ones),
-//! so that hashes are equal. Does not depend on: the engine, the index.
+//! so that hashes are equal.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use prost::encoding::encoded_len_varint;
 
@@ -18,7 +19,6 @@ const TAG_LEASE: u8 = 0x30;
 /// A decoded `mvccpb.KeyValue`, borrowed from its encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct KeyValue<'a> {
-    /// The key.
     pub key: &'a [u8],
     /// The revision that created the key; 0 for a deletion.
     pub create_revision: i64,
@@ -26,7 +26,6 @@ pub struct KeyValue<'a> {
     pub mod_revision: i64,
     /// Number of writes since the key was created; 0 for a deletion.
     pub version: i64,
-    /// The value.
     pub value: &'a [u8],
     /// The lease; 0 for none.
     pub lease: i64,
@@ -102,7 +101,6 @@ pub(crate) fn put_element(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends a varint.
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -145,6 +143,14 @@ pub(crate) fn put_number(out: &mut Vec<u8>, tag: u8, value: i64) {
         out.push(tag);
         put_varint(out, value as u64);
     }
+}
+
+/// Returns the key-value that watchers receive for a deletion: its record and its revision.
+pub(crate) fn deletion_kv(record: &[u8], main: i64) -> Arc<[u8]> {
+    let mut kv = Vec::with_capacity(record.len() + 11);
+    kv.extend_from_slice(record);
+    put_number(&mut kv, TAG_MOD_REVISION, main);
+    kv.into()
 }
 
 #[cfg(test)]

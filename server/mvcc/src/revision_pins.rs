@@ -1,7 +1,7 @@
 //! Protects the data that readers at older revisions need from compaction.
 //!
 //! Guarantees: while a pin of revision R exists, no data that a read at R needs and no event from R on is removed,
-//! unless the compaction has waited for its timeout. After that the pin is invalid. Does not depend on: the reads.
+//! unless the compaction has waited for its timeout. After that the pin is invalid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +66,6 @@ impl Pins {
         }
     }
 
-    /// Returns the number of reads with a pin.
     pub(crate) fn count_reads(&self) -> usize {
         let pinned = self.pinned.lock();
         let reads = pinned

@@ -1,27 +1,20 @@
-//! Opens and reads the store.
+//! The handle for reads of the store.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use arc_swap::{ArcSwap, Guard};
-use metastore_blocking::{JoinHandle, spawn_thread};
 use metastore_engine::{Engine, EngineSnapshot, Keyspace, RowVisitor};
-use parking_lot::RwLock;
 
-use crate::compaction::{self, Compactor};
-use crate::import_export::scan_prefix;
-use crate::metrics::StoreMetrics;
-use crate::open::load;
-use crate::persister::{self, Persister};
-use crate::read::key_range::{KeyRange, RangeEnd};
-use crate::recent_events::RecentEvents;
-use crate::revision_pins::{Pin, Pins};
-use crate::shared::{Listeners, StoreInner};
+use crate::key_range::{KeyRange, RangeEnd};
+use crate::revision_pins::Pin;
+use crate::shared::StoreInner;
+use crate::system_rows::{APPLIED_KEY, scan_prefix};
 use crate::{
     Counters, DurationHistograms, Error, Event, EventLimits, Events, HashKv, Health, IndexSize,
-    Options, PrevKv, Query, RangeCursor, RangeResult, Revision, Writer,
+    PrevKv, Query, RangeCursor, RangeResult, Revision,
 };
 
 /// Number of keys that are visited per lock while the leases are rebuilt.
@@ -40,49 +33,16 @@ pub struct Snapshot {
 /// A cheap, cloneable handle for reads from any thread. Reads can block on the engine's disk, but on nothing else.
 #[derive(Clone)]
 pub struct Store {
-    slot: Arc<StoreSlot>,
+    pub(crate) slot: Arc<StoreSlot>,
 }
 
 /// The content of a store, shared by its clones. It can be replaced as a whole.
-struct StoreSlot {
-    shared: ArcSwap<StoreInner>,
+pub(crate) struct StoreSlot {
+    pub(crate) shared: ArcSwap<StoreInner>,
 }
 
 impl Store {
-    /// Opens the store over an engine. Reads the index rows, but no values.
-    pub fn open(engine: Arc<dyn Engine>, options: Options) -> Result<(Self, Writer), Error> {
-        let (shared, threads) = start(engine, options, CarriedState::default())?;
-        let slot = StoreSlot {
-            shared: ArcSwap::new(Arc::clone(&shared)),
-        };
-        let store = Self {
-            slot: Arc::new(slot),
-        };
-        let writer = Writer::new(store.clone(), shared, threads);
-        Ok((store, writer))
-    }
-
-    /// Replaces the content by that of another engine, for all clones of this store at the same time. A member uses it
-    /// after it has received a snapshot. The writer of the old content must not be used any more. Reads in progress
-    /// finish on the old content. Callbacks are kept and receive the new revision.
-    pub fn replace_engine(&self, engine: Arc<dyn Engine>) -> Result<(Self, Writer), Error> {
-        let (options, carried) = {
-            let old = self.shared();
-            let carried = CarriedState {
-                listeners: Arc::clone(&old.listeners),
-                metrics: Arc::clone(&old.metrics),
-            };
-            (old.options.clone(), carried)
-        };
-        let (shared, threads) = start(engine, options, carried)?;
-        let old = self.slot.shared.swap(Arc::clone(&shared));
-        old.stop();
-        shared.notify_commit(shared.revision());
-        let writer = Writer::new(self.clone(), shared, threads);
-        Ok((self.clone(), writer))
-    }
-
-    fn shared(&self) -> Guard<Arc<StoreInner>> {
+    pub(crate) fn shared(&self) -> Guard<Arc<StoreInner>> {
         self.slot.shared.load()
     }
 
@@ -268,7 +228,7 @@ impl Store {
     /// the caller cannot wait for it.
     pub fn persisted_snapshot(&self) -> Result<Snapshot, Error> {
         let view = self.shared().engine.committed_snapshot()?;
-        let applied = view.get(Keyspace::System, persister::APPLIED_KEY)?;
+        let applied = view.get(Keyspace::System, APPLIED_KEY)?;
         Ok(Snapshot { view, applied })
     }
 
@@ -348,49 +308,7 @@ impl Store {
         transactions.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the engine.
     pub fn engine(&self) -> Arc<dyn Engine> {
         Arc::clone(&self.shared().engine)
     }
-}
-
-/// The state that is kept when the content is replaced.
-#[derive(Default)]
-struct CarriedState {
-    listeners: Arc<Listeners>,
-    metrics: Arc<StoreMetrics>,
-}
-
-/// Loads the content of an engine and starts the threads.
-fn start(
-    engine: Arc<dyn Engine>,
-    options: Options,
-    carried: CarriedState,
-) -> Result<(Arc<StoreInner>, Vec<JoinHandle>), Error> {
-    let loaded = load(&*engine, options.value_cache_bytes)?;
-    let shared = Arc::new(StoreInner {
-        engine,
-        options,
-        index: RwLock::new(loaded.index),
-        recent: RwLock::new(RecentEvents::starting_after(loaded.revision)),
-        revision: AtomicI64::new(loaded.revision),
-        compact_revision: AtomicI64::new(loaded.scheduled),
-        pins: Arc::new(Pins::new(loaded.scheduled)),
-        persister: Persister::new(loaded.applied.clone()),
-        compaction: Compactor::resume_from(loaded.scheduled, loaded.finished),
-        listeners: carried.listeners,
-        opened_applied: loaded.applied,
-        engine_reads: AtomicU64::new(0),
-        metrics: carried.metrics,
-    });
-    let threads = vec![
-        spawn("mvcc-persister", &shared, persister::run)?,
-        spawn("mvcc-compaction", &shared, compaction::run)?,
-    ];
-    Ok((shared, threads))
-}
-
-fn spawn(name: &str, shared: &Arc<StoreInner>, run: fn(&StoreInner)) -> Result<JoinHandle, Error> {
-    let shared = Arc::clone(shared);
-    spawn_thread(name, move || run(&shared)).map_err(|error| Error::Thread(error.to_string()))
 }

@@ -13,69 +13,24 @@ use std::sync::atomic::Ordering;
 use metastore_blocking::JoinHandle;
 use metastore_engine::{Batch, Keyspace};
 
-use crate::deletion_run::DeletionRun;
-use crate::index::Version;
+use crate::index::deletion_run::DeletionRun;
+use crate::index::{Index, KeyMeta, LeasedKeys, PutResult, ReplacedKv};
+use crate::key_range::KeyRange;
 use crate::metrics::OperationCounts;
-use crate::persister::{ChangeBytes, pending_cost};
-use crate::read::key_range::KeyRange;
-use crate::read::scan::{Direction, Scan, ScanControl};
+use crate::query::Direction;
+use crate::read::scan::{Scan, ScanControl};
 use crate::recent_events::RecentEvents;
 use crate::record::KeyValue;
-use crate::shared::{Index, StoreInner};
-use crate::{Error, PrevKv, Query, RangeResult, Revision, Store, compaction};
+use crate::shared::StoreInner;
+use crate::shared::checkpoints::{ChangeBytes, pending_cost};
+use crate::{Error, PrevKv, Query, RangeResult, Revision, Store, system_rows};
 
 /// Number of changes for which the next transaction keeps memory allocated.
 const OPEN_KEPT: usize = 1024;
 
-/// The metadata of a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct KeyMeta {
-    /// The revision that created the key.
-    pub create_revision: i64,
-    /// The revision that last changed the key.
-    pub mod_revision: Revision,
-    /// Number of writes since the key was created.
-    pub version: i64,
-    /// The lease; 0 for none.
-    pub lease: i64,
-}
-
-impl KeyMeta {
-    pub(crate) fn of(version: &Version, lease: i64) -> Self {
-        Self {
-            create_revision: version.create,
-            mod_revision: version.revision(),
-            version: version.version,
-            lease,
-        }
-    }
-}
-
-/// The result of a put.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PutResult {
-    /// The metadata before the put; `None` if the key did not exist.
-    pub meta: Option<KeyMeta>,
-    /// The replaced key-value. [`Txn::resolve`] returns it.
-    pub prev: ReplacedKv,
-}
-
-/// Refers to the key-value that a put of the open transaction replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReplacedKv {
-    /// The revision of the put.
-    pub(crate) by: Revision,
-    /// The sequence number of the replaced change, if it belongs to the same transaction.
-    pub(crate) txn_sub: Option<u32>,
-}
-
-/// Keys and their former leases.
-pub type LeasedKeys = Vec<(Box<[u8]>, i64)>;
-
 /// The result of a range deletion.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteResult {
-    /// Number of deleted keys.
     pub count: i64,
     /// The deleted key-values, if requested: encoded as field 3 of `DeleteRangeResponse` (tag 0x1a each), in several
     /// buffers.
@@ -86,9 +41,7 @@ pub struct DeleteResult {
 
 /// A key that [`Txn::visit`] visits.
 pub struct VisitedKey<'a> {
-    /// The key.
     pub key: &'a [u8],
-    /// Its metadata.
     pub meta: KeyMeta,
     value: Option<&'a Arc<[u8]>>,
     shared: &'a StoreInner,
@@ -187,7 +140,7 @@ impl Writer {
         }
         self.system.put(
             Keyspace::System,
-            compaction::SCHEDULED_REVISION_KEY,
+            system_rows::SCHEDULED_REVISION_KEY,
             &revision.to_be_bytes(),
         );
         let checkpoint = shared.persister.next_checkpoint_number();
@@ -247,13 +200,11 @@ pub struct Txn<'w> {
     committed: bool,
     /// Size of the deletions that are not among the recent events yet.
     part_bytes: usize,
-    /// Number of deleted keys.
     deleted: usize,
     operations: OperationCounts,
 }
 
 impl Txn<'_> {
-    /// Writes a key.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, lease: i64) -> PutResult {
         let (key, value) = (key.as_ref(), value.as_ref());
         let revision = self.next_revision();

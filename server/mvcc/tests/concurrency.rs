@@ -13,7 +13,6 @@ use rand::{RngExt, SeedableRng};
 
 /// Number of keys that exist at every revision. Each transaction sets all of them to its own number.
 const KEYS: usize = 300;
-/// Number of transactions.
 const TRANSACTIONS: i64 = 600;
 
 fn values(mut kvs: &[u8]) -> Vec<(Vec<u8>, i64)> {

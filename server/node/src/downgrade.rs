@@ -5,26 +5,9 @@
 
 use metastore_proto::commandpb::{Command, Downgrade, command::Request};
 
-use crate::error::Error;
+use crate::error::{DowngradeError, Error};
 use crate::node::Node;
 use crate::versions::Version;
-
-/// The reason why a downgrade cannot be enabled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum DowngradeError {
-    /// The target is not a valid version.
-    #[error("wrong downgrade target version format")]
-    InvalidVersionFormat,
-    /// The target is not the previous minor version.
-    #[error("invalid downgrade target version")]
-    InvalidTarget,
-    /// A downgrade is already enabled.
-    #[error("cluster has a downgrade job in progress")]
-    InProcess,
-    /// The cluster version is not set yet.
-    #[error("cluster version not found during downgrade")]
-    NoClusterVersion,
-}
 
 impl Node {
     /// Returns the target version if the cluster can be downgraded to `target`, which is `major.minor` or longer.
@@ -81,7 +64,6 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the cluster version.
     pub(crate) fn cluster_version(&self) -> Option<Version> {
         Version::read(self.view().members().cluster_version()?)
     }

@@ -2,8 +2,6 @@
 
 use metastore_state_machine as state_machine;
 
-use crate::downgrade::DowngradeError;
-
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -26,7 +24,6 @@ pub enum Error {
     /// Only the leader supports this request, and this member is not the leader.
     #[error("not leader")]
     NotLeader,
-    /// The member is stopping.
     #[error("member stopped")]
     Stopped,
     /// The limit of pending requests is reached.
@@ -65,10 +62,26 @@ pub enum Error {
     /// The command was applied and rejected.
     #[error(transparent)]
     Apply(#[from] state_machine::Error),
-    /// The store failed.
     #[error(transparent)]
     Store(#[from] metastore_mvcc::Error),
     /// A disk error of the raft log or the engine.
     #[error("storage: {0}")]
     Storage(String),
+}
+
+/// The reason why a downgrade cannot be enabled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum DowngradeError {
+    /// The target is not a valid version.
+    #[error("wrong downgrade target version format")]
+    InvalidVersionFormat,
+    /// The target is not the previous minor version.
+    #[error("invalid downgrade target version")]
+    InvalidTarget,
+    /// A downgrade is already enabled.
+    #[error("cluster has a downgrade job in progress")]
+    InProcess,
+    /// The cluster version is not set yet.
+    #[error("cluster version not found during downgrade")]
+    NoClusterVersion,
 }

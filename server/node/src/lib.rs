@@ -27,18 +27,17 @@ mod status;
 mod token_file;
 mod versions;
 
-pub use downgrade::DowngradeError;
-pub use error::Error;
-pub use membership::MemberRules;
+pub use error::{DowngradeError, Error};
 pub use memory::MemoryDemand;
 pub use metastore_raft::{
     Connect, Counters as RaftCounters, ExistingCluster, Failure, PeerCounters, PeerStream,
-    PeerStreamFuture, Routes, SENDER_HEADER, TransferCounters, fetch_existing_cluster, plain_tcp,
+    PeerStreamFuture, Routes, SENDER_HEADER, Settings as RaftSettings, TransferCounters,
+    fetch_existing_cluster, plain_tcp,
 };
 pub use metastore_state_machine::membership::identity::InitialMember;
 pub use metrics::{ApplyDurations, NodeMetrics};
 pub use node::Node;
-pub use options::{AutoCompaction, ConsistencyChecks, Limits, Options};
+pub use options::{AutoCompaction, ConsistencyChecks, Limits, MemberRules, Options};
 pub use simple_tokens::{SimpleTokens, TokenHash};
 pub use start::{StartError, min_lease_ttl};
 pub use status::{ReportedIndexes, Status};

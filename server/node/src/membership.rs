@@ -29,15 +29,6 @@ const STOP_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that a removed leader waits for a new leader.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The configured rules for membership changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MemberRules {
-    /// Reject changes that would endanger the quorum (etcd: --strict-reconfig-check).
-    pub strict: bool,
-    /// Maximum number of learners (etcd: --max-learners).
-    pub learners_max: usize,
-}
-
 impl Node {
     /// Adds a member. Returns its id and all members. Unless it is a learner, it becomes a voter as soon as it has
     /// caught up.
@@ -308,9 +299,10 @@ fn remaining_voters(
     let is_pending = |id: u64| !voters.contains(&id) && is_reachable(id);
     let mut voting_members = members.iter().filter(|member| !member.is_learner);
     let is_growing = voting_members.any(|member| is_pending(member.id));
-    match remaining.is_empty() {
-        true => RemainingVoters::Empty { is_growing },
-        false => RemainingVoters::Unreachable { is_growing },
+    if remaining.is_empty() {
+        RemainingVoters::Empty { is_growing }
+    } else {
+        RemainingVoters::Unreachable { is_growing }
     }
 }
 
@@ -390,9 +382,10 @@ fn may_remove(
 /// Follows IsReadyToPromoteMember: the learner counts as started.
 fn may_promote(members: &Members) -> Result<(), Error> {
     let voters = voting(members);
-    match started(&voters) + 1 < quorum(voters.len() + 1) {
-        true => Err(Error::NotEnoughStartedMembers),
-        false => Ok(()),
+    if started(&voters) + 1 < quorum(voters.len() + 1) {
+        Err(Error::NotEnoughStartedMembers)
+    } else {
+        Ok(())
     }
 }
 

@@ -34,17 +34,13 @@ pub struct MemoryDemand {
     pub value_cache_bytes: u64,
     /// Total size of the current keys and values.
     pub data_bytes: u64,
-    /// Number of keys.
     pub keys: u64,
     /// Total length of the keys.
     pub key_bytes: u64,
     /// Number of older revisions that are not compacted.
     pub old_revisions: u64,
-    /// The leases and their keys.
     pub leases: LeaseTableSize,
-    /// Number of watches.
     pub watches: u64,
-    /// Number of client connections.
     pub connections: u64,
 }
 

@@ -141,12 +141,10 @@ impl NodeMetrics {
         self.slow_applies.load(Relaxed)
     }
 
-    /// Counts a slow read.
     pub fn count_slow_read(&self) {
         self.slow_applies.fetch_add(1, Relaxed);
     }
 
-    /// Returns the number of granted leases.
     pub fn leases_granted(&self) -> u64 {
         self.leases_granted.load(Relaxed)
     }

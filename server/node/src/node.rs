@@ -8,7 +8,7 @@ use metastore_blocking::TaskThread;
 use metastore_mvcc::{HashKv, Store};
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest, ResponseHeader};
-use metastore_raft::{Counters, Failure, PeerQuery, ProposeError, RaftNode, ReadError, Routes};
+use metastore_raft::{Counters, Failure, PeerQuery, ProposeError, RaftHandle, ReadError, Routes};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
 use metastore_watch::Hub;
@@ -17,9 +17,8 @@ use tokio::sync::{Notify, watch};
 
 use crate::error::Error;
 use crate::lessor::Lessor;
-use crate::membership::MemberRules;
 use crate::metrics::NodeMetrics;
-use crate::options::Limits;
+use crate::options::{Limits, MemberRules};
 use crate::simple_tokens::SimpleTokens;
 use crate::status::{ReportedIndexes, Status};
 use crate::token_file::TokenFile;
@@ -28,7 +27,7 @@ use crate::versions::Versions;
 pub(crate) struct NodeInner {
     pub(crate) member_id: u64,
     pub(crate) cluster_id: u64,
-    pub(crate) raft: RaftNode,
+    pub(crate) raft: RaftHandle,
     pub(crate) store: Store,
     pub(crate) view: StateView,
     pub(crate) hub: Hub,
@@ -176,7 +175,6 @@ impl Node {
         self.inner.status.clone()
     }
 
-    /// Creates the header of a response.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         let status = self.inner.status.borrow();
         ResponseHeader {
@@ -188,7 +186,6 @@ impl Node {
         }
     }
 
-    /// Returns the limits of requests.
     pub fn limits(&self) -> &Limits {
         &self.inner.limits
     }
@@ -325,7 +322,6 @@ impl Node {
         self.inner.raft.runtime()
     }
 
-    /// Returns the metrics of raft.
     pub fn raft_counters(&self) -> Counters {
         self.inner.raft.counters()
     }

@@ -4,13 +4,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use metastore_engine::Kind;
-use metastore_raft::Connect;
+use metastore_raft::{Connect, Settings};
 use metastore_state_machine::membership::identity::InitialMember;
 
-use crate::membership::MemberRules;
 use crate::versions::Versions;
 
-/// Limits of requests.
+/// The configured rules for membership changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemberRules {
+    /// Reject changes that would endanger the quorum (etcd: --strict-reconfig-check).
+    pub strict: bool,
+    /// Maximum number of learners (etcd: --max-learners).
+    pub learners_max: usize,
+}
+
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Maximum size of a request in bytes (etcd: --max-request-bytes).
@@ -46,13 +53,9 @@ pub struct ConsistencyChecks {
 
 /// The configuration of a member.
 pub struct Options {
-    /// The id of this member.
     pub member_id: u64,
-    /// The id of the cluster.
     pub cluster_id: u64,
-    /// The name of this member.
     pub name: String,
-    /// The URLs for clients.
     pub client_urls: Vec<String>,
     /// The URLs for other members.
     pub peer_urls: Vec<String>,
@@ -62,40 +65,19 @@ pub struct Options {
     pub joins: bool,
     /// Whether all other members are permanently lost (etcd: --force-new-cluster).
     pub force_new: bool,
-    /// The directory of the state.
     pub state_directory: PathBuf,
     /// The directory of the raft log.
     pub log_directory: PathBuf,
-    /// The storage engine.
     pub engine: Kind,
-    /// The limits of the engine.
     pub engine_options: metastore_engine::Options,
-    /// The limits of the store.
     pub store_options: metastore_mvcc::Options,
-    /// Time between heartbeats.
-    pub heartbeat: Duration,
-    /// Time without a heartbeat after which a follower starts an election.
-    pub election: Duration,
-    /// Whether to check the support of a quorum before an election (etcd: --pre-vote).
-    pub pre_vote: bool,
-    /// Whether to start an election after a start as soon as it is clear that there is no leader (etcd:
-    /// --initial-election-tick-advance).
-    pub early_election: bool,
-    /// Maximum size of log entries that are retained for slow followers.
-    pub log_retention_bytes: u64,
-    /// Whether to sync to disk before acknowledging (etcd: false with --unsafe-no-fsync).
-    pub fsync: bool,
-    /// Idle timeout of connections to other members (etcd: --raft-read-timeout).
-    pub peer_idle_timeout: Duration,
-    /// Log entries that take longer to apply are logged (etcd: --warning-apply-duration).
-    pub slow_apply: Duration,
+    pub raft: Settings,
     /// The history that automatic compaction retains, if it is enabled.
     pub auto_compaction: Option<AutoCompaction>,
     /// The rules for membership changes.
     pub member_rules: MemberRules,
-    /// The limits of requests.
     pub limits: Limits,
-    /// Interval of progress notices for watches with progress_notify.
+    /// Interval of progress notifications for watches with progress_notify.
     pub watch_progress_interval: Duration,
     /// Interval of lease checkpoints, if they are enabled (feature gate LeaseCheckpoint).
     pub lease_checkpoint_interval: Option<Duration>,

@@ -4,7 +4,7 @@
 //! when it was not used on that member for its TTL, when its user is deleted or gets another password, or when
 //! authentication is disabled. After a regular restart, a member accepts the same tokens, and those that were issued
 //! meanwhile. After a crash, or after it has received a snapshot, it may not know some of them. As in etcd, their
-//! clients must authenticate again. Does not depend on: the tokens themselves, the permissions of users.
+//! clients must authenticate again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -101,9 +101,10 @@ impl SimpleTokens {
 
     /// Returns the remaining TTL in milliseconds of a token whose entry is being applied.
     fn remaining_millis(&self, issued_ms: u64) -> u64 {
-        let age = match self.catching_up.load(Relaxed) {
-            true => millis_since_1970().saturating_sub(issued_ms),
-            false => 0,
+        let age = if self.catching_up.load(Relaxed) {
+            millis_since_1970().saturating_sub(issued_ms)
+        } else {
+            0
         };
         self.ttl_millis().saturating_sub(age)
     }
@@ -183,7 +184,6 @@ impl SimpleTokens {
         self.by_hash.write().retain(|_, token| *token.user != *user);
     }
 
-    /// Invalidates all tokens.
     fn invalidate_all(&self) {
         self.by_hash.write().clear();
     }

@@ -9,7 +9,7 @@ use metastore_blocking::TaskThread;
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::{Command, MemberAttributes, command::Request};
 use metastore_raft::{
-    Leadership, LocalMemberInfo, PeerQuery, RaftNode, StateDirectory, types::PeerNode,
+    Leadership, LocalMemberInfo, PeerQuery, RaftHandle, StateDirectory, types::PeerNode,
 };
 use metastore_state_machine::{ApplyEvents, StateMachine, StateView};
 use metastore_watch::Hub;
@@ -50,12 +50,7 @@ pub enum StartError {
     #[error(
         "invalid downgrade; server version {server} is lower than determined cluster version {cluster}"
     )]
-    DataNewerThanServer {
-        /// The version of this member.
-        server: Version,
-        /// The cluster version.
-        cluster: Version,
-    },
+    DataNewerThanServer { server: Version, cluster: Version },
     /// The operating system returned an error.
     #[error(transparent)]
     System(#[from] std::io::Error),
@@ -112,7 +107,7 @@ impl Node {
         let metrics = Arc::new(NodeMetrics::default());
         machine.add_observer(Box::new(ApplyTimer::new(
             metrics.clone(),
-            options.slow_apply,
+            options.raft.slow_apply,
         )));
         let tokens = Arc::new(SimpleTokens::new(options.token_ttl));
         let (view, events) = (machine.view(), machine.events());
@@ -135,7 +130,7 @@ impl Node {
         };
         let raft_options = raft_options(&options, view.clone(), local_lessor);
         let handle = runtime.handle().clone();
-        let raft = RaftNode::start(raft_options, machine, store.clone(), directory, handle).await;
+        let raft = RaftHandle::start(raft_options, machine, store.clone(), directory, handle).await;
         let raft = match raft {
             Ok(raft) => raft,
             Err(error) => {
@@ -161,7 +156,7 @@ impl Node {
                 value_cache_bytes: options.store_options.value_cache_bytes as u64,
                 versions: options.versions.clone(),
                 status: receiver,
-                min_lease_ttl: min_lease_ttl(options.heartbeat, options.election),
+                min_lease_ttl: min_lease_ttl(options.raft.heartbeat, options.raft.election),
                 member_rules: options.member_rules,
                 next_id: AtomicI64::new(first_request_id(options.member_id)),
                 stopped: AtomicBool::new(false),
@@ -221,7 +216,7 @@ fn spawn_background_tasks(node: &Node, options: &Options, events: ApplyEvents) {
     tokio::spawn(background::run_lessor(
         node.clone(),
         events,
-        options.election,
+        options.raft.election,
     ));
     tokio::spawn(background::run_lease_expiry(node.clone()));
     tokio::spawn(background::run_version_monitor(node.clone()));
@@ -253,12 +248,12 @@ fn spawn_consistency_checks(node: &Node, checks: ConsistencyChecks) {
 }
 
 fn peer_query(options: &Options) -> PeerQuery {
-    let request_timeout = Duration::from_secs(5) + 2 * options.election;
+    let request_timeout = Duration::from_secs(5) + 2 * options.raft.election;
     PeerQuery {
         connect: options.connect.clone(),
         cluster_id: options.cluster_id,
         member_id: options.member_id,
-        idle_timeout: options.peer_idle_timeout,
+        idle_timeout: options.raft.peer_idle_timeout,
         hello_timeout: request_timeout,
         hash_timeout: request_timeout,
     }
@@ -281,7 +276,7 @@ async fn initial_consistency_check(
     }
     // Members that start at the same time wait for each other until this timeout.
     let peer_query = PeerQuery {
-        hello_timeout: options.election.max(Duration::from_secs(1)),
+        hello_timeout: options.raft.election.max(Duration::from_secs(1)),
         ..peer_query.clone()
     };
     if options.checks.on_start && !background::initial_check(store, &members, &peer_query).await? {
@@ -333,15 +328,8 @@ fn raft_options(
         joins: options.joins,
         force_new: options.force_new,
         peer_urls: options.peer_urls.clone(),
-        heartbeat: options.heartbeat,
-        election: options.election,
+        settings: options.raft,
         log_directory: options.log_directory.clone(),
-        log_retention_bytes: options.log_retention_bytes,
-        fsync: options.fsync,
-        peer_idle_timeout: options.peer_idle_timeout,
-        slow_apply: options.slow_apply,
-        pre_vote: options.pre_vote,
-        early_election: options.early_election,
         connect: options.connect.clone(),
         identity: Arc::new(LocalInfo {
             engine: options.engine.name(),

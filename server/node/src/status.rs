@@ -3,9 +3,7 @@
 /// The status of a member in its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
-    /// The id of this member.
     pub member_id: u64,
-    /// The id of its cluster.
     pub cluster_id: u64,
     /// The id of the current leader; 0 if there is none.
     pub leader: u64,

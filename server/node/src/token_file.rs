@@ -16,14 +16,12 @@ const NAME: &str = "SESSIONS";
 /// The content of the file.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SavedTokens {
-    /// The auth revision.
     #[prost(uint64, tag = "1")]
     pub(crate) auth_revision: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) tokens: Vec<SavedToken>,
 }
 
-/// A saved token.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SavedToken {
     #[prost(bytes = "vec", tag = "1")]
@@ -38,7 +36,6 @@ pub(crate) struct SavedToken {
     pub(crate) ends_ms: u64,
 }
 
-/// The path of the file.
 pub(crate) struct TokenFile(PathBuf);
 
 impl TokenFile {

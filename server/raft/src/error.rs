@@ -26,7 +26,6 @@ pub enum ProposeError {
     /// The disk is full; nothing was appended.
     #[error("no space left for the log")]
     NoSpace,
-    /// Raft has stopped.
     #[error("raft stopped")]
     Stopped,
 }
@@ -34,13 +33,11 @@ pub enum ProposeError {
 /// Why a linearizable read cannot be served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No leader is known.
     #[error("no leader")]
     NoLeader,
     /// The leader did not confirm the read in time.
     #[error("read index timed out")]
     Timeout,
-    /// Raft has stopped.
     #[error("raft stopped")]
     Stopped,
 }
@@ -66,7 +63,6 @@ pub enum StartError {
          directory, or restore a backup if it was alone"
     )]
     StateMissing,
-    /// This member has been removed from the cluster.
     #[error("member {0:x} has been permanently removed from the cluster")]
     Removed(u64),
     /// Another member uses another storage engine. Members send each other snapshots as rows of their engine, so all
@@ -79,13 +75,11 @@ pub enum StartError {
         member: u64,
         /// Its engine.
         peer_engine: String,
-        /// This member's engine.
         local_engine: String,
     },
     /// openraft found an error in the log or the state.
     #[error("start raft: {}", .0.reason)]
     Storage(Failure),
-    /// Any other error.
     #[error("{0}")]
     Other(String),
 }

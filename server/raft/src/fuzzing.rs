@@ -10,7 +10,7 @@ use openraft::EntryPayload;
 use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
 use prost::Message;
 
-use crate::snapshot::rows_to_batch;
+use crate::rpc::snapshot_receiver::rows_to_batch;
 use crate::types::{self, Entry, Membership, PeerNode, Proposal, TypeConfig, Vote};
 use crate::wire;
 

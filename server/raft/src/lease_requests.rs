@@ -18,8 +18,8 @@ use metastore_proto::peerpb::{
 use tokio::runtime::Handle;
 
 use crate::error::ReadError;
-use crate::group::Group;
-use crate::read_index::ReadIndexBatcher;
+use crate::read::batcher::ReadIndexBatcher;
+use crate::replica::Replica;
 
 /// Time after which a request to the leader is retried (etcd: LeaseRenew of server/etcdserver/v3_server.go).
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -67,10 +67,10 @@ impl Leases {
 
     /// Renews a lease if nothing has to be waited for: this member leads without other voters, and has applied everything
     /// that is committed.
-    fn renew_immediately(&self, group: &Group, id: i64) -> Option<Renewal> {
-        let is_sole_voter = || group.is_leader() && group.is_sole_voter();
-        let committed = group.committed();
-        let has_applied = committed.is_none_or(|index| group.shared.applied() > index);
+    fn renew_immediately(&self, replica: &Replica, id: i64) -> Option<Renewal> {
+        let is_sole_voter = || replica.is_leader() && replica.is_sole_voter();
+        let committed = replica.committed();
+        let has_applied = committed.is_none_or(|index| replica.shared.applied() > index);
         if !(is_sole_voter() && has_applied) {
             return None;
         }
@@ -82,21 +82,21 @@ impl Leases {
     /// Renews a lease on this member. The outer option is none if it is not the primary lessor.
     pub(crate) async fn renew_locally(
         &self,
-        group: &Arc<Group>,
+        replica: &Arc<Replica>,
         id: i64,
     ) -> Option<Option<Renewal>> {
-        self.query_lessor(group, |lessor| lessor.renew(id)).await
+        self.query_lessor(replica, |lessor| lessor.renew(id)).await
     }
 
     /// Returns the remaining seconds of a lease on this member. The outer option is none if it is not the primary
     /// lessor.
     pub(crate) async fn remaining_locally(
         &self,
-        group: &Arc<Group>,
+        replica: &Arc<Replica>,
         id: i64,
     ) -> Option<Option<i64>> {
         let remaining = self
-            .query_lessor(group, |lessor| lessor.remaining(id))
+            .query_lessor(replica, |lessor| lessor.remaining(id))
             .await?;
         Some(remaining.map(seconds_rounded_down))
     }
@@ -104,19 +104,19 @@ impl Leases {
     /// Returns what the local lessor reports, if this member still leads afterwards.
     async fn query_lessor<T>(
         &self,
-        group: &Arc<Group>,
+        replica: &Arc<Replica>,
         query: impl Fn(&dyn PrimaryLessor) -> Result<Option<T>, NotPrimaryLessor>,
     ) -> Option<Option<T>> {
-        if !group.is_leader() {
+        if !replica.is_leader() {
             return None;
         }
-        wait_for_committed(group).await?;
+        wait_for_committed(replica).await?;
         let result = query(&*self.lessor).ok()?;
-        if result.is_some() && group.is_sole_voter() {
+        if result.is_some() && replica.is_sole_voter() {
             // Without other voters no other member can have been elected.
             return Some(result);
         }
-        self.confirm(group).await?;
+        self.confirm(replica).await?;
         if result.is_none() && query(&*self.lessor).ok()?.is_some() {
             // The lease was granted meanwhile, so its remaining time would have to be confirmed as well.
             return None;
@@ -126,12 +126,12 @@ impl Leases {
 
     /// Resolves when a quorum has confirmed that this member leads, and its state includes everything that was
     /// acknowledged before.
-    async fn confirm(&self, group: &Arc<Group>) -> Option<()> {
-        let voters = group.shared.voters();
-        let group = group.clone();
+    async fn confirm(&self, replica: &Arc<Replica>) -> Option<()> {
+        let voters = replica.shared.voters();
+        let replica = replica.clone();
         let round = move || {
-            let group = group.clone();
-            async move { confirm_leadership(&group).await.ok_or(ReadError::Timeout) }
+            let replica = replica.clone();
+            async move { confirm_leadership(&replica).await.ok_or(ReadError::Timeout) }
         };
         let confirmed = self
             .confirmations
@@ -142,40 +142,40 @@ impl Leases {
 
 /// Waits for grants and revocations that another member may have applied and acknowledged before this one (etcd:
 /// waitAppliedIndex of server/etcdserver/v3_server.go).
-async fn wait_for_committed(group: &Group) -> Option<()> {
-    match group.committed() {
-        Some(index) => readable(group, index).await,
+async fn wait_for_committed(replica: &Replica) -> Option<()> {
+    match replica.committed() {
+        Some(index) => readable(replica, index).await,
         None => Some(()),
     }
 }
 
-async fn confirm_leadership(group: &Group) -> Option<()> {
-    let index = group.read_index().await?;
-    readable(group, index).await
+async fn confirm_leadership(replica: &Replica) -> Option<()> {
+    let index = replica.read_index().await?;
+    readable(replica, index).await
 }
 
-async fn readable(group: &Group, index: u64) -> Option<()> {
-    let readable = group.wait_readable(index);
-    let limit = group.options.request_timeout;
+async fn readable(replica: &Replica, index: u64) -> Option<()> {
+    let readable = replica.wait_readable(index);
+    let limit = replica.timeouts.request_timeout;
     tokio::time::timeout(limit, readable).await.ok()
 }
 
 /// Renews a lease on the leader; returns none if it does not exist.
 pub(crate) async fn renew(
-    group: &Arc<Group>,
+    replica: &Arc<Replica>,
     leases: &Leases,
     id: i64,
 ) -> Result<Option<Renewal>, ReadError> {
-    if let Some(renewal) = leases.renew_immediately(group, id) {
+    if let Some(renewal) = leases.renew_immediately(replica, id) {
         return Ok(Some(renewal));
     }
     // Each stream of renewals has memory for this future, and moves it.
-    Box::pin(with_retries(group, || renew_once(group, leases, id))).await
+    Box::pin(with_retries(replica, || renew_once(replica, leases, id))).await
 }
 
-async fn renew_once(group: &Arc<Group>, leases: &Leases, id: i64) -> Option<Option<Renewal>> {
-    let Some(leader) = leader(group)? else {
-        return leases.renew_locally(group, id).await;
+async fn renew_once(replica: &Arc<Replica>, leases: &Leases, id: i64) -> Option<Option<Renewal>> {
+    let Some(leader) = leader(replica)? else {
+        return leases.renew_locally(replica, id).await;
     };
     let request = LeaseRenewRequest { id };
     let response = leader.call(Kind::LeaseRenew, &request).await;
@@ -189,16 +189,16 @@ async fn renew_once(group: &Arc<Group>, leases: &Leases, id: i64) -> Option<Opti
 
 /// Returns the remaining whole seconds of a lease from the leader; none if it does not exist.
 pub(crate) async fn remaining(
-    group: &Arc<Group>,
+    replica: &Arc<Replica>,
     leases: &Leases,
     id: i64,
 ) -> Result<Option<i64>, ReadError> {
-    with_retries(group, || remaining_once(group, leases, id)).await
+    with_retries(replica, || remaining_once(replica, leases, id)).await
 }
 
-async fn remaining_once(group: &Arc<Group>, leases: &Leases, id: i64) -> Option<Option<i64>> {
-    let Some(leader) = leader(group)? else {
-        return leases.remaining_locally(group, id).await;
+async fn remaining_once(replica: &Arc<Replica>, leases: &Leases, id: i64) -> Option<Option<i64>> {
+    let Some(leader) = leader(replica)? else {
+        return leases.remaining_locally(replica, id).await;
     };
     let request = LeaseRemainingRequest { id };
     let response = leader.call(Kind::LeaseRemaining, &request).await;
@@ -208,30 +208,30 @@ async fn remaining_once(group: &Arc<Group>, leases: &Leases, id: i64) -> Option<
 }
 
 /// Returns the connection to the leader, or `Some(None)` if this member leads.
-fn leader(group: &Group) -> Option<Option<FrameClient>> {
-    let leader = group.shared.leadership().leader;
-    if leader == group.shared.member_id {
+fn leader(replica: &Replica) -> Option<Option<FrameClient>> {
+    let leader = replica.shared.leadership().leader;
+    if leader == replica.shared.member_id {
         return Some(None);
     }
-    Some(Some(group.links(leader)?.control))
+    Some(Some(replica.links(leader)?.control))
 }
 
 /// Repeats a request to the leader until it has a result, or the request timeout has passed.
-async fn with_retries<T, F>(group: &Group, request: impl Fn() -> F) -> Result<T, ReadError>
+async fn with_retries<T, F>(replica: &Replica, request: impl Fn() -> F) -> Result<T, ReadError>
 where
     F: Future<Output = Option<T>>,
 {
-    let deadline = Instant::now() + group.options.request_timeout;
+    let deadline = Instant::now() + replica.timeouts.request_timeout;
     loop {
-        let leader = group.shared.leadership().leader;
-        if let Some(result) = group.ask_leader(leader, deadline, request()).await {
+        let leader = replica.shared.leadership().leader;
+        if let Some(result) = replica.ask_leader(leader, deadline, request()).await {
             return Ok(result);
         }
-        if group.shared.is_stopped() {
+        if replica.shared.is_stopped() {
             return Err(ReadError::Stopped);
         }
         if Instant::now() >= deadline {
-            return Err(match group.shared.leadership().leader {
+            return Err(match replica.shared.leadership().leader {
                 0 => ReadError::NoLeader,
                 _ => ReadError::Timeout,
             });

@@ -12,7 +12,6 @@ use crate::error::ProposeError;
 /// The counters since the start.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Counters {
-    /// Number of voters.
     pub voters: usize,
     /// Term of the last log entry, committed or not; 0 if there is none.
     pub last_term: u64,
@@ -20,7 +19,6 @@ pub struct Counters {
     pub last_index: u64,
     /// How often a leader was found, including the same one after it was lost.
     pub leader_changes: u64,
-    /// Commands that failed.
     pub failed_proposals: u64,
     /// ReadIndex requests that took long, and rounds that timed out.
     pub slow_read_indexes: u64,
@@ -40,7 +38,6 @@ pub struct Counters {
     pub log: wal::Metrics,
     /// The durations of the write-ahead log.
     pub log_times: wal::DurationHistograms,
-    /// Size of the retained log.
     pub retained_log_bytes: u64,
     /// The counters of the other members, by ascending id.
     pub peers: Vec<PeerCounters>,

@@ -6,7 +6,6 @@
 
 mod cache;
 mod chunks;
-mod receiver;
 
 use std::sync::Arc;
 
@@ -22,9 +21,7 @@ use crate::types::{self, TypeConfig, Vote};
 use crate::wire;
 
 pub(crate) use cache::{PinnedSnapshot, SnapshotCache};
-pub(crate) use receiver::SnapshotReceiver;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use receiver::rows_to_batch;
+pub(crate) use chunks::first_row;
 
 use cache::TransferGuard;
 use chunks::read_chunks;
@@ -33,7 +30,7 @@ type C = TypeConfig;
 
 /// Number of chunks that are read ahead of the network.
 const CHUNKS_AHEAD: usize = 4;
-const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// The snapshot data that openraft passes on.
 pub(crate) enum SnapshotData {
@@ -41,11 +38,9 @@ pub(crate) enum SnapshotData {
     Position,
     /// A state to be sent.
     Pinned(Arc<PinnedSnapshot>),
-    /// A received state.
     Received(StagedEngine),
 }
 
-/// The snapshot type of openraft with this data.
 pub(crate) type SnapshotOf = openraft::type_config::alias::SnapshotOf<C, SnapshotData>;
 
 /// Sends a pinned state. Resolves with the receiver's vote after it has installed the state.

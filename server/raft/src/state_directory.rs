@@ -24,7 +24,6 @@ pub enum StateError {
     /// An operation on the directory failed.
     #[error("state directory {}: {source}", path.display())]
     Directory {
-        /// Where.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
@@ -32,7 +31,6 @@ pub enum StateError {
     /// `CURRENT` does not name a directory.
     #[error("state directory {}: CURRENT is corrupt: {content:?}", path.display())]
     Corrupt {
-        /// Where.
         path: PathBuf,
         /// The content of `CURRENT`.
         content: String,
@@ -101,12 +99,10 @@ impl StateDirectory {
         ))
     }
 
-    /// Returns the path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Returns the engine's kind.
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -146,7 +142,6 @@ impl StateDirectory {
 /// An engine that is being filled.
 pub(crate) struct StagedEngine {
     number: u64,
-    /// The engine.
     pub(crate) engine: Arc<dyn Engine>,
 }
 

@@ -1,8 +1,9 @@
 //! openraft's types for MetaStore, and their encoding.
 //!
 //! Guarantees one encoding of an entry for the log and the peers. openraft's own types are never serialized, because
-//! they change between its releases. Does not depend on files, sockets or the content of a command.
+//! they change between its releases.
 
+pub(crate) mod error_cause;
 mod membership;
 mod proposal;
 
@@ -14,7 +15,7 @@ use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
 use openraft::type_config::alias::{LogIdOf, StoredMembershipOf, VoteOf};
 
-pub use crate::corruption::ErrorCause;
+pub use error_cause::ErrorCause;
 pub use membership::{
     PeerNode, decode_membership, decode_stored_membership, encode_membership,
     encode_stored_membership,
@@ -68,7 +69,6 @@ pub enum DecodeError {
     Malformed {
         /// The part that cannot be decoded.
         what: &'static str,
-        /// The error.
         reason: String,
     },
 }

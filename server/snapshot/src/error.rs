@@ -20,12 +20,10 @@ pub enum Error {
         /// The checksum of the content.
         found: String,
     },
-    /// The file is compressed.
     #[error("the file is compressed: unpack it with `{tool} -dc {} > snapshot.db`", .path.display())]
     Compressed {
         /// The program that unpacks it.
         tool: &'static str,
-        /// The file.
         path: PathBuf,
     },
     /// The file is a bbolt database, but not one of etcd.
@@ -37,7 +35,6 @@ pub enum Error {
     /// An entry of a bucket is invalid.
     #[error("the snapshot is damaged: bucket {bucket:?} has an unreadable entry {entry}")]
     Corrupt {
-        /// The bucket.
         bucket: &'static str,
         /// The key of the entry, with escaped non-printable bytes.
         entry: String,

@@ -231,9 +231,10 @@ struct NullWriter<'w> {
 
 impl Write for NullWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match (self.should_continue)() {
-            true => Ok(bytes.len()),
-            false => Err(io::ErrorKind::BrokenPipe.into()),
+        if (self.should_continue)() {
+            Ok(bytes.len())
+        } else {
+            Err(io::ErrorKind::BrokenPipe.into())
         }
     }
 

@@ -15,7 +15,6 @@ use crate::{Error, ProgressCallback, SnapshotFile};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HashKv {
-    /// The hash.
     pub hash: u32,
     /// The newest revision that the hash covers.
     pub hash_revision: i64,

@@ -13,14 +13,12 @@ use prost::Message;
 use crate::schema::{self, bucket};
 use crate::{Error, SnapshotFile};
 
-/// Size of a batch.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// By how much to raise the newest revision. All revisions up to the new one count as compacted, so that watchers must
 /// start again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RevisionBump {
-    /// Number of revisions.
     pub by: u64,
     /// The newest revision that clients have seen. It is used instead of the state's own revision if it is greater.
     pub seen: i64,
@@ -40,7 +38,6 @@ impl RevisionBump {
     }
 }
 
-/// The result of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Imported {
     /// The newest revision.

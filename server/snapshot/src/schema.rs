@@ -5,7 +5,6 @@ use metastore_proto::etcdserverpb::Member;
 use prost::Message;
 use serde::Serialize;
 
-/// Bucket names.
 pub(crate) mod bucket {
     pub(crate) const ALARM: &str = "alarm";
     pub(crate) const AUTH: &str = "auth";

@@ -38,7 +38,6 @@ pub enum Integrity {
     Ignored,
 }
 
-/// An open snapshot file.
 #[derive(Debug)]
 pub struct SnapshotFile {
     pub(crate) database: Database,

@@ -374,9 +374,10 @@ fn opening_a_file_reports_progress_and_can_be_cancelled() {
     let open = |cancel: bool| {
         let progress = |read| {
             reported.set([reported.take(), vec![read >> 20]].concat());
-            match cancel {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
+            if cancel {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
             }
         };
         SnapshotFile::open(&path, Integrity::Required, &progress).expect_err("zeros")

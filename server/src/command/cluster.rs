@@ -33,9 +33,12 @@ impl ClusterArgs {
             let (name, password) = user.split_once(':').context("--user is name:password")?;
             anyhow::Ok((name.to_owned(), password.to_owned()))
         });
-        let with_scheme = |url: &String| match url.contains("://") {
-            true => url.clone(),
-            false => format!("http://{url}"),
+        let with_scheme = |url: &String| {
+            if url.contains("://") {
+                url.clone()
+            } else {
+                format!("http://{url}")
+            }
         };
         Ok(SourceAccess {
             endpoints: self.from.iter().map(with_scheme).collect(),

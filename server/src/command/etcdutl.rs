@@ -106,9 +106,10 @@ fn accept_any_format(command: clap::Command) -> clap::Command {
     let has_format = command
         .get_arguments()
         .any(|argument| argument.get_id() == "write_out");
-    match has_format {
-        true => command.mut_arg("write_out", |format| format.value_parser(AnyFormat)),
-        false => command,
+    if has_format {
+        command.mut_arg("write_out", |format| format.value_parser(AnyFormat))
+    } else {
+        command
     }
 }
 
@@ -167,9 +168,10 @@ fn print_parse_error(arguments: &[String], error: &clap::Error) -> ExitCode {
         ErrorKind::MissingSubcommand => print_help(&[]),
         _ => {
             write_line(io::stderr(), &text);
-            ExitCode::from(match is_snapshot && is_wrong_argument_count(error) {
-                true => EXIT_BAD_ARGS,
-                false => EXIT_ERROR,
+            ExitCode::from(if is_snapshot && is_wrong_argument_count(error) {
+                EXIT_BAD_ARGS
+            } else {
+                EXIT_ERROR
             })
         }
     }

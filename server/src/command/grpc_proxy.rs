@@ -87,9 +87,10 @@ fn serve(start: &Start) -> anyhow::Result<()> {
             options: start.connection_options(),
         };
         let mut ports = tokio::task::JoinSet::new();
-        let router = match start.enable_pprof {
-            true => proxy.router().merge(profile_pages::router()),
-            false => proxy.router(),
+        let router = if start.enable_pprof {
+            proxy.router().merge(profile_pages::router())
+        } else {
+            proxy.router()
         };
         for listener in listeners {
             ports.spawn(port(listener, router.clone()).serve(stop.clone()));
@@ -156,9 +157,10 @@ async fn options(start: &Start) -> anyhow::Result<Options> {
     let is_secure =
         |endpoint: &String| endpoint.starts_with("https:") || endpoint.starts_with("unixs:");
     let needs_tls = start.has_member_tls() || endpoints.iter().any(is_secure);
-    let tls = match needs_tls {
-        true => Some(PeerClientTls::open(&start.member_tls()?)?),
-        false => None,
+    let tls = if needs_tls {
+        Some(PeerClientTls::open(&start.member_tls()?)?)
+    } else {
+        None
     };
     let registration = (!start.resolver_prefix.is_empty()).then(|| Registration {
         prefix: start.resolver_prefix.clone(),

@@ -67,9 +67,12 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
     let mut source = SourceCluster::new(arguments.source.access()?)?;
     let progress = ProgressPrinter::install()?;
     let mut observe = |stage| {
-        let _ = progress.report(|| match arguments.json {
-            true => as_json(stage),
-            false => describe(stage),
+        let _ = progress.report(|| {
+            if arguments.json {
+                as_json(stage)
+            } else {
+                describe(stage)
+            }
         });
         match progress.signal_count() {
             0 if arguments.once || is_written(arguments.until.as_deref()) => {

@@ -61,7 +61,6 @@ impl ProgressPrinter {
         move |read| self.report(|| format!("read {} of {}", size(read), size(total)))
     }
 
-    /// Prints a line.
     pub(super) fn print(&self, text: &str) {
         write_line(io::stderr(), &format!("{text}\n"));
     }

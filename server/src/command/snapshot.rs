@@ -167,9 +167,10 @@ fn status(path: &Path) -> anyhow::Result<Status> {
 
 fn restore_snapshot(options: &Restore) -> anyhow::Result<()> {
     let config = options.membership.config()?;
-    let integrity = match options.skip_hash_check {
-        true => Integrity::Ignored,
-        false => Integrity::Required,
+    let integrity = if options.skip_hash_check {
+        Integrity::Ignored
+    } else {
+        Integrity::Required
     };
     let progress = ProgressPrinter::install()?;
     let reading = progress.file_read_callback(&options.filename);

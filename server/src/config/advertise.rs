@@ -15,7 +15,6 @@ const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 const DEFAULT_PEER: &str = "http://localhost:2380";
 const DEFAULT_CLIENT: &str = "http://localhost:2379";
 
-/// The resolved addresses.
 pub(super) struct Addresses {
     pub(super) advertise: Advertise,
     pub(super) initial_cluster: String,

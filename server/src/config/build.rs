@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use metastore_data_dir::Location;
+use metastore_node::{ConsistencyChecks, MemberRules, RaftSettings};
 use metastore_transport::tls::{self, TlsOptions};
 
 use super::load::Source;
 use super::{
-    Advertise, AllowList, Auth, Checks, Cluster, ClusterState, Compaction, Config, ConfigError,
-    DataStorage, Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, Raft, Tracing,
+    Advertise, AllowList, Auth, Cluster, ClusterState, Compaction, Config, ConfigError,
+    DataStorage, Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, PeerDial, Tracing,
     advertise, auth, bootstrap, compaction, discovery,
 };
 use crate::flag::values::Values;
@@ -35,7 +36,8 @@ pub(super) fn build(
         |flag: &str, default: Duration| values.duration(flag).positive().unwrap_or(default);
     Ok(Config {
         data: data(values, &name, events),
-        raft: raft(values, &addresses.advertise, events),
+        raft: raft(values, events),
+        peer_dial: peer_dial(values, &addresses.advertise, events),
         listen: listen(values),
         cluster: cluster(values, source, &addresses),
         advertise: addresses.advertise,
@@ -58,20 +60,16 @@ pub(super) fn build(
             batch_limit: above_zero(values.signed("compaction-batch-limit")),
             sleep_interval: values.duration("compaction-sleep-interval").positive(),
         },
-        checks: Checks {
-            corrupt_interval: values.duration("corrupt-check-time").positive(),
-            compact_hash_interval: values
+        checks: ConsistencyChecks {
+            data: values.duration("corrupt-check-time").positive(),
+            compactions: values
                 .duration("compact-hash-check-time")
                 .positive()
                 .filter(|_| gates.enabled("CompactHashCheck")),
-            initial: gates.enabled("InitialCorruptCheck"),
-            downgrade_interval: values.duration("downgrade-check-time").positive(),
+            on_start: gates.enabled("InitialCorruptCheck"),
+            downgrade: values.duration("downgrade-check-time").positive(),
         },
         watch_progress_interval: positive("watch-progress-notify-interval", DEFAULT_WATCH_PROGRESS),
-        warning_apply: values
-            .duration("warning-apply-duration")
-            .to_std()
-            .unwrap_or_default(),
         warning_unary_request: positive("warning-unary-request-duration", DEFAULT_WARNING_UNARY),
         tracing: tracing(values),
         profiles: values.bool("enable-pprof") || values.text("log-level") == "debug",
@@ -113,30 +111,41 @@ fn data(values: &Values, name: &str, events: &mut Vec<DeferredEvent>) -> DataSto
         },
         value_cache_bytes: size(values, "value-cache-bytes"),
         engine_memory_bytes: size(values, "engine-memory-bytes"),
-        log_retention_bytes: values.unsigned("raft-log-retention-bytes"),
-        fsync: !values.bool("unsafe-no-fsync"),
     }
 }
 
-fn raft(values: &Values, advertise: &Advertise, events: &mut Vec<DeferredEvent>) -> Raft {
+fn raft_timeout(values: &Values, flag: &str, events: &mut Vec<DeferredEvent>) -> Duration {
+    let duration = values.duration(flag).to_std().unwrap_or_default();
+    if duration < MIN_RAFT_TIMEOUT {
+        events.push(DeferredEvent::info(format!(
+            "{flag} increased to minimum value: 5s"
+        )));
+    }
+    duration.max(MIN_RAFT_TIMEOUT)
+}
+
+fn raft(values: &Values, events: &mut Vec<DeferredEvent>) -> RaftSettings {
     let heartbeat = values.unsigned("heartbeat-interval");
+    // As in etcd, the election timeout is a whole number of heartbeats.
     let ticks = values.unsigned("election-timeout") / heartbeat;
-    let mut timeout = |flag: &str| {
-        let duration = values.duration(flag).to_std().unwrap_or_default();
-        if duration < MIN_RAFT_TIMEOUT {
-            events.push(DeferredEvent::info(format!(
-                "{flag} increased to minimum value: 5s"
-            )));
-        }
-        duration.max(MIN_RAFT_TIMEOUT)
-    };
-    Raft {
+    RaftSettings {
         heartbeat: Duration::from_millis(heartbeat),
         election: Duration::from_millis(heartbeat * ticks),
         pre_vote: values.bool("pre-vote"),
         early_election: values.bool("initial-election-tick-advance"),
-        read_timeout: timeout("raft-read-timeout"),
-        write_timeout: timeout("raft-write-timeout"),
+        log_retention_bytes: values.unsigned("raft-log-retention-bytes"),
+        fsync: !values.bool("unsafe-no-fsync"),
+        peer_idle_timeout: raft_timeout(values, "raft-read-timeout", events),
+        slow_apply: values
+            .duration("warning-apply-duration")
+            .to_std()
+            .unwrap_or_default(),
+    }
+}
+
+fn peer_dial(values: &Values, advertise: &Advertise, events: &mut Vec<DeferredEvent>) -> PeerDial {
+    PeerDial {
+        write_timeout: raft_timeout(values, "raft-write-timeout", events),
         local_address: values
             .gates("feature-gates")
             .enabled("SetMemberLocalAddr")
@@ -188,8 +197,10 @@ fn cluster(values: &Values, source: Source, addresses: &advertise::Addresses) ->
             _ => ClusterState::New,
         },
         force_new: values.bool("force-new-cluster"),
-        strict_reconfig_check: values.bool("strict-reconfig-check"),
-        max_learners: usize::try_from(values.signed("max-learners")).unwrap_or(0),
+        member_rules: MemberRules {
+            strict: values.bool("strict-reconfig-check"),
+            learners_max: usize::try_from(values.signed("max-learners")).unwrap_or(0),
+        },
     }
 }
 

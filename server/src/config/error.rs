@@ -9,7 +9,6 @@ use crate::logging;
 
 /// Why a configuration is rejected.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs)]
 pub enum ConfigError {
     #[error("{0:?} is not a valid flag")]
     NotAFlag(String),

@@ -11,7 +11,6 @@ use crate::logging::{DeferredEvent, LogOptions};
 /// An invalid configuration, and the options for logging it.
 #[derive(Debug)]
 pub struct LoadError {
-    /// The reason.
     pub invalid: Box<ConfigError>,
     /// The log options of the flags, if they are valid; otherwise the defaults.
     pub log: LogOptions,
@@ -223,7 +222,7 @@ mod tests {
             (config.compaction.auto, config.compaction.batch_limit),
             (None, None)
         );
-        assert_eq!(config.checks.compact_hash_interval, None);
+        assert_eq!(config.checks.compactions, None);
         assert!(config.client_tls == config.peer_tls && !config.client_tls.has_files());
         let messages: Vec<_> = events
             .iter()

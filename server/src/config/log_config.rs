@@ -40,7 +40,7 @@ impl Config {
                     .unwrap_or_default(),
             )
             .with("storage-engine", self.data.location.engine.name())
-            .with("fsync", self.data.fsync)
+            .with("fsync", self.raft.fsync)
             .with("force-new-cluster", self.cluster.force_new)
             .with("heartbeat-interval", text(self.raft.heartbeat))
             .with("election-timeout", text(self.raft.election))

@@ -59,7 +59,7 @@ pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
                 .with("largest-request-bytes", MAX_COMMAND_BYTES),
         );
     }
-    if !config.data.fsync {
+    if !config.raft.fsync {
         events.push(DeferredEvent::warn(
             "--unsafe-no-fsync is set: a power cut loses acknowledged writes",
         ));

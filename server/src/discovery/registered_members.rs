@@ -22,7 +22,6 @@ pub(super) enum DiscoveryError {
     Client(String),
 }
 
-/// The keys of one cluster.
 pub(super) struct RegistryKeys {
     pub(super) size: String,
     /// The prefix of all members' keys.
@@ -56,7 +55,6 @@ fn join(paths: &[&str]) -> String {
     format!("/{}", joined.join("/"))
 }
 
-/// A registered member.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RegisteredMember {
     key: String,

@@ -75,7 +75,6 @@ impl RegistryClient {
         })
     }
 
-    /// Returns the registered members.
     async fn registered_members(&mut self) -> Result<RegisteredMembers, DiscoveryError> {
         loop {
             match self.fetch().await {

@@ -6,10 +6,8 @@
 use super::table::{self, FLAGS};
 use super::values::Values;
 
-/// A parsed command line.
 #[derive(Clone, Debug, Default)]
 pub struct CommandLine {
-    /// The flags.
     pub values: Values,
     /// The arguments after the flags.
     pub rest: Vec<String>,
@@ -30,24 +28,17 @@ pub enum Error {
     /// A value is missing.
     #[error("flag needs an argument: -{0}")]
     NoArgument(String),
-    /// The value is invalid for the flag.
     #[error("invalid value {value:?} for flag -{name}: {error}")]
     Value {
-        /// The flag.
         name: String,
-        /// The given value.
         value: String,
-        /// The error of the value.
         error: super::value::Error,
     },
     /// The value is not a boolean.
     #[error("invalid boolean value {value:?} for -{name}: {error}")]
     Bool {
-        /// The flag.
         name: String,
-        /// The given value.
         value: String,
-        /// The error of the value.
         error: super::value::Error,
     },
 }

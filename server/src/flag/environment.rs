@@ -22,11 +22,8 @@ pub enum Error {
     /// The value is invalid for the flag.
     #[error("invalid value {value:?} for {variable}: {error}")]
     Value {
-        /// The variable.
         variable: String,
-        /// Its value.
         value: String,
-        /// The error of the value.
         error: super::value::Error,
     },
     /// The flag is on the command line too.
@@ -34,10 +31,7 @@ pub enum Error {
         "conflicting environment variable is shadowed by corresponding command-line flag (either unset \
          environment variable or disable flag))"
     )]
-    Conflict {
-        /// The variable.
-        variable: String,
-    },
+    Conflict { variable: String },
 }
 
 /// Sets the flags from `environment` that the command line has not set. Warnings are appended to `events`.

@@ -9,7 +9,6 @@ use super::number::parse_bool;
 
 /// The maturity of a gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Stage {
     Alpha,
     Beta,
@@ -25,12 +24,9 @@ impl Stage {
     }
 }
 
-/// One gate of etcd.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate {
-    /// Its name.
     pub name: &'static str,
-    /// Its stage.
     pub stage: Stage,
     /// Whether it is enabled by default.
     pub default: bool,
@@ -106,7 +102,6 @@ pub const GATES: [Gate; 12] = [
     ),
 ];
 
-/// The values of the gates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureGates {
     set: BTreeMap<&'static str, bool>,
@@ -122,12 +117,7 @@ pub enum Error {
     #[error(
         "invalid value of {gate}={value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax"
     )]
-    InvalidValue {
-        /// The gate.
-        gate: String,
-        /// The invalid value.
-        value: String,
-    },
+    InvalidValue { gate: String, value: String },
     /// The gate does not exist.
     #[error("unrecognized feature gate: {0}")]
     Unrecognized(String),

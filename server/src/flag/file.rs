@@ -43,12 +43,7 @@ const EXPANSION_RESERVE: usize = 4 << 10;
 pub enum Error {
     /// The file cannot be read.
     #[error("{}", go_errors::path_error(operation_of(.error), .path, .error))]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        error: io::Error,
-    },
+    Read { path: PathBuf, error: io::Error },
     /// The file is not YAML.
     #[error("error converting YAML to JSON: yaml: {0}")]
     Yaml(serde_yaml::Error),
@@ -57,35 +52,24 @@ pub enum Error {
         "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {actual} into Go {yaml_path} of type {expected}"
     )]
     Type {
-        /// The actual type.
         actual: String,
-        /// The path in the file.
         yaml_path: String,
-        /// The expected type.
         expected: &'static str,
     },
-    /// The section is empty.
     #[error("invalid peer-transport-security")]
     EmptySection,
     /// The value is not allowed.
     #[error("invalid value {value:?} for {key}: {error}")]
     Value {
-        /// The key.
         key: &'static str,
-        /// The given value.
         value: String,
-        /// The error of the value.
         error: super::value::Error,
     },
-    /// The feature gates are invalid.
     #[error(transparent)]
     Gates(super::feature_gates::Error),
-    /// The URL is invalid.
     #[error("unexpected error setting up {key}: {error}")]
     Url {
-        /// The key.
         key: &'static str,
-        /// The error of the URL.
         error: url::Error,
     },
 }

@@ -15,7 +15,7 @@ const OUR_TLS: &str = "server/tests/flags/tls.rs";
 const AUTH: &str = "server/tests/flags/auth.rs";
 const COMMAND_LINE: &str = "server/tests/command_line.rs";
 const TRACING: &str = "tests/conformance/tests/suite/tracing.rs";
-const LOG: &str = "server/src/logging/options.rs";
+const LOG: &str = "server/src/config/log_options.rs";
 const DISCOVERY: &str = "tests/conformance/tests/suite/discovery/dns.rs";
 const REGISTRY: &str = "tests/conformance/tests/suite/discovery/registry.rs";
 

@@ -1,11 +1,10 @@
 //! Parses numbers and booleans as Go's `strconv` does with base 0.
 //!
-//! Returns the same values and the same two errors, syntax and range. Does not depend on flags.
+//! Returns the same values and the same two errors, syntax and range.
 
 /// Why a string is not a valid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Invalid syntax.
     Syntax,
     /// Valid syntax, but outside the type's range.
     Range,

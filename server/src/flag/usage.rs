@@ -42,7 +42,6 @@ pub const SECTIONS: [Section; 10] = [
     Section::Unsafe,
 ];
 
-/// Returns a section's heading.
 pub fn heading(section: Section) -> &'static str {
     match section {
         Section::Member => "Member",
@@ -59,7 +58,6 @@ pub fn heading(section: Section) -> &'static str {
     }
 }
 
-/// Returns the flags of a section.
 pub fn of_section(section: Section) -> impl Iterator<Item = &'static Flag> {
     FLAGS.iter().filter(move |flag| flag.section == section)
 }

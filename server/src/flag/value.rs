@@ -35,7 +35,6 @@ pub enum Kind {
     OneOf(&'static [&'static str]),
     /// Some of these, separated by commas.
     SomeOf(&'static [&'static str]),
-    /// Feature gates.
     Gates,
     /// An action of the process itself, such as `--version`.
     Switch,
@@ -43,7 +42,6 @@ pub enum Kind {
     Ignored,
 }
 
-/// The value of a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// Of [`Kind::Bool`] and [`Kind::Switch`].
@@ -89,12 +87,10 @@ pub enum Error {
     /// The message of `strconv.ParseUint`, which etcd's 32-bit type passes on.
     #[error("strconv.ParseUint: parsing {text:?}: {reason}")]
     Unsigned32 {
-        /// The given string.
         text: String,
         /// `invalid syntax` or `value out of range`.
         reason: &'static str,
     },
-    /// The URL is invalid.
     #[error(transparent)]
     Url(#[from] url::Error),
     /// The value is not one of the allowed values.
@@ -103,7 +99,6 @@ pub enum Error {
     /// This part is not one of the allowed values.
     #[error("invalid value {0:?}")]
     NotSomeOf(String),
-    /// The feature gates are invalid.
     #[error(transparent)]
     Gates(#[from] super::feature_gates::Error),
 }

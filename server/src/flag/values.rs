@@ -80,7 +80,6 @@ impl Values {
         &self.values[flag_index(name)]
     }
 
-    /// Returns a boolean.
     pub fn bool(&self, name: &str) -> bool {
         match self.get(name) {
             Value::Bool(value) => *value,
@@ -88,7 +87,6 @@ impl Values {
         }
     }
 
-    /// Returns a string.
     pub fn text(&self, name: &str) -> &str {
         match self.get(name) {
             Value::Text(value) => value,
@@ -101,7 +99,6 @@ impl Values {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
-    /// Returns a signed number.
     pub fn signed(&self, name: &str) -> i64 {
         match self.get(name) {
             Value::Signed(value) => *value,
@@ -109,7 +106,6 @@ impl Values {
         }
     }
 
-    /// Returns an unsigned number.
     pub fn unsigned(&self, name: &str) -> u64 {
         match self.get(name) {
             Value::Unsigned(value) => *value,
@@ -117,7 +113,6 @@ impl Values {
         }
     }
 
-    /// Returns a duration.
     pub fn duration(&self, name: &str) -> GoDuration {
         match self.get(name) {
             Value::Duration(value) => *value,
@@ -125,7 +120,6 @@ impl Values {
         }
     }
 
-    /// Returns URLs.
     pub fn urls(&self, name: &str) -> &UrlSet {
         match self.get(name) {
             Value::Urls(value) => value,
@@ -133,7 +127,6 @@ impl Values {
         }
     }
 
-    /// Returns a list.
     pub fn list(&self, name: &str) -> &[String] {
         match self.get(name) {
             Value::List(value) => value,
@@ -141,7 +134,6 @@ impl Values {
         }
     }
 
-    /// Returns a set.
     pub fn texts(&self, name: &str) -> &BTreeSet<String> {
         match self.get(name) {
             Value::Set(value) => value,
@@ -149,7 +141,6 @@ impl Values {
         }
     }
 
-    /// Returns the feature gates.
     pub fn gates(&self, name: &str) -> &FeatureGates {
         match self.get(name) {
             Value::Gates(value) => value,

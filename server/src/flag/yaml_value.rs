@@ -10,7 +10,6 @@ use std::fmt;
 use super::number;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// A value of the document.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum YamlValue {
     Null,

@@ -31,19 +31,13 @@ pub enum Error {
     /// A file cannot be read.
     #[error("open {}: {error}", .path.display())]
     File {
-        /// The file.
         path: PathBuf,
         /// The operating system's error.
         error: std::io::Error,
     },
     /// The file contains no key for the method.
     #[error("{}: {reason}", .path.display())]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// The error.
-        reason: String,
-    },
+    Content { path: PathBuf, reason: String },
     /// The random number generator has failed.
     #[error("a token could not be signed")]
     Signature,

@@ -76,7 +76,6 @@ impl DeferredEvent {
         self.with("error", error.to_string())
     }
 
-    /// Returns the message.
     pub fn message(&self) -> &str {
         &self.message
     }

@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use super::{Format, Level, timestamp};
 
-/// The content of a line.
 pub(super) struct Line<'a> {
     pub(super) level: Level,
     pub(super) time: SystemTime,

@@ -14,7 +14,6 @@ use super::rotation::RotatingFile;
 
 const JOURNAL: &str = "/run/systemd/journal/socket";
 
-/// An open output.
 pub(super) enum Output {
     Stderr,
     Stdout,
@@ -23,7 +22,6 @@ pub(super) enum Output {
     Journal(UnixDatagram),
 }
 
-/// Opens all outputs.
 pub(super) fn open(options: &LogOptions) -> Result<Vec<Output>, Error> {
     options
         .outputs

@@ -22,7 +22,6 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The suffix of a compressed file.
 const COMPRESSED: &str = ".gz";
 
-/// The open file.
 pub(super) struct RotatingFile {
     path: PathBuf,
     options: RotationOptions,

@@ -223,7 +223,7 @@ fn client_api_options(
         extensive_metrics: config.http.extensive_metrics,
         election_timeout: config.raft.election,
         slow_request: config.warning_unary_request,
-        slow_read: config.warning_apply,
+        slow_read: config.raft.slow_apply,
         features: features(config),
         watch_progress_interval: config.watch_progress_interval,
         snapshot_read_timeout: SNAPSHOT_CLIENT_TIMEOUT,

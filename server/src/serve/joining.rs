@@ -77,7 +77,7 @@ pub(super) async fn join_existing_cluster(
         .iter()
         .filter(|member| member.is_learner)
         .count();
-    if learners > config.cluster.max_learners {
+    if learners > config.cluster.member_rules.learners_max {
         return Err(JoinError::TooManyLearners.into());
     }
     Ok(identity)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_data_dir::DataDirectory;
-use metastore_node::{ConsistencyChecks, Limits, MemberRules, Options, PeerStream, Versions};
+use metastore_node::{Limits, Options, PeerStream, Versions};
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::tls::PeerClientTls;
 use metastore_transport::url::Url;
@@ -50,19 +50,9 @@ pub(super) async fn node_options(
         engine: config.data.location.engine,
         engine_options,
         store_options: store_options(config),
-        heartbeat: config.raft.heartbeat,
-        election: config.raft.election,
-        pre_vote: config.raft.pre_vote,
-        early_election: config.raft.early_election,
-        log_retention_bytes: config.data.log_retention_bytes,
-        fsync: config.data.fsync,
-        peer_idle_timeout: config.raft.read_timeout,
-        slow_apply: config.warning_apply,
+        raft: config.raft,
         auto_compaction: config.compaction.auto,
-        member_rules: MemberRules {
-            strict: config.cluster.strict_reconfig_check,
-            learners_max: config.cluster.max_learners,
-        },
+        member_rules: config.cluster.member_rules,
         limits: Limits {
             max_request_bytes: config
                 .limits
@@ -73,12 +63,7 @@ pub(super) async fn node_options(
         },
         watch_progress_interval: config.watch_progress_interval,
         lease_checkpoint_interval: lease_checkpoint_interval(config),
-        checks: ConsistencyChecks {
-            data: config.checks.corrupt_interval,
-            compactions: config.checks.compact_hash_interval,
-            downgrade: config.checks.downgrade_interval,
-            on_start: config.checks.initial,
-        },
+        checks: config.checks,
         token_ttl: config.auth.token_ttl,
         versions: Versions {
             server: version::ETCD.to_owned(),
@@ -105,7 +90,7 @@ fn store_options(config: &Config) -> metastore_mvcc::Options {
         compaction_rows: batch_limit.unwrap_or(defaults.compaction_rows),
         compaction_pause: sleep_interval.unwrap_or(defaults.compaction_pause),
         // Values that are compared must be hashed, regardless of the cost.
-        hashed_bytes: match config.checks.compact_hash_interval {
+        hashed_bytes: match config.checks.compactions {
             Some(_) => u64::MAX,
             None => defaults.hashed_bytes,
         },
@@ -127,9 +112,9 @@ fn dialer(config: &Config) -> anyhow::Result<Dialer> {
     };
     let timeouts = Timeouts {
         connect: Duration::from_secs(1) + config.raft.election,
-        write: config.raft.write_timeout,
+        write: config.peer_dial.write_timeout,
     };
-    Ok(Dialer::new(tls, config.raft.local_address, timeouts))
+    Ok(Dialer::new(tls, config.peer_dial.local_address, timeouts))
 }
 
 fn connector(config: &Config) -> anyhow::Result<metastore_node::Connect> {
@@ -163,7 +148,7 @@ mod tests {
         let peer = "--initial-advertise-peer-urls=http://10.0.0.9:2380";
         let without_gates = config(&[peer]);
         assert_eq!(lease_checkpoint_interval(&without_gates), None);
-        assert_eq!(without_gates.raft.local_address, None);
+        assert_eq!(without_gates.peer_dial.local_address, None);
         let gates = "--feature-gates=LeaseCheckpoint=true,SetMemberLocalAddr=true";
         let gated = config(&[peer, gates]);
         assert_eq!(
@@ -171,7 +156,7 @@ mod tests {
             Some(LEASE_CHECKPOINT_INTERVAL)
         );
         let address = "10.0.0.9".parse().expect("an address");
-        assert_eq!(gated.raft.local_address, Some(address));
+        assert_eq!(gated.peer_dial.local_address, Some(address));
     }
 
     #[tokio::test]

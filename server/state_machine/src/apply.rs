@@ -4,6 +4,7 @@
 //! changed nothing. The new state does not depend on whether a client waits for the responses. Each kind of command has
 //! a separate module.
 
+mod admission;
 mod alarm;
 mod auth;
 mod compaction;
@@ -18,10 +19,9 @@ use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Command, Entry};
 
 pub(crate) use compare::{CompareSource, ComparedKey, all_hold};
-pub(crate) use membership::log_member_changes;
 pub(crate) use txn::check_revision;
 
-use crate::admission::ADMISSION_CHECKS;
+use crate::apply::admission::ADMISSION_CHECKS;
 use crate::fatal_error::ApplyError;
 use crate::{AppliedCommand, ENTRY_FORMAT, FatalError, LogPosition, Outcome, StateMachine};
 

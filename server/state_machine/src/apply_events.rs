@@ -13,21 +13,16 @@ const MAX_QUEUED_EVENTS: usize = 1 << 16;
 /// A change that may require an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ApplyEvent {
-    /// A lease was granted.
     LeaseGranted {
-        /// The lease.
         id: i64,
         /// Its time to live, in seconds.
         ttl: i64,
     },
-    /// A lease was revoked.
     LeaseRevoked {
-        /// The lease.
         id: i64,
     },
     /// The remaining TTL of a lease was checkpointed.
     LeaseCheckpointed {
-        /// The lease.
         id: i64,
         /// The remaining TTL in seconds; 0 stands for the full TTL.
         remaining: i64,
@@ -36,7 +31,6 @@ pub enum ApplyEvent {
     AlarmsChanged,
     /// A member was added, removed or promoted, or its URLs or name changed.
     MembersChanged,
-    /// The cluster version changed.
     ClusterVersionChanged,
 }
 

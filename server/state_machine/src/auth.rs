@@ -3,7 +3,6 @@
 //! Guarantees: the state depends only on the log. A change creates a new state with a higher revision; existing
 //! references to the old state stay valid. The two states share all users and roles that are equal, so a change takes
 //! O(log n). The permissions of a user are computed at the first request after a change.
-//! Does not depend on: how a client authenticates.
 
 mod permission;
 mod range_permissions;
@@ -68,7 +67,6 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Returns whether authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
@@ -152,9 +150,10 @@ impl Auth {
         let Some(permissions) = self.permissions_of(caller)? else {
             return Ok(());
         };
-        match permissions.allows(access, key, range_end) {
-            true => Ok(()),
-            false => Err(Error::PermissionDenied),
+        if permissions.allows(access, key, range_end) {
+            Ok(())
+        } else {
+            Err(Error::PermissionDenied)
         }
     }
 

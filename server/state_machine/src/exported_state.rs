@@ -1,7 +1,7 @@
 //! Exports all state except the keys from a snapshot, and imports it into an engine that no store uses yet. Backups and
 //! etcd's database format are built on it.
 //!
-//! Guarantees: a state machine can start with the imported state. Does not depend on: the other formats.
+//! Guarantees: a state machine can start with the imported state.
 
 use std::ops::ControlFlow;
 
@@ -25,7 +25,6 @@ pub struct ClusterState {
     pub removed: Vec<u64>,
     /// The version that all members supported.
     pub cluster_version: Option<String>,
-    /// The active alarms.
     pub alarms: Vec<AlarmMember>,
 }
 
@@ -54,7 +53,6 @@ impl ClusterState {
 /// (`authpb.User`, `authpb.Role`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AuthState {
-    /// Whether authentication is enabled.
     pub enabled: bool,
     /// The auth revision, which grows with every change.
     pub revision: u64,
@@ -120,9 +118,10 @@ impl AuthState {
         }
         let revision = self.revision.to_be_bytes();
         batch.put(Keyspace::System, system_rows::AUTH_REVISION, &revision);
-        match self.enabled {
-            true => batch.put(Keyspace::System, system_rows::AUTH_ENABLED, &[]),
-            false => batch.delete(Keyspace::System, system_rows::AUTH_ENABLED),
+        if self.enabled {
+            batch.put(Keyspace::System, system_rows::AUTH_ENABLED, &[])
+        } else {
+            batch.delete(Keyspace::System, system_rows::AUTH_ENABLED)
         }
     }
 }
@@ -179,9 +178,7 @@ pub fn put_origin(batch: &mut Batch, origin: u64) {
 /// The properties of a cluster that starts with an existing state.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct InitialCluster {
-    /// The cluster id.
     pub cluster_id: u64,
-    /// The initial members.
     pub members: Vec<Member>,
     /// The initial members in raft's format.
     pub raft_membership: Vec<u8>,

@@ -8,7 +8,6 @@ use crate::Error;
 /// that of the others. No entry is applied after it.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FatalError {
-    /// The store failed.
     #[error(transparent)]
     Store(mvcc::Error),
     /// A newer version wrote the entry.

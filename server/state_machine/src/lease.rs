@@ -37,7 +37,6 @@ impl Lease {
     }
 }
 
-/// The table of leases.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     by_id: BTreeMap<i64, LeaseEntry>,
@@ -47,12 +46,9 @@ pub(crate) struct Leases {
     key_bytes: u64,
 }
 
-/// The size of the table of leases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaseTableSize {
-    /// Number of leases.
     pub leases: u64,
-    /// Number of keys that have a lease.
     pub keys: u64,
     /// Total length of these keys.
     pub key_bytes: u64,
@@ -151,7 +147,6 @@ impl Leases {
         self.by_id.insert(lease.id, granted);
     }
 
-    /// Returns the keys of a lease.
     pub(crate) fn keys(&self, id: i64) -> Option<LeaseKeys> {
         self.by_id.get(&id).map(|granted| granted.keys.clone())
     }

@@ -44,7 +44,6 @@ impl Members {
         self.origin
     }
 
-    /// Returns the member with this id.
     pub fn get(&self, id: u64) -> Option<&Member> {
         self.by_id.get(&id)
     }
@@ -54,7 +53,6 @@ impl Members {
         self.removed.iter().copied()
     }
 
-    /// Returns whether this is the id of a removed member.
     pub fn is_removed(&self, id: u64) -> bool {
         self.removed.contains(&id)
     }
@@ -113,6 +111,49 @@ pub(crate) fn is_version(text: &str) -> bool {
     let mut parts = numbers.split('.');
     let mut number = || matches!(parts.next(), Some(part) if part.bytes().all(|b| b.is_ascii_digit()) && part.parse::<i64>().is_ok());
     number() && number() && number() && parts.next().is_none()
+}
+
+/// Logs the differences between two states of the members (etcd: `api/membership/cluster.go`).
+pub(crate) fn log_member_changes(local_id: u64, previous: &Members, next: &Members) {
+    let hex = |id: u64| format!("{id:x}");
+    let (cluster_id, local_member_id) = (hex(next.cluster_id()), hex(local_id));
+    for member in previous.iter().filter(|old| next.get(old.id).is_none()) {
+        tracing::info!(
+            cluster_id,
+            local_member_id,
+            removed_remote_peer_id = hex(member.id),
+            removed_remote_peer_urls = ?member.peer_urls,
+            removed_remote_peer_is_learner = member.is_learner,
+            "removed member"
+        );
+    }
+    for member in next.iter() {
+        match previous.get(member.id) {
+            None => tracing::info!(
+                cluster_id,
+                local_member_id,
+                added_peer_id = hex(member.id),
+                added_peer_peer_urls = ?member.peer_urls,
+                added_peer_is_learner = member.is_learner,
+                "added member"
+            ),
+            Some(old) if old.peer_urls != member.peer_urls => tracing::info!(
+                cluster_id,
+                local_member_id,
+                updated_remote_peer_id = hex(member.id),
+                updated_remote_peer_urls = ?member.peer_urls,
+                updated_remote_peer_is_learner = member.is_learner,
+                "updated member"
+            ),
+            Some(old) if old.is_learner && !member.is_learner => tracing::info!(
+                cluster_id,
+                local_member_id,
+                promoted_member_id = hex(member.id),
+                "promote member"
+            ),
+            Some(_) => {}
+        }
+    }
 }
 
 #[cfg(test)]

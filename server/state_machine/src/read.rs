@@ -126,9 +126,10 @@ impl CompareSource for StoreAtRevision<'_> {
                     create_revision: kv.create_revision,
                     mod_revision: kv.mod_revision,
                     lease: kv.lease,
-                    value: match with_value {
-                        true => Cow::Borrowed(&kv.value),
-                        false => Cow::Borrowed(&[]),
+                    value: if with_value {
+                        Cow::Borrowed(&kv.value)
+                    } else {
+                        Cow::Borrowed(&[])
                     },
                 };
                 if visit(&key).is_break() {

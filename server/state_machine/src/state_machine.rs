@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use metastore_mvcc::{Store, Writer};
-use metastore_proto::etcdserverpb::Member;
+use metastore_proto::etcdserverpb::{AlarmType, Member};
 use prost::Message;
 
-use crate::admission::AdmissionState;
 use crate::alarm::Alarms;
 use crate::apply_events::{ApplyEvent, ApplyEvents};
 use crate::lease::{Lease, Leases};
+use crate::log_position::LogPosition;
 use crate::membership::Members;
 use crate::observer::Observer;
 use crate::view::{StateTables, StateView};
@@ -22,19 +22,9 @@ pub const ENTRY_FORMAT: u32 = 1;
 /// entries.
 const MAX_UNPUBLISHED_EVENTS: usize = 4096;
 
-/// The position of an entry in the raft log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LogPosition {
-    /// The term of the entry.
-    pub term: u64,
-    /// The index of the entry.
-    pub index: u64,
-}
-
 /// The identity of the member and its cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// The id of this member.
     pub member_id: u64,
     /// The id of the cluster for a new store. An existing store keeps its id.
     pub cluster_id: u64,
@@ -191,7 +181,7 @@ impl StateMachine {
         }
         txn.commit();
         if next != *previous {
-            crate::apply::log_member_changes(self.member_id, &previous, &next);
+            crate::membership::log_member_changes(self.member_id, &previous, &next);
             *self.tables.members.write() = Arc::new(next);
             self.unpublished.push(ApplyEvent::MembersChanged);
         }
@@ -291,5 +281,21 @@ impl StateMachine {
         txn.put_system(system_rows::CLUSTER_ID, &cluster_id.to_be_bytes());
         txn.commit();
         Arc::make_mut(&mut self.tables.members.write()).cluster_id = cluster_id;
+    }
+}
+
+/// The state that the admission checks use.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct AdmissionState {
+    pub(crate) corrupt: bool,
+    pub(crate) no_space: bool,
+    pub(crate) is_auth_enabled: bool,
+}
+
+impl AdmissionState {
+    /// Updates the state after a change of the alarms.
+    pub(crate) fn update_from_alarms(&mut self, alarms: &Alarms) {
+        self.corrupt = alarms.is_raised(AlarmType::Corrupt);
+        self.no_space = alarms.is_raised(AlarmType::Nospace);
     }
 }

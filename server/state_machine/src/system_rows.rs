@@ -56,7 +56,6 @@ pub(crate) fn lease_name(id: i64) -> Vec<u8> {
     name_of_id(LEASE, id.cast_unsigned())
 }
 
-/// Encodes a lease.
 pub(crate) fn lease_row(ttl: i64, remaining: i64) -> [u8; 16] {
     let mut row = [0; 16];
     row[..8].copy_from_slice(&ttl.to_be_bytes());
@@ -119,7 +118,6 @@ pub(crate) fn read_alarms(store: &dyn ReadSystemRows) -> Result<Vec<(i32, u64)>,
     })
 }
 
-/// Reads all members.
 pub(crate) fn read_members(store: &dyn ReadSystemRows) -> Result<Vec<Member>, FatalError> {
     read_rows(store, MEMBER, |id, row| {
         let id = u64::from_be_bytes(id.try_into().ok()?);

@@ -37,7 +37,6 @@ pub struct StateView {
 }
 
 impl StateView {
-    /// Returns the lease with this id.
     pub fn lease(&self, id: i64) -> Option<Lease> {
         self.tables.leases.read().get(id)
     }
@@ -55,7 +54,6 @@ impl StateView {
         }
     }
 
-    /// Returns the number of leases.
     pub fn lease_count(&self) -> usize {
         self.tables.leases.read().len()
     }
@@ -99,7 +97,6 @@ impl StateView {
         self.tables.auth.load_full()
     }
 
-    /// Returns whether authentication is enabled.
     pub fn is_auth_enabled(&self) -> bool {
         self.tables.auth.load().is_enabled()
     }
@@ -109,7 +106,12 @@ impl StateView {
     /// # Errors
     /// The same as [`Auth::check_read`].
     pub fn check_txn(&self, caller: Option<&Caller>, request: &TxnRequest) -> Result<(), Error> {
-        check_txn(&self.tables.auth.load(), &self.tables, caller, request)
+        check_txn(
+            &self.tables.auth.load(),
+            &self.tables.leases,
+            caller,
+            request,
+        )
     }
 
     /// Rejects a caller that is not allowed to read all keys of a lease.
@@ -118,7 +120,7 @@ impl StateView {
     /// The same as [`Auth::check_read`].
     pub fn check_lease_read(&self, caller: Option<&Caller>, lease: i64) -> Result<(), Error> {
         let auth = self.tables.auth.load();
-        check_lease_keys(&auth, &self.tables, caller, Access::Read, lease)
+        check_lease_keys(&auth, &self.tables.leases, caller, Access::Read, lease)
     }
 
     /// Rejects a caller that is not allowed to write all keys of a lease.
@@ -127,7 +129,7 @@ impl StateView {
     /// The same as [`Auth::check_read`].
     pub fn check_lease_write(&self, caller: Option<&Caller>, lease: i64) -> Result<(), Error> {
         let auth = self.tables.auth.load();
-        check_lease_keys(&auth, &self.tables, caller, Access::Write, lease)
+        check_lease_keys(&auth, &self.tables.leases, caller, Access::Write, lease)
     }
 
     /// Returns a consistent state of the members.

@@ -75,11 +75,12 @@ pub(crate) async fn enable_auth(clients: &Clients) -> Result<()> {
 pub(crate) fn is_stored(directory: &Path, bytes: &[u8]) -> Result<bool> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        let contains_secret = match path.is_dir() {
-            true => is_stored(&path, bytes)?,
-            false => fs::read(&path)?
+        let contains_secret = if path.is_dir() {
+            is_stored(&path, bytes)?
+        } else {
+            fs::read(&path)?
                 .windows(bytes.len())
-                .any(|window| window == bytes),
+                .any(|window| window == bytes)
         };
         if contains_secret {
             return Ok(true);

@@ -69,7 +69,6 @@ fn the_write_buffers_follow_the_engine_memory_flag() -> Result<()> {
     })
 }
 
-/// Returns the number of the oldest segment of the log.
 fn oldest_segment(log: &Path) -> Result<u64> {
     let mut oldest = None;
     for file in fs::read_dir(log)? {

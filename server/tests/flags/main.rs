@@ -18,7 +18,6 @@ fn member(engine: Engine, flags: &[&str]) -> Spec {
     Spec::new(Target::MetaStore(engine), 1).with_flags(flags.iter().copied())
 }
 
-/// Runs a test.
 fn run(test: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -1,7 +1,6 @@
 //! The log's directory and files, with all of its I/O.
 //!
-//! Guarantees that a segment file has its full length on disk, and reads as zeros, before it gets its final name. Does
-//! not depend on the content of a segment.
+//! Guarantees that a segment file has its full length on disk, and reads as zeros, before it gets its final name.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
@@ -133,7 +132,6 @@ impl Directory {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
-    /// Opens an existing segment.
     pub(super) fn open_segment(&self, id: u64) -> Result<SegmentFile, Error> {
         let path = self.path_of(id);
         let file = OpenOptions::new().read(true).write(true).open(&path);
@@ -231,7 +229,6 @@ fn parse_id(name: &str) -> Option<u64> {
     (format!("{id:016x}") == name).then_some(id)
 }
 
-/// A segment file.
 #[derive(Debug)]
 pub(super) struct SegmentFile {
     /// Its number, from which its name is made.

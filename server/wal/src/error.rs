@@ -10,9 +10,7 @@ pub enum Error {
     /// A file is corrupt other than by a partially written last record. Nothing was changed.
     #[error("corrupt raft log: {} at offset {offset}: {what}", file.display())]
     Corrupt {
-        /// The segment.
         file: PathBuf,
-        /// The offset in the file.
         offset: u64,
         /// What is wrong there.
         what: String,
@@ -20,7 +18,6 @@ pub enum Error {
     /// A later version wrote the log. Nothing was changed.
     #[error("raft log {} has format {found}, this version reads up to {known}", file.display())]
     NewerFormat {
-        /// The segment.
         file: PathBuf,
         /// Its format.
         found: u32,
@@ -33,7 +30,6 @@ pub enum Error {
     /// An operation of the operating system failed. After a failed write or sync the log writes nothing more.
     #[error("{what} {}: {source}", path.display())]
     Io {
-        /// The operation.
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -51,7 +47,6 @@ pub enum Error {
     /// An entry is too long for a record.
     #[error("entry of {0} bytes is too large for the log")]
     TooLarge(usize),
-    /// The log has been closed.
     #[error("raft log is closed")]
     Closed,
 }

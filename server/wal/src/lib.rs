@@ -430,7 +430,6 @@ impl<E: Entry> Wal<E> {
         read(&self.shared.view.read().log_summary)
     }
 
-    /// Returns the last vote.
     #[must_use]
     pub fn vote(&self) -> Option<Vote> {
         self.shared.view.read().log_summary.vote

@@ -6,16 +6,12 @@ use super::Error;
 /// A position in the log. Positions are ordered as in raft, by term first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// Term of the entry.
     pub term: u64,
-    /// Index of the entry.
     pub index: u64,
 }
 
-/// The vote of this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vote {
-    /// The term of the vote.
     pub term: u64,
     /// The candidate.
     pub member: u64,
@@ -26,7 +22,6 @@ pub struct Vote {
 /// The state of a log without its entries.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogSummary {
-    /// The last vote.
     pub vote: Option<Vote>,
     /// The entries up to here have been removed.
     pub purged: Option<Position>,

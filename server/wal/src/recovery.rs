@@ -22,7 +22,6 @@ use super::sparse_index::{EntryLocation, SparseIndex};
 use super::writer::Cursor;
 use super::{Entry, Error};
 
-/// The recovered log.
 pub(super) struct RecoveredLog {
     pub(super) cursor: Cursor,
     pub(super) log_summary: LogSummary,

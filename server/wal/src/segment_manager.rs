@@ -1,7 +1,6 @@
 //! Prepares the next segment before it is needed, deletes purged ones, and monitors the free disk space.
 //!
 //! Guarantees that a log without a prepared segment reports [`LogSpace::Full`] while a whole segment is still free.
-//! Does not depend on the content of a segment.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -128,13 +127,11 @@ impl SegmentManager {
         self.changed.notify_all();
     }
 
-    /// Stops the thread.
     pub(super) fn stop(&self) {
         self.state.lock().stopping = true;
         self.changed.notify_all();
     }
 
-    /// Runs the thread.
     pub(super) fn run(&self, directory: &Directory) {
         let mut last_succeeded = true;
         loop {

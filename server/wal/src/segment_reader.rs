@@ -26,7 +26,6 @@ impl SegmentReader {
         }
     }
 
-    /// Switches to another file.
     pub(super) fn switch_to(&mut self, file: &Arc<SegmentFile>) {
         if self.file.id != file.id {
             self.file = file.clone();

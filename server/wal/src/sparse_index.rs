@@ -10,7 +10,6 @@ use std::collections::VecDeque;
 /// Bytes of log between two locations.
 const INDEX_INTERVAL_BYTES: u32 = 16 << 10;
 
-/// The location of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct EntryLocation {
     pub(super) index: u64,
@@ -56,7 +55,6 @@ impl SparseIndex {
         self.next = None;
     }
 
-    /// Returns the locations.
     pub(super) fn into_list(self) -> impl Iterator<Item = EntryLocation> {
         self.list.into_iter()
     }
@@ -85,7 +83,6 @@ impl SparseIndex {
         self.list.front().map(|location| location.index)
     }
 
-    /// Returns the locations in one segment.
     pub(super) fn of_segment(&self, segment: u64) -> Vec<EntryLocation> {
         let from = self
             .list

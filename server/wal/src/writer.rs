@@ -60,7 +60,6 @@ impl<E: Entry> Writer<E> {
         }
     }
 
-    /// Runs the thread.
     pub(super) fn run(mut self) {
         let mut batch = Vec::new();
         while self.next_batch(&mut batch).is_continue() {

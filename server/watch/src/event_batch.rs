@@ -2,7 +2,7 @@
 //!
 //! Guarantees: each watch is delivered once, with all of its events in the batch. While the hub's ring contains the
 //! commits, the batch has no reference to them, so a stream that is not read uses no memory. It keeps at most one
-//! payload, which several watches share. Does not depend on: the source of the commits.
+//! payload, which several watches share.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

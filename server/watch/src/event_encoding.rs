@@ -1,8 +1,7 @@
 //! Encodes the events of a watch response without copying them first.
 //!
 //! Guarantees: `encode` writes field 11 (`events`) of `etcdserverpb.WatchResponse`, and `encoded_len` returns its
-//! length. The key-values are buffers of the store, shared by all watches that receive them. Does not depend on: the
-//! recipients.
+//! length. The key-values are buffers of the store, shared by all watches that receive them.
 
 use std::sync::Arc;
 

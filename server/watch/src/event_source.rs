@@ -1,7 +1,7 @@
 //! The interface between watches and the store.
 //!
 //! Guarantees: commits are complete, in the order of their revisions, and shared by all readers. In a member, the only
-//! `EventSource` is `mvcc::Store`; tests have their own. Does not depend on: watches.
+//! `EventSource` is `mvcc::Store`; tests have their own.
 
 use std::fmt;
 use std::ops::Range;
@@ -18,7 +18,6 @@ pub(crate) struct Commit {
     pub(crate) changes: Box<[Change]>,
 }
 
-/// A change of one key.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) kind: EventKind,
@@ -53,7 +52,6 @@ pub(crate) enum HistoryError {
     LargeCommit,
     /// Some of them are compacted, at this revision.
     Compacted(i64),
-    /// The store failed.
     Failed(String),
 }
 

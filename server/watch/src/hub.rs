@@ -2,7 +2,7 @@
 //!
 //! Guarantees: the apply path needs one atomic load per commit, and one wake-up if there are watches. Each change is
 //! matched once. The newest commits are cached for all streams. A compaction does not remove commits that are not matched
-//! yet, unless this takes too long. Does not depend on: the individual watches of a stream.
+//! yet, unless this takes too long.
 
 mod large_commit;
 
@@ -22,10 +22,9 @@ use self::large_commit::SharedCommits;
 use crate::event_source::{Change, Commit, EventSource, History, HistoryError, check_compaction};
 use crate::inbox::{Inbox, RevisionSpan};
 use crate::key_range::KeyRange;
-use crate::options::{Options, StreamOptions};
+use crate::options::Options;
 use crate::registry::{Registry, StreamId};
 use crate::ring::Ring;
-use crate::stream::WatchStream;
 
 /// Maximum number of events that are matched before other tasks can run.
 const MATCH_BATCH_LIMITS: EventLimits = EventLimits {
@@ -39,7 +38,7 @@ const MATCH_BATCH_LIMITS: EventLimits = EventLimits {
 /// All watches of a member. Cheap to clone.
 #[derive(Clone)]
 pub struct Hub {
-    core: Arc<HubInner>,
+    pub(crate) core: Arc<HubInner>,
 }
 
 /// Values for the metrics. Each field has the name of etcd's metric.
@@ -150,11 +149,6 @@ impl Hub {
                 }
             }
         });
-    }
-
-    /// Creates a stream without watches, for one call of `Watch`.
-    pub fn stream(&self, options: StreamOptions) -> WatchStream {
-        WatchStream::new(self.core.clone(), options)
     }
 
     /// Returns the newest revision for response headers.

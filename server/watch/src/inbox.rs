@@ -1,8 +1,7 @@
 //! The revisions with events for a stream, as reported by the hub.
 //!
 //! Guarantees: the size is bounded, even if the stream is not read. Then revisions are no longer listed, only their
-//! range is stored, and the stream later searches the whole range. Large commits are pinned until the stream has them. Does
-//! not depend on: events.
+//! range is stored, and the stream later searches the whole range. Large commits are pinned until the stream has them.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -48,7 +47,6 @@ pub(crate) struct RevisionSpan {
     pub(crate) last: i64,
 }
 
-/// The content of the inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InboxState {
     Nothing,

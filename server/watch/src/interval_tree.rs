@@ -1,8 +1,7 @@
 //! An ordered set of ranges that can find all ranges that contain a key.
 //!
 //! It is a balanced (AVL) tree, ordered by start and end. Each node stores the furthest end in its subtree. Guarantees:
-//! `insert`, `remove` and `find` take O(log n), `stab` takes O(log n) for each range in its result. Does not depend on:
-//! watches.
+//! `insert`, `remove` and `find` take O(log n), `stab` takes O(log n) for each range in its result.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -64,7 +63,6 @@ impl IntervalTree {
         self.root = self.insert_below(self.root, at);
     }
 
-    /// Removes a range.
     pub(crate) fn remove(&mut self, from: &[u8], to: Option<&[u8]>) {
         let mut removed = NONE;
         self.root = self.remove_below(self.root, from, to, &mut removed);

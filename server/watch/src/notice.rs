@@ -21,7 +21,7 @@ pub struct Subscription {
     pub prev_kv: bool,
     /// Whether large responses can be split.
     pub fragment: bool,
-    /// Whether the watch receives progress notices while it has no events.
+    /// Whether the watch receives progress notifications while it has no events.
     pub progress_notify: bool,
 }
 
@@ -37,7 +37,6 @@ pub struct Filters {
 /// A watch was created. Send it to the client before any notice of this watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Created {
-    /// The id of the watch.
     pub watch_id: i64,
     /// The newest revision, for the header. A watch without a start revision receives all events after it.
     pub revision: i64,
@@ -50,7 +49,6 @@ pub enum CreateError {
     /// The start revision is negative.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     Compacted,
-    /// The range is empty.
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
     /// The stream already has a watch with this id.
@@ -61,21 +59,18 @@ pub enum CreateError {
 /// A client cancelled a watch. The response has `canceled` set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cancelled {
-    /// The id of the watch.
     pub watch_id: i64,
     /// The newest revision, for the header.
     pub revision: i64,
 }
 
-/// The watch id of a progress notice for all watches of a stream.
+/// The watch id of a progress notification for all watches of a stream.
 pub const ALL_WATCHES: i64 = -1;
 
 /// A watch response without its header.
 #[derive(Debug, Clone)]
 pub enum Notice {
-    /// Events of a watch.
     Events {
-        /// The id of the watch.
         watch_id: i64,
         /// The revision for the header. With this response, the watch has received all events up to it.
         revision: i64,
@@ -94,18 +89,14 @@ pub enum Notice {
     /// The watch cannot continue, because its next revision is compacted. The response has `canceled` set and revision
     /// 0 in its header, as in etcd. The id stays in use until the client cancels the watch.
     Compacted {
-        /// The id of the watch.
         watch_id: i64,
-        /// The compaction revision.
         compact_revision: i64,
     },
     /// The watch was cancelled because the store failed.
     Cancelled {
-        /// The id of the watch.
         watch_id: i64,
         /// The newest revision, for the header.
         revision: i64,
-        /// The error.
         reason: String,
     },
 }

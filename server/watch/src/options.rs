@@ -27,7 +27,6 @@ impl Default for Options {
     }
 }
 
-/// Limits of a stream.
 #[derive(Debug, Clone)]
 pub struct StreamOptions {
     /// Size at which a response is sent, unless the stream is behind. A revision with more events is not split.
@@ -35,7 +34,7 @@ pub struct StreamOptions {
     /// Size from which a response is split into fragments, if the watch allows it: etcd's `--max-request-bytes` plus
     /// 512 KiB.
     pub fragment_bytes: usize,
-    /// Interval of progress notices (`--watch-progress-notify-interval`). Up to a tenth is added at random. The minimum
+    /// Interval of progress notifications (`--watch-progress-notify-interval`). Up to a tenth is added at random. The minimum
     /// is 100 ms.
     pub progress_interval: Duration,
 }

@@ -1,7 +1,7 @@
 //! The subscriptions of all streams, which commits are matched with.
 //!
 //! Guarantees: each change is matched once, independent of the number of streams and watches. A stream is notified once
-//! of each revision. Does not depend on: individual watches. A stream assigns the changes to its watches itself.
+//! of each revision. A stream assigns the changes to its watches itself.
 
 use std::sync::Arc;
 use std::task::Waker;

@@ -6,7 +6,7 @@
 //!
 //! A watch is synced or unsynced. The synced watches of a stream advance together: the hub lists the revisions with
 //! events for the stream, and the stream assigns them to the watches. An unsynced watch reads commits from its own
-//! position, from the hub's ring or from the store, until it has caught up. Does not depend on: gRPC.
+//! position, from the hub's ring or from the store, until it has caught up.
 
 mod batching;
 mod delivery;
@@ -25,7 +25,7 @@ use self::delivery::Fragments;
 use self::progress::ProgressReporter;
 use crate::event_batch::{EventBatch, TopicWatches};
 use crate::event_source::Commit;
-use crate::hub::{HubInner, PendingRead};
+use crate::hub::{Hub, HubInner, PendingRead};
 use crate::inbox::{Inbox, InboxState};
 use crate::key_range::{KeyRange, decode_key_range};
 use crate::notice::{Cancelled, CreateError, Created, Notice, Subscription};
@@ -64,10 +64,16 @@ pub struct WatchStream {
     /// The previous key-values of the next watch's changes, while they are being loaded.
     prevs: Option<PendingRead<()>>,
     fetch: Option<HistoryFetch>,
-    /// Notices of watches that have ended.
     end_notices: VecDeque<Notice>,
     progress: ProgressReporter,
     scratch: Vec<Arc<Commit>>,
+}
+
+impl Hub {
+    /// Creates a stream without watches, for one call of `Watch`.
+    pub fn stream(&self, options: StreamOptions) -> WatchStream {
+        WatchStream::new(self.core.clone(), options)
+    }
 }
 
 impl WatchStream {
@@ -179,7 +185,7 @@ impl WatchStream {
             .collect()
     }
 
-    /// Requests a progress notice for all watches. It is sent when they have received all events up to the current
+    /// Requests a progress notification for all watches. It is sent when they have received all events up to the current
     /// revision. Pending requests get one common notice. Without watches there is no notice.
     pub fn request_progress(&mut self) {
         if self.watches.synced() + self.watches.unsynced() > 0 {
@@ -192,7 +198,6 @@ impl WatchStream {
         self.core.source.revision()
     }
 
-    /// Returns the number of watches.
     pub fn watches(&self) -> usize {
         self.watches.len()
     }

@@ -1,7 +1,7 @@
 //! The key ranges of watches. Watches with the same range share a topic.
 //!
 //! Guarantees: finding the topics of a key costs one hash lookup for all single-key topics, and a tree search for the
-//! ranges. Does not depend on: the data that is stored for a topic.
+//! ranges.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -68,7 +68,6 @@ impl<I> Topics<I> {
         id
     }
 
-    /// Removes a topic and returns its range.
     pub(crate) fn remove(&mut self, id: TopicId) -> Option<KeyRange> {
         let Topic { range, .. } = self.topics.get_mut(id as usize)?.take()?;
         self.free.push(id);
@@ -86,7 +85,6 @@ impl<I> Topics<I> {
         Some(&mut self.topics.get_mut(id as usize)?.as_mut()?.interest)
     }
 
-    /// Returns the range of a topic.
     pub(crate) fn range(&self, id: TopicId) -> Option<&KeyRange> {
         let topic = self.topics.get(id as usize)?.as_ref()?;
         Some(&topic.range)

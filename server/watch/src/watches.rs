@@ -1,14 +1,13 @@
 //! The watches of one stream.
 //!
 //! Guarantees: ids are assigned like in etcd (`server/storage/mvcc/watcher.go`). The key of a removed watch stays
-//! invalid, even if its slot is reused. Does not depend on: how watches receive their events.
+//! invalid, even if its slot is reused.
 
 use std::collections::HashMap;
 
 use crate::notice::{CreateError, Filters};
 use crate::topics::TopicId;
 
-/// A watch of a stream.
 #[derive(Debug, Clone)]
 pub(crate) struct Watch {
     pub(crate) id: i64,
@@ -24,7 +23,7 @@ pub(crate) struct Watch {
     pub(crate) prev_kv: bool,
     pub(crate) filters: Filters,
     pub(crate) fragment: bool,
-    /// Whether the watch gets a progress notice at the end of the interval; `None` if it did not request any.
+    /// Whether the watch gets a progress notification at the end of the interval; `None` if it did not request any.
     pub(crate) progress_due: Option<bool>,
 }
 
@@ -48,7 +47,6 @@ impl Watch {
     }
 }
 
-/// Number of different payload variants.
 pub(crate) const PAYLOAD_VARIANTS: usize = 8;
 
 /// Identifies a watch as long as it exists.
@@ -77,7 +75,6 @@ struct Slot {
 }
 
 impl WatchTable {
-    /// Returns the id for a new watch.
     pub(crate) fn assign_id(&mut self, requested_id: Option<i64>) -> Result<i64, CreateError> {
         match requested_id {
             None | Some(0) => {

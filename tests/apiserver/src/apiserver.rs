@@ -13,8 +13,8 @@ use tempfile::TempDir;
 use crate::client::Client;
 use crate::kubectl::Kubectl;
 use crate::metrics::Metrics;
-use crate::runner::eventually;
 use crate::version::Version;
+use crate::wait::eventually;
 
 const TOKEN: &str = "lab-token";
 /// A cold start on a busy machine: the first member of a control plane writes its bootstrap roles, too.
@@ -33,15 +33,12 @@ pub struct StoreTls {
 /// How to start a kube-apiserver.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The version of Kubernetes.
     pub version: Version,
     /// `--etcd-servers`
     pub stores: Vec<String>,
-    /// TLS to the store.
     pub tls: Option<StoreTls>,
     /// Flags in addition to those of every apiserver in the tests.
     pub flags: Vec<String>,
-    /// Environment variables.
     pub environment: Vec<(String, String)>,
 }
 
@@ -155,7 +152,6 @@ impl ApiServer {
         )
     }
 
-    /// The metrics of the apiserver.
     pub async fn metrics(&self) -> Result<Metrics> {
         let (status, text) = self.client().await?.text("/metrics").await?;
         ensure!(status == 200, "/metrics says {status}: {text}");

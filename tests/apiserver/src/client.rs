@@ -34,7 +34,6 @@ pub struct Client {
 /// The status and the body of a response.
 #[derive(Clone, Debug)]
 pub struct HttpResponse {
-    /// The HTTP status.
     pub status: u16,
     /// The unchanged body.
     pub body: Bytes,
@@ -149,13 +148,11 @@ impl Client {
         self.json("GET", path, "", Vec::new()).await
     }
 
-    /// Creates an object.
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value> {
         self.json("POST", path, "application/json", object.to_string().into())
             .await
     }
 
-    /// Replaces an object.
     pub async fn replace(&self, path: &str, object: &Value) -> Result<Value> {
         self.json("PUT", path, "application/json", object.to_string().into())
             .await

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use crate::apiserver::Address;
 use crate::client::ApiError;
 use crate::objects::{items, name, next_page, version};
-use crate::runner::eventually;
+use crate::wait::eventually;
 
 const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -23,9 +23,7 @@ pub struct InformerState {
     pub objects: BTreeMap<String, u64>,
     /// All changes of the watches, in order: kind, name and version.
     pub changes: Vec<(String, String, u64)>,
-    /// The number of lists.
     pub lists: usize,
-    /// The number of opened watches.
     pub watches: usize,
     /// The first invalid change. The informer stops after it.
     pub violation: Option<String>,
@@ -59,7 +57,6 @@ impl Informer {
         }
     }
 
-    /// Returns the present state.
     pub fn state(&self) -> InformerState {
         self.state
             .lock()

@@ -20,12 +20,10 @@ pub struct Kubectl {
     home: PathBuf,
 }
 
-/// The output of kubectl.
 #[derive(Clone, Debug)]
 pub struct KubectlOutput {
     /// Whether it exited with 0.
     pub succeeded: bool,
-    /// Standard output.
     pub stdout: String,
     /// Standard error.
     pub stderr: String,

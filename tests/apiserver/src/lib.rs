@@ -12,6 +12,7 @@ mod metrics;
 pub mod objects;
 mod runner;
 mod version;
+mod wait;
 mod watch_stream;
 mod workload;
 
@@ -20,7 +21,8 @@ pub use client::{ApiError, Client, HttpResponse};
 pub use informer::{Informer, InformerState};
 pub use kubectl::{Kubectl, KubectlOutput};
 pub use metrics::Metrics;
-pub use runner::{Fixture, Setup, check, eventually};
+pub use runner::{Fixture, Setup, check};
 pub use version::Version;
+pub use wait::eventually;
 pub use watch_stream::{Change, WatchStream};
 pub use workload::{create_many, for_each};

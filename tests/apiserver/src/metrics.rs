@@ -1,6 +1,5 @@
 //! Metrics in Prometheus' text format.
 
-/// One scrape.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     text: String,

@@ -86,7 +86,6 @@ pub fn widget(name: &str, size: &str) -> Value {
     })
 }
 
-/// An object's name.
 pub fn name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
@@ -99,7 +98,6 @@ pub fn version(object: &Value) -> Result<u64> {
         .with_context(|| format!("no resourceVersion in {object}"))
 }
 
-/// A list's items.
 pub fn items(list: &Value) -> Result<&Vec<Value>> {
     list["items"]
         .as_array()

@@ -4,7 +4,7 @@
 //! `memory`, and `etcd`, which shows whether the case itself is correct) select the versions and stores of a run.
 
 use std::env;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures::future::LocalBoxFuture;
@@ -61,7 +61,6 @@ impl Setup {
         }
     }
 
-    /// Flags of the apiserver.
     #[must_use]
     pub fn flags(mut self, flags: &[&str]) -> Self {
         self.flags
@@ -69,7 +68,6 @@ impl Setup {
         self
     }
 
-    /// Flags of the members.
     #[must_use]
     pub fn member_flags(mut self, flags: &[&str]) -> Self {
         self.member_flags
@@ -101,13 +99,10 @@ impl Setup {
 
 /// A store and a ready apiserver on it.
 pub struct Fixture {
-    /// The members.
     pub cluster: Cluster,
-    /// The apiserver.
     pub apiserver: ApiServer,
     /// A connection to the apiserver.
     pub api: Client,
-    /// The version of Kubernetes.
     pub version: Version,
     options: Options,
 }
@@ -199,23 +194,6 @@ fn check_boxed(setup: &Setup, case: Case<'_>) -> Result<()> {
         }
         Ok(())
     })
-}
-
-/// Calls `attempt` until it succeeds. After `within`, fails with its last error.
-pub async fn eventually<T>(
-    within: Duration,
-    mut attempt: impl AsyncFnMut() -> Result<T>,
-) -> Result<T> {
-    let deadline = Instant::now() + within;
-    loop {
-        match attempt().await {
-            Ok(value) => return Ok(value),
-            Err(error) if Instant::now() >= deadline => {
-                return Err(error).with_context(|| format!("still so after {within:?}"));
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
 }
 
 fn versions() -> Result<Vec<Version>> {

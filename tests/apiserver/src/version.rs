@@ -25,7 +25,6 @@ impl fmt::Display for Version {
 }
 
 impl Version {
-    /// Every version.
     pub const ALL: [Self; 2] = [Self::V1_34, Self::V1_37];
 
     /// Whether recursive lists of the store are streamed (gate `EtcdRangeStream`).
@@ -33,7 +32,6 @@ impl Version {
         self == Self::V1_37
     }
 
-    /// The version of this name.
     pub fn named(name: &str) -> Result<Self> {
         Self::ALL
             .into_iter()

@@ -20,7 +20,6 @@ pub struct Change {
 }
 
 impl Change {
-    /// The object's name.
     pub fn name(&self) -> &str {
         name(&self.object)
     }
@@ -37,7 +36,6 @@ impl Change {
     }
 }
 
-/// An open watch.
 pub struct WatchStream {
     body: Incoming,
     buffer: BytesMut,

@@ -14,9 +14,7 @@ const WAIT: Duration = Duration::from_secs(60);
 /// The affected members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
-    /// The leader.
     Leader,
-    /// A follower.
     Follower,
     /// The largest minority, including the leader.
     Minority,

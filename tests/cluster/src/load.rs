@@ -21,7 +21,6 @@ pub const PREFIX: &str = "load/";
 /// Timeout of a put, after which the client uses another member.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Options of a load.
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
     /// Number of concurrent writers. Each waits for the response before its next put.
@@ -77,14 +76,12 @@ impl Acknowledgements {
     }
 }
 
-/// One acknowledged put.
 #[derive(Clone, Copy, Debug)]
 pub struct Acknowledged {
     /// The revision in the response.
     pub revision: i64,
     /// When the request was sent.
     pub sent_at: Instant,
-    /// The time until the response.
     pub response_time: Duration,
 }
 
@@ -130,7 +127,6 @@ impl Writes {
     }
 }
 
-/// A running load.
 pub struct Load {
     acknowledgements: Arc<Acknowledgements>,
     stop: Arc<AtomicBool>,

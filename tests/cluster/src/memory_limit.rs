@@ -52,9 +52,10 @@ impl MemoryLimit {
 
     /// Sets a value if the file exists. Without swap accounting, some files are missing.
     fn set_if_present(&self, file: &str, value: &str) -> Result<()> {
-        match self.directory.join(file).exists() {
-            true => self.set(file, value),
-            false => Ok(()),
+        if self.directory.join(file).exists() {
+            self.set(file, value)
+        } else {
+            Ok(())
         }
     }
 }

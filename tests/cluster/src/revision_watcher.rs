@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use crate::client::{get, get_serializable, lazy_clients};
 use crate::load::Acknowledgements;
 
-/// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Every n-th read is linearizable.
 const LINEARIZABLE: u64 = 4;
@@ -86,9 +85,10 @@ impl RevisionWatcher {
                 0
             };
             let min_revision = self.min_revision.load(Ordering::SeqCst);
-            let request = match linearizable {
-                true => get("witness"),
-                false => get_serializable("witness"),
+            let request = if linearizable {
+                get("witness")
+            } else {
+                get_serializable("witness")
             };
             match tokio::time::timeout(TIMEOUT, self.clients.kv.range(request)).await {
                 Ok(Ok(response)) => {

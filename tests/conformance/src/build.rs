@@ -27,7 +27,6 @@ pub fn all() -> RangeRequest {
     range("\0", "\0")
 }
 
-/// Returns a delete of one key.
 pub fn delete(key: impl Into<Bytes>) -> DeleteRangeRequest {
     DeleteRangeRequest {
         key: key.into(),
@@ -90,7 +89,6 @@ macro_rules! into_op {
 }
 into_op!(PutRequest => RequestPut, RangeRequest => RequestRange, DeleteRangeRequest => RequestDeleteRange, TxnRequest => RequestTxn);
 
-/// Returns a transaction.
 pub fn txn(
     compare: impl IntoIterator<Item = Compare>,
     success: impl IntoIterator<Item = RequestOp>,

@@ -63,7 +63,6 @@ pub const ERRORS: [&str; 17] = [
     "RangeStream does not support revision filters",
 ];
 
-/// The outcome of a run.
 #[derive(Debug)]
 pub enum Outcome {
     /// All responses were equal.

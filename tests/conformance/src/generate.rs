@@ -28,7 +28,6 @@ pub(crate) const STREAMS: usize = 3;
 pub(crate) const FENCE_WATCH: i64 = 1_000_000;
 pub(crate) const FENCE_KEY: &str = "fence";
 
-/// One call.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Range(RangeRequest),

@@ -29,9 +29,7 @@ pub const SHORT_TTL: i64 = 10;
 /// The member of a cluster of three to which a case connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
-    /// A follower.
     Follower,
-    /// The leader.
     Leader,
 }
 
@@ -48,7 +46,6 @@ pub struct Setup {
     pub client_tls: bool,
     /// Whether peer connections use TLS.
     pub peer_tls: bool,
-    /// The timeout of the case.
     pub timeout: Duration,
 }
 
@@ -82,7 +79,6 @@ impl Setup {
         }
     }
 
-    /// Adds flags.
     #[must_use]
     pub fn flags(mut self, flags: &[&str]) -> Self {
         self.flags
@@ -97,7 +93,6 @@ impl Setup {
         self
     }
 
-    /// Connects to the leader.
     #[must_use]
     pub fn leader(mut self) -> Self {
         self.endpoint = Endpoint::Leader;

@@ -503,7 +503,6 @@ impl Session {
         }
     }
 
-    /// Returns the id of this session's member.
     pub fn member_id(&self) -> u64 {
         self.names.this()
     }

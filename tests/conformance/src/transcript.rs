@@ -5,7 +5,6 @@ use std::fmt;
 const CONTEXT: usize = 160;
 const SHOWN: usize = 5;
 
-/// One call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The method and the request.
@@ -17,7 +16,6 @@ pub struct Entry {
 /// The calls of one case to one target, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transcript {
-    /// The calls.
     pub entries: Vec<Entry>,
 }
 

@@ -26,7 +26,6 @@ enum Responses {
     Failed(Status),
 }
 
-/// One stream of watches.
 pub struct WatchStream {
     session: Session,
     requests: Option<mpsc::Sender<Bytes>>,
@@ -40,7 +39,6 @@ pub struct WatchStream {
 }
 
 impl Session {
-    /// Opens a watch stream.
     pub fn watch(&self) -> WatchStream {
         let (requests, receiver) = mpsc::channel(1024);
         let responses = Responses::Opening(self.open_stream(METHOD, receiver));
@@ -261,7 +259,6 @@ impl WatchStream {
         }
     }
 
-    /// Returns whether this stream has a watch with this id.
     pub(crate) fn has(&self, watch_id: i64) -> bool {
         self.watches.contains_key(&watch_id)
     }

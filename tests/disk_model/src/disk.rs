@@ -28,14 +28,11 @@ pub enum Event {
         name: OsString,
         /// The result of [`Disk::next_number`].
         number: Number,
-        /// Whether it is a directory.
         is_directory: bool,
     },
-    /// A name is removed.
     Remove {
         /// The directory that contains it.
         parent: Number,
-        /// The name.
         name: OsString,
     },
     /// A file or directory gets another name.
@@ -51,7 +48,6 @@ pub enum Event {
         number: Number,
         /// The position of the first byte.
         offset: u64,
-        /// The bytes.
         data: Arc<[u8]>,
     },
     /// A file is truncated, or extended with zeros.
@@ -155,9 +151,10 @@ impl Disk {
                 number,
                 is_directory,
             } => {
-                let node = match is_directory {
-                    true => Node::Directory(Directory::default()),
-                    false => Node::File(File::default()),
+                let node = if *is_directory {
+                    Node::Directory(Directory::default())
+                } else {
+                    Node::File(File::default())
                 };
                 self.nodes.insert(*number, node);
                 self.next = self.next.max(number + 1);

@@ -2,7 +2,7 @@
 //!
 //! A [`Disk`] receives all changes and syncs as [`Event`]s. It contains the data that processes see and the data that
 //! survive a power failure. [`Disk::cut`] applies one of several types of [`Loss`], and [`Disk::lay_out`] writes the
-//! result into a directory for a restart. Does not depend on how the events are recorded.
+//! result into a directory for a restart.
 //!
 //! The model loses all that POSIX and a disk allow:
 //! - Data of a file survive if the file was synced after the write. Otherwise each sector of 512 bytes can be lost

@@ -39,9 +39,10 @@ pub fn file(content: &[u8]) -> File {
 
 fn parent() -> PathBuf {
     let memory = Path::new("/dev/shm");
-    match memory.is_dir() {
-        true => memory.to_owned(),
-        false => env::temp_dir(),
+    if memory.is_dir() {
+        memory.to_owned()
+    } else {
+        env::temp_dir()
     }
 }
 

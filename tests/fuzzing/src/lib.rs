@@ -5,8 +5,7 @@
 //! is stored in `regressions/<decoder>/`, and the test decodes it before all others.
 //!
 //! Guarantees: a decoder fails the test if it panics, does not return, or uses more memory than its limit. The input that
-//! caused it remains in a file, even if the process was killed. The same seed results in the same sequence of inputs. Does
-//! not depend on: the formats of the input.
+//! caused it remains in a file, even if the process was killed. The same seed results in the same sequence of inputs.
 //!
 //! | variable | effect |
 //! |---|---|
@@ -46,7 +45,6 @@ const DEFAULT_MUTATIONS: u64 = 1000;
 /// A function that decodes bytes from outside, and valid input for it.
 #[derive(Debug, Clone, Copy)]
 pub struct Decoder {
-    /// The name in messages.
     pub name: &'static str,
     /// Generates valid input.
     pub generate: fn() -> Vec<Vec<u8>>,

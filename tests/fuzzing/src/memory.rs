@@ -52,9 +52,10 @@ pub(crate) fn measure<T>(work: impl FnOnce() -> T) -> (T, usize) {
 
 /// Calls a function with the counters for this thread. Returns none if the thread is ending; then it is not measured.
 fn with_usage<T>(function: impl FnOnce(&Usage) -> T) -> Option<T> {
-    match COUNTS_ALL_THREADS.load(Relaxed) {
-        true => Some(function(&PROCESS)),
-        false => THREAD.try_with(function).ok(),
+    if COUNTS_ALL_THREADS.load(Relaxed) {
+        Some(function(&PROCESS))
+    } else {
+        THREAD.try_with(function).ok()
     }
 }
 
@@ -108,18 +109,20 @@ fn subtract(bytes: usize) {
 // SAFETY: the memory is the system allocator's, and the counters do not allocate.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match add(layout.size()) {
+        if add(layout.size()) {
             // SAFETY: the caller fulfils the conditions of `GlobalAlloc`.
-            true => unsafe { System.alloc(layout) },
-            false => null_mut(),
+            unsafe { System.alloc(layout) }
+        } else {
+            null_mut()
         }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        match add(layout.size()) {
+        if add(layout.size()) {
             // SAFETY: as above.
-            true => unsafe { System.alloc_zeroed(layout) },
-            false => null_mut(),
+            unsafe { System.alloc_zeroed(layout) }
+        } else {
+            null_mut()
         }
     }
 

@@ -77,9 +77,10 @@ impl Mutator {
     fn part_of(&mut self, input: &[u8]) -> Range<usize> {
         let start = self.random.random_range(0..=input.len());
         let remaining = input.len() - start;
-        let longest = match self.random.random_bool(0.8) {
-            true => remaining.min(16),
-            false => remaining,
+        let longest = if self.random.random_bool(0.8) {
+            remaining.min(16)
+        } else {
+            remaining
         };
         start..start + self.random.random_range(0..=longest)
     }
@@ -95,9 +96,10 @@ impl Mutator {
         let length = *[1_usize, 2, 4, 8]
             .choose(&mut self.random)
             .expect("there are some");
-        let bytes = match self.random.random() {
-            true => &bytes[..length.min(bytes.len())],
-            false => &bytes[bytes.len().saturating_sub(length)..],
+        let bytes = if self.random.random() {
+            &bytes[..length.min(bytes.len())]
+        } else {
+            &bytes[bytes.len().saturating_sub(length)..]
         };
         let end = input.len().min(start + bytes.len());
         input.splice(start..end, bytes.iter().copied());

@@ -44,9 +44,7 @@ pub fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     [header, &content].concat()
 }
 
-/// The type of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum KeyType {
     P256,
     P384,
@@ -57,7 +55,6 @@ pub enum KeyType {
 
 /// A hash function of signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Hash {
     Sha256,
     Sha384,
@@ -71,12 +68,10 @@ pub enum CertificateKey {
     Ecdsa(EcdsaKeyPair),
     /// 2,048 bits.
     Rsa(RsaKeyPair),
-    /// Ed25519.
     Ed25519(Ed25519KeyPair),
 }
 
 impl CertificateKey {
-    /// Generates a key pair.
     pub fn generate(key_type: KeyType) -> Result<Self> {
         let ecdsa = |algorithm| EcdsaKeyPair::generate(algorithm).map(Self::Ecdsa);
         match key_type {
@@ -187,7 +182,6 @@ impl CertificateKey {
     }
 }
 
-/// The content of a certificate.
 #[derive(Clone, Debug)]
 pub struct CertificateContent {
     /// The version, from 1 to 3.
@@ -196,7 +190,6 @@ pub struct CertificateContent {
     pub name: String,
     /// The first and the last day of the validity, relative to today.
     pub days: (i64, i64),
-    /// The encoded extensions.
     pub extensions: Vec<Vec<u8>>,
     /// The hash function of the signature.
     pub hash: Hash,
@@ -214,12 +207,10 @@ impl CertificateContent {
         }
     }
 
-    /// A CA.
     pub fn ca(name: &str) -> Self {
         Self::new(name).with(extension::basic_constraints(true, None))
     }
 
-    /// Adds an extension.
     #[must_use]
     pub fn with(mut self, extension: Vec<u8>) -> Self {
         self.extensions.push(extension);
@@ -286,7 +277,6 @@ fn time(days_from_now: i64) -> Result<Vec<u8>> {
     Ok(der(UTC_TIME, &[text.as_bytes()]))
 }
 
-/// Encodes extensions.
 pub mod extension {
     use std::net::IpAddr;
 

@@ -18,7 +18,6 @@ const MESSAGE_BYTES: usize = 512 << 20;
 
 /// A client of each service, over one connection.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)]
 pub struct Clients {
     pub kv: KvClient<Channel>,
     pub watch: WatchClient<Channel>,

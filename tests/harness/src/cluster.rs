@@ -28,7 +28,6 @@ const VERSIONS_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Spec {
     /// The program.
     pub target: Target,
-    /// The number of members.
     pub size: usize,
     /// Flags that are appended to those of the harness.
     pub flags: Vec<OsString>,
@@ -57,7 +56,6 @@ impl Spec {
         }
     }
 
-    /// Adds flags.
     #[must_use]
     pub fn with_flags<F: Into<OsString>>(mut self, flags: impl IntoIterator<Item = F>) -> Self {
         self.flags.extend(flags.into_iter().map(Into::into));

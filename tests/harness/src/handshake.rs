@@ -22,14 +22,12 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::http::{self, HttpResponse};
 use crate::tls::{CertificateAuthority, Identity};
 
-/// TLS options of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct TlsClientOptions<'a> {
     /// The trusted CA; without it any certificate is accepted.
     pub ca: Option<&'a CertificateAuthority>,
     /// The certificate that the client presents.
     pub identity: Option<&'a Identity>,
-    /// The supported TLS versions.
     pub versions: &'a [&'static SupportedProtocolVersion],
     /// The only cipher suite of TLS 1.2 that is offered, such as `TLS_ECDHE_...`; `None` for all.
     pub suite: Option<&'a str>,
@@ -54,7 +52,6 @@ pub struct TlsResponse {
     pub version: String,
     /// The negotiated cipher suite, such as `TLS13_AES_256_GCM_SHA384`.
     pub suite: String,
-    /// The status line of the response.
     pub status_line: String,
 }
 
@@ -189,7 +186,6 @@ pub async fn server_certificate(url: &str, identity: &Identity) -> Result<Vec<u8
     Ok(leaf.to_vec())
 }
 
-/// Returns the common name of a certificate.
 pub fn common_name(certificate: &[u8]) -> Result<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)?;
     let name = parsed.subject().iter_common_name().next();

@@ -13,10 +13,8 @@ use tokio::net::TcpStream;
 
 const CONNECTION: [&str; 4] = ["date", "content-length", "transfer-encoding", "connection"];
 
-/// A response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpResponse {
-    /// The status code.
     pub status: u16,
     /// The headers by lower-case name, without those that describe the connection (`date`, `content-length`,
     /// `transfer-encoding`, `connection`).

@@ -2,7 +2,6 @@
 //!
 //! Guarantees: a member serves clients when `start` returns, errors contain the end of its log, no process survives the
 //! test, and no two running tests share a port. Tests wait for events, such as a line of the log, until a deadline.
-//! Does not depend on: the expected responses of a member.
 
 pub mod certificate;
 mod client;

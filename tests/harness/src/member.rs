@@ -33,7 +33,6 @@ pub enum Engine {
 pub enum Target {
     /// The version of etcd that `tests/reference` pins.
     Etcd,
-    /// MetaStore with one of its engines.
     MetaStore(Engine),
 }
 
@@ -81,7 +80,6 @@ pub struct Member {
     pub(crate) environment: Vec<(String, String)>,
     /// A directory whose files replace those in `/etc` for the member.
     pub(crate) etc: Option<PathBuf>,
-    /// The limit of open files.
     pub(crate) open_files: Option<u32>,
     /// A command with its arguments that runs the program.
     pub(crate) runner: Vec<OsString>,
@@ -114,7 +112,6 @@ impl Member {
         &self.name
     }
 
-    /// Returns the member's id.
     pub fn id(&self) -> u64 {
         self.id
     }
@@ -134,7 +131,6 @@ impl Member {
         &self.peer_url
     }
 
-    /// Returns the data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }

@@ -50,7 +50,6 @@ impl Port {
         bail!("no free port between {FIRST} and {}", FIRST + COUNT)
     }
 
-    /// Returns the port number.
     pub fn number(&self) -> u16 {
         self.number
     }

@@ -84,12 +84,10 @@ impl Process {
         })
     }
 
-    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Sends a signal.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         if self.exit_status.is_some() {
             bail!("{} has ended already", self.name);
@@ -184,7 +182,6 @@ impl Process {
         self.reap()
     }
 
-    /// Kills the process.
     pub fn kill(&mut self) -> Result<Exit> {
         if self.exit_status.is_none() {
             self.child
@@ -194,7 +191,6 @@ impl Process {
         self.reap()
     }
 
-    /// Returns whether the process is running.
     pub fn is_running(&mut self) -> bool {
         if self.exit_status.is_none() {
             self.exit_status = self.child.try_wait().ok().flatten();

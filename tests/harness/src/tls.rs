@@ -38,7 +38,6 @@ pub struct Identity {
     pub certificate_file: PathBuf,
     /// The file that contains the key.
     pub key_file: PathBuf,
-    /// The certificate's serial number.
     pub serial: u64,
 }
 

@@ -135,11 +135,11 @@ struct Client {
 impl Client {
     async fn run(mut self) -> History {
         while !self.shared.stop.load(Ordering::SeqCst) {
-            let pause = match self.execute_next().await {
-                true => self
-                    .random
-                    .random_range(Duration::ZERO..=self.shared.shape.max_pause),
-                false => AFTER_FAILURE,
+            let pause = if self.execute_next().await {
+                self.random
+                    .random_range(Duration::ZERO..=self.shared.shape.max_pause)
+            } else {
+                AFTER_FAILURE
             };
             sleep(pause).await;
         }

@@ -30,7 +30,6 @@ pub enum Action {
     },
 }
 
-/// One operation of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
     /// When the request was sent, on a clock that all clients share.

@@ -25,12 +25,11 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub(crate) use endpoints::CLIENTS;
 use endpoints::Endpoints;
 
 use crate::checks::Records;
 use crate::network::Network;
-use crate::system_calls::elapsed;
+use crate::virtual_time::elapsed;
 use sessions::Contest;
 
 /// The number of kinds of clients in a simulation, in addition to the registers.

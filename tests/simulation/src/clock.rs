@@ -1,14 +1,14 @@
 //! The clocks of the processes, which can differ from the time of the simulation.
 //!
 //! A monotonic clock can only run fast or slow, or stand still together with its process, because no kernel lets it jump.
-//! The calendar can also jump in both directions, and stand still.
+//! The wall clock can also jump in both directions, and stand still.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::system_calls;
+use crate::virtual_time;
 
 /// What the monotonic clock of a correct host advances in 1,000 ms, in ms.
 const CORRECT_RATE: u32 = 1_000;
@@ -26,7 +26,7 @@ pub(crate) struct Clock {
     monotonic: Duration,
     rate: u32,
     calendar_shift_seconds: i64,
-    /// The value of the monotonic clock at which the calendar has stopped.
+    /// The value of the monotonic clock at which the wall clock has stopped.
     calendar_stopped: Option<Duration>,
 }
 
@@ -79,7 +79,7 @@ impl Clock {
         }
     }
 
-    /// Returns the clock whose calendar is ahead by some seconds, or behind.
+    /// Returns the clock whose wall clock is ahead by some seconds, or behind.
     pub(crate) fn with_calendar_shift(self, seconds: i64) -> Self {
         Self {
             calendar_shift_seconds: seconds,
@@ -87,7 +87,7 @@ impl Clock {
         }
     }
 
-    /// Returns the clock whose calendar stands still from `now` on, or shows the correct time again.
+    /// Returns the clock whose wall clock stands still from `now` on, or shows the correct time again.
     pub(crate) fn with_stopped_calendar(self, now: Duration, is_stopped: bool) -> Self {
         Self {
             calendar_stopped: is_stopped.then(|| self.monotonic_at(now)),
@@ -106,9 +106,10 @@ impl Clock {
 
 /// Multiplies a time by a fraction. Most clocks are correct, and need no division.
 fn scale(time: Duration, numerator: u32, denominator: u32) -> Duration {
-    match numerator == denominator {
-        true => time,
-        false => time * numerator / denominator,
+    if numerator == denominator {
+        time
+    } else {
+        time * numerator / denominator
     }
 }
 
@@ -122,23 +123,24 @@ pub(crate) fn with<T>(clock: Clock, work: impl FnOnce() -> T) -> T {
 
 /// Returns the time of the simulation.
 pub(crate) fn now() -> Duration {
-    CURRENT.get().time_at(system_calls::elapsed())
+    CURRENT.get().time_at(virtual_time::elapsed())
 }
 
 /// Returns when the running process reaches a time of the simulation, by its own clock.
 pub(crate) fn instant(time: Duration) -> Instant {
-    system_calls::instant(CURRENT.get().monotonic_at(time))
+    virtual_time::instant(CURRENT.get().monotonic_at(time))
 }
 
-/// Returns the calendar of the running process, since 1970. `begin` is the beginning of the simulation, `elapsed` the
+/// Returns the wall clock of the running process, since 1970. `begin` is the beginning of the simulation, `elapsed` the
 /// value of the monotonic clock.
 pub(crate) fn calendar(begin: Duration, elapsed: Duration) -> Duration {
     let clock = CURRENT.get();
     let time = begin + clock.calendar_stopped.unwrap_or(elapsed);
     let shift = Duration::from_secs(clock.calendar_shift_seconds.unsigned_abs());
-    match clock.calendar_shift_seconds < 0 {
-        true => time.saturating_sub(shift),
-        false => time + shift,
+    if clock.calendar_shift_seconds < 0 {
+        time.saturating_sub(shift)
+    } else {
+        time + shift
     }
 }
 

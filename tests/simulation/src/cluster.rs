@@ -9,9 +9,9 @@ use metastore_node::Node;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
 
+use crate::address::Address;
 use crate::checks::history_recorder::HistoryRecorder;
 use crate::member::{Member, MemberConfig};
-use crate::network::Address;
 use crate::panics;
 use crate::world::World;
 

@@ -40,7 +40,6 @@ struct Disk {
     faults: DiskFaults,
 }
 
-/// The faults of a disk.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct DiskFaults {
     /// Files cannot grow.
@@ -81,12 +80,10 @@ pub(crate) fn create(process: &'static str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the faults of the disk of a process.
 pub(crate) fn faults(process: &str) -> DiskFaults {
     with_disk(process, |disk| disk.faults).unwrap_or_default()
 }
 
-/// Changes the faults of the disk of a process.
 pub(crate) fn change_faults(process: &str, change: impl FnOnce(&mut DiskFaults)) {
     with_disk(process, |disk| change(&mut disk.faults));
 }
@@ -110,17 +107,19 @@ pub(crate) fn end_process(process: &'static str, has_power_failure: bool) -> Res
 
 /// Returns an error if the disk of the running process has failed.
 pub(crate) fn check_works() -> io::Result<()> {
-    match faults(trace::process()).has_failed() {
-        true => Err(Errno::IO.into()),
-        false => Ok(()),
+    if faults(trace::process()).has_failed() {
+        Err(Errno::IO.into())
+    } else {
+        Ok(())
     }
 }
 
 /// Returns an error if the files of the running process cannot grow.
 pub(crate) fn check_space() -> io::Result<()> {
-    match faults(trace::process()).is_full {
-        true => Err(Errno::NOSPC.into()),
-        false => check_works(),
+    if faults(trace::process()).is_full {
+        Err(Errno::NOSPC.into())
+    } else {
+        check_works()
     }
 }
 
@@ -163,17 +162,19 @@ pub(crate) fn sync(file: BorrowedFd<'_>) -> io::Result<()> {
             check_works()?;
         }
     }
-    match faults.ignores_syncs {
-        true => Ok(()),
-        false => record(FileChange::Synced(file)),
+    if faults.ignores_syncs {
+        Ok(())
+    } else {
+        record(FileChange::Synced(file))
     }
 }
 
 fn sync_time(max_delay: Duration) -> Duration {
     let mut random = rand::rng();
-    let limit = match random.random_ratio(1, SLOW_SYNC_INTERVAL) {
-        true => MAX_SYNC_TIME,
-        false => USUAL_SYNC_TIME,
+    let limit = if random.random_ratio(1, SLOW_SYNC_INTERVAL) {
+        MAX_SYNC_TIME
+    } else {
+        USUAL_SYNC_TIME
     };
     random.random_range(Duration::ZERO..limit + max_delay)
 }

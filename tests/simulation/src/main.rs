@@ -4,11 +4,11 @@
 //! determines everything that happens, so a failure can be repeated. Guarantees: no sockets are opened. Does not depend
 //! on the time that the simulation takes.
 
+mod address;
 mod checks;
 mod clients;
 mod clock;
 mod cluster;
-mod conditions;
 mod disk;
 mod faults;
 mod member;
@@ -21,6 +21,7 @@ mod story;
 mod system_calls;
 mod trace;
 mod trial;
+mod virtual_time;
 mod world;
 
 use std::io;
@@ -35,9 +36,9 @@ use clap::Parser;
 use tracing::Level;
 
 use clients::ClientKind;
-use conditions::Condition;
 use faults::Fault;
 use seeds::Seeds;
+use simulation::conditions::Condition;
 use simulation::{Bug, Plan, Summary, simulate};
 use story::Detail;
 use trace::Log;

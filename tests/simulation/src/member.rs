@@ -22,8 +22,9 @@ use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
+use crate::address::Address;
 use crate::checks::metrics;
-use crate::network::{Address, Network, Stream};
+use crate::network::{Network, Stream};
 
 const CLUSTER_ID: u64 = 0xc1;
 /// etcd's defaults.
@@ -31,7 +32,7 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 pub(crate) const ELECTION: Duration = Duration::from_secs(1);
 /// Time between two checks of a member's metrics.
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval of progress notices for idle watches. By default, it is ten minutes, longer than most simulations.
+/// Interval of progress notifications for idle watches. By default, it is ten minutes, longer than most simulations.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(7);
 
 /// What a member knows about its cluster at its first start.
@@ -70,7 +71,6 @@ impl fmt::Display for MemberFailure {
     }
 }
 
-/// A member.
 #[derive(Clone, Default)]
 pub(crate) struct Member {
     pub(crate) address: Address,
@@ -157,7 +157,6 @@ impl Member {
     }
 }
 
-/// Returns the URL for clients.
 pub(crate) fn client_url(address: Address) -> String {
     format!("http://member{address}:2379")
 }
@@ -253,15 +252,17 @@ fn options(
         engine: Kind::Memory,
         engine_options: metastore_engine::Options::default(),
         store_options: metastore_mvcc::Options::default(),
-        heartbeat: HEARTBEAT,
-        election: ELECTION,
-        pre_vote: true,
-        early_election: true,
-        // Little, so that a member that does not run for a while needs a snapshot.
-        log_retention_bytes: 256 << 10,
-        fsync: true,
-        peer_idle_timeout: Duration::from_secs(5),
-        slow_apply: Duration::from_millis(100),
+        raft: metastore_node::RaftSettings {
+            heartbeat: HEARTBEAT,
+            election: ELECTION,
+            pre_vote: true,
+            early_election: true,
+            // Little, so that a member that does not run for a while needs a snapshot.
+            log_retention_bytes: 256 << 10,
+            fsync: true,
+            peer_idle_timeout: Duration::from_secs(5),
+            slow_apply: Duration::from_millis(100),
+        },
         auto_compaction: None,
         limits: Limits {
             max_request_bytes: 1_572_864,

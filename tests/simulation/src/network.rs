@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
-use crate::clients::CLIENTS;
+use crate::address::{Address, CLIENTS};
 use crate::clock;
 use crate::story::Tap;
 use pipe::Pipe;
@@ -31,9 +31,6 @@ const LOSS_INTERVAL: u32 = 1_000;
 const RESEND_DELAY: Duration = Duration::from_millis(200);
 /// One of so many messages resets its connection, if those of a process are reset.
 const RESET_INTERVAL: u32 = 20;
-
-/// The number of a process in the network.
-pub(crate) type Address = usize;
 
 /// Accepts a connection.
 pub(crate) type Accept = Arc<dyn Fn(Stream) + Send + Sync>;
@@ -176,9 +173,10 @@ impl Network {
     /// Sets whether the connections of a process are reset.
     pub(crate) fn set_resets(&self, address: Address, has_resets: bool) {
         let resets = &mut self.0.lock().resets;
-        match has_resets {
-            true => resets.insert(address),
-            false => resets.remove(&address),
+        if has_resets {
+            resets.insert(address)
+        } else {
+            resets.remove(&address)
         };
     }
 

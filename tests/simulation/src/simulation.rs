@@ -1,5 +1,7 @@
 //! One simulation: a cluster with faults, its clients, and the checks of what they saw.
 
+pub(crate) mod conditions;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,13 +11,14 @@ use clap::ValueEnum;
 use metastore_node::Node;
 use parking_lot::Mutex;
 
+use crate::address::CLIENTS;
 use crate::checks::Conditions;
-use crate::clients::{CLIENTS, ClientKind, Clients, probe};
+use crate::clients::{ClientKind, Clients, probe};
 use crate::cluster::Cluster;
-use crate::conditions::{self, Condition};
 use crate::faults::{Fault, Faults};
 use crate::member::{ELECTION, Member};
 use crate::trace;
+use conditions::Condition;
 
 /// Without faults, members serve clients and have the same data within this time.
 const RECOVERY_LIMIT: Duration = ELECTION.saturating_mul(10);

@@ -18,8 +18,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::address::Address;
 use crate::clock;
-use crate::network::Address;
 use connection::{ConnectionParser, Direction};
 use summary::StorySummary;
 
@@ -107,7 +107,6 @@ pub(crate) fn begin(events: SyncSender<StoryEvent>) {
     EVENTS.set(Some(events));
 }
 
-/// Ends the story.
 pub(crate) fn end() {
     EVENTS.set(None);
 }

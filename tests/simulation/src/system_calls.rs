@@ -10,14 +10,13 @@
 mod files;
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use libc::{c_int, c_uint, c_void, clockid_t, size_t, ssize_t, time_t, timespec};
 
 use crate::clock;
+use crate::virtual_time::{self, FIRST_UPTIME, is_simulated, uptime};
 
-/// The time since the system's start when a simulation begins.
-const FIRST_UPTIME: Duration = Duration::from_secs(1_000);
 /// The time of the system's start since 1970: a day in 2026.
 const BOOT_TIME: Duration = Duration::from_secs(1_780_000_000);
 
@@ -29,11 +28,6 @@ const REAL_CLOCKS: [clockid_t; 3] = [
 ];
 
 thread_local! {
-    /// The time since the system's start outside of any runtime; none on threads without a simulation.
-    static UPTIME: Cell<Option<Duration>> = const { Cell::new(None) };
-    /// The beginning of the simulation.
-    static FIRST: Cell<Option<Instant>> = const { Cell::new(None) };
-    static IS_READING: Cell<bool> = const { Cell::new(false) };
     /// The state of the random numbers.
     static RANDOM: Cell<u64> = const { Cell::new(0) };
 }
@@ -42,18 +36,7 @@ thread_local! {
 /// because std and rand store random numbers for each thread.
 pub(crate) fn simulate(seed: u64) {
     RANDOM.set(seed);
-    UPTIME.set(Some(FIRST_UPTIME));
-    FIRST.set(Some(Instant::now()));
-}
-
-/// Returns whether the calling thread runs a simulation.
-fn is_simulated() -> bool {
-    UPTIME.get().is_some()
-}
-
-/// Sets the time outside of any runtime to this time after the beginning.
-pub(crate) fn set_elapsed(elapsed: Duration) {
-    UPTIME.set(Some(FIRST_UPTIME + elapsed));
+    virtual_time::simulate();
 }
 
 /// Returns the processor time of this program, and of its children that have ended.
@@ -70,32 +53,6 @@ pub(crate) fn processor_time() -> Duration {
     };
     let times = [libc::RUSAGE_SELF, libc::RUSAGE_CHILDREN].map(time_of);
     times.into_iter().flatten().sum()
-}
-
-/// Returns the time since the beginning of the simulation, by the clock of the running process.
-pub(crate) fn elapsed() -> Duration {
-    uptime().unwrap_or(FIRST_UPTIME) - FIRST_UPTIME
-}
-
-/// Returns the instant of a time that [`elapsed`] returns.
-pub(crate) fn instant(elapsed: Duration) -> tokio::time::Instant {
-    let first = FIRST.get().unwrap_or_else(Instant::now);
-    tokio::time::Instant::from_std(first + elapsed)
-}
-
-/// Returns the time since the system's start; none on threads without a simulation.
-fn uptime() -> Option<Duration> {
-    let outside = UPTIME.get()?;
-    let Some(first) = FIRST.get() else {
-        return Some(outside);
-    };
-    // Outside of any runtime, tokio returns the system's time, and so calls this function again.
-    if IS_READING.replace(true) {
-        return Some(outside);
-    }
-    let now = tokio::time::Instant::now().into_std();
-    IS_READING.set(false);
-    Some(FIRST_UPTIME + now.saturating_duration_since(first))
 }
 
 /// Returns the next random number (SplitMix64).
@@ -156,6 +113,8 @@ mod tests {
     use std::thread;
     use std::time::SystemTime;
 
+    use std::time::Instant;
+
     use super::*;
 
     /// Returns values of std and rand on a new thread.
@@ -191,7 +150,7 @@ mod tests {
                 assert_eq!(since.elapsed(), hour);
             });
             assert_eq!(since.elapsed(), Duration::ZERO);
-            set_elapsed(hour);
+            virtual_time::set_elapsed(hour);
             assert_eq!(since.elapsed(), hour);
         });
         simulated.join().expect("no panic");

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use clap::ValueEnum;
 
 use crate::clients::ClientKind;
-use crate::conditions::Condition;
 use crate::faults::Fault;
 use crate::simulation::Bug;
+use crate::simulation::conditions::Condition;
 
 /// The number of words that distinguish one error from another.
 const ERROR_WORDS: usize = 8;

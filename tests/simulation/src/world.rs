@@ -11,12 +11,12 @@ use anyhow::{Result, bail};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{Instant, advance, sleep, sleep_until};
 
+use crate::address::Address;
 use crate::clock::Clock;
 use crate::disk::DiskFaults;
-use crate::network::{Address, MIN_DELAY, Network};
-use crate::{clock, disk, system_calls, trace};
+use crate::network::{MIN_DELAY, Network};
+use crate::{clock, disk, system_calls, trace, virtual_time};
 
-/// The names of the processes.
 const NAMES: [&str; 11] = [
     "clients", "member1", "member2", "member3", "member4", "member5", "member6", "member7",
     "member8", "member9", "member10",
@@ -239,6 +239,6 @@ impl World {
             }
         }
         trace::set_process(trace::NO_PROCESS);
-        system_calls::set_elapsed(self.elapsed);
+        virtual_time::set_elapsed(self.elapsed);
     }
 }

@@ -46,21 +46,19 @@ impl Condvar {
 
     /// Wakes one waiting thread.
     pub fn notify_one(&self) {
-        match is_entered() {
-            true => self.coroutines.notify_waiters(),
-            false => {
-                self.threads.notify_one();
-            }
+        if is_entered() {
+            self.coroutines.notify_waiters()
+        } else {
+            self.threads.notify_one();
         }
     }
 
     /// Wakes all waiting threads.
     pub fn notify_all(&self) {
-        match is_entered() {
-            true => self.coroutines.notify_waiters(),
-            false => {
-                self.threads.notify_all();
-            }
+        if is_entered() {
+            self.coroutines.notify_waiters()
+        } else {
+            self.threads.notify_all();
         }
     }
 

@@ -16,7 +16,6 @@ use super::is_entered;
 pub enum JoinHandle {
     /// A thread of the operating system.
     Thread(thread::JoinHandle<()>),
-    /// A coroutine.
     Coroutine(task::JoinHandle<()>),
 }
 
@@ -68,17 +67,19 @@ impl JoinHandle {
 pub fn spawn_blocking<T: Send + 'static>(
     function: impl FnOnce() -> T + Send + 'static,
 ) -> task::JoinHandle<T> {
-    match is_entered() {
-        true => tokio::spawn(Coroutine::new(function)),
-        false => task::spawn_blocking(function),
+    if is_entered() {
+        tokio::spawn(Coroutine::new(function))
+    } else {
+        task::spawn_blocking(function)
     }
 }
 
 /// As tokio's function of this name.
 pub fn block_in_place<T>(function: impl FnOnce() -> T) -> T {
-    match is_entered() {
-        true => function(),
-        false => task::block_in_place(function),
+    if is_entered() {
+        function()
+    } else {
+        task::block_in_place(function)
     }
 }
 
@@ -87,9 +88,10 @@ pub fn block_in_place<T>(function: impl FnOnce() -> T) -> T {
 /// # Errors
 /// The receiver is closed.
 pub fn send_blocking<T>(sender: &mpsc::Sender<T>, value: T) -> Result<(), SendError<T>> {
-    match is_entered() {
-        true => coroutine::wait(sender.send(value)),
-        false => sender.blocking_send(value),
+    if is_entered() {
+        coroutine::wait(sender.send(value))
+    } else {
+        sender.blocking_send(value)
     }
 }
 
@@ -123,7 +125,6 @@ impl TaskThread {
         })
     }
 
-    /// Returns the runtime.
     #[must_use]
     pub fn handle(&self) -> &Handle {
         &self.handle

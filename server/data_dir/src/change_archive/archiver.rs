@@ -20,7 +20,6 @@ use crate::migrate::SourceCluster;
 
 /// Interval between two checks of whether the archiver should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Timeout for the start of a watch.
 const WATCH_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the progress notification of a new watch, which may have nothing to report.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +32,6 @@ const IDLE_FILE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between two hashes, for which a member has to read all its keys.
 const HASH_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// The progress of the archiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ArchiveProgress {
     /// The files contain everything up to this revision, and the cluster had no newer revision at the last request.
@@ -95,7 +93,6 @@ pub async fn archive_changes(
 struct ChangeArchiver<'k> {
     archive: &'k ArchiveDirectory,
     every: Duration,
-    /// The end of the files.
     end: ArchiveEnd,
     /// The newest revision that the cluster has reported.
     expected: i64,
@@ -223,9 +220,10 @@ impl ChangeArchiver<'_> {
         // Otherwise this member is behind the revision that was reported before.
         let is_complete = self.end.revision >= self.expected;
         self.expected = expected;
-        Ok(match is_complete {
-            true => ArchiveProgress::UpToDate(self.end.revision),
-            false => ArchiveProgress::CatchingUp(self.end.revision),
+        Ok(if is_complete {
+            ArchiveProgress::UpToDate(self.end.revision)
+        } else {
+            ArchiveProgress::CatchingUp(self.end.revision)
         })
     }
 

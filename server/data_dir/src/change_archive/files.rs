@@ -78,7 +78,6 @@ impl ArchiveDirectory {
     }
 }
 
-/// Encodes pieces for a file.
 pub(super) fn encoded(pieces: &[Piece]) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for piece in pieces {
@@ -107,9 +106,10 @@ impl<R: BufRead> PieceReader<R> {
     fn read_bytes(&mut self, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let read = (&mut self.0).take(length as u64).read_to_end(&mut bytes)?;
-        match read == length {
-            true => Ok(bytes),
-            false => Err(io::Error::other("a file of changes was cut")),
+        if read == length {
+            Ok(bytes)
+        } else {
+            Err(io::Error::other("a file of changes was cut"))
         }
     }
 }

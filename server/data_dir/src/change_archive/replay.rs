@@ -20,17 +20,14 @@ use super::files::PieceReader;
 use super::timestamp::format_time;
 use crate::migrate::{WatchedChanges, compare_hashes};
 
-/// Size of one batch.
 const BATCH_BYTES: usize = 1 << 20;
 /// Interval between two checks of whether a compaction should be cancelled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// TTL in seconds of a lease that ended before its TTL was known, so that its keys are deleted soon.
 const EXPIRED_LEASE_TTL: i64 = 60;
 
-/// The recovery target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecoveryTarget {
-    /// The end of the archive.
     End,
     /// This revision, inclusive.
     Revision(i64),

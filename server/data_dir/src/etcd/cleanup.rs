@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use metastore_etcd_wal::last_segment;
 
 use super::EtcdFiles;
-use super::layout::{Layout, SUBDIRECTORY, set_aside};
+use crate::directory::import_layout::{Layout, SUBDIRECTORY, set_aside};
 use crate::directory::{DataDirectory, names, recorded_log};
 
 /// Deletes the files of etcd in a data directory that was imported. The member may be running. Returns what was deleted.

@@ -17,9 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::EtcdFiles;
 use super::import::open_database;
+use crate::directory::import_layout::FINGERPRINT_FILE;
 
-/// The file's name in the directory `member`.
-pub(crate) const FILE: &str = "ETCD";
 /// Bytes after the end of the log. They contain the next record, if there is one.
 const LOG_BYTES: usize = 512;
 
@@ -57,7 +56,7 @@ impl EtcdFingerprint {
 
     /// Stores this in the directory `member`.
     pub(super) fn save(&self, member: &Path) -> anyhow::Result<()> {
-        let (path, temporary) = (member.join(FILE), member.join("ETCD.new"));
+        let (path, temporary) = (member.join(FINGERPRINT_FILE), member.join("ETCD.new"));
         let text = serde_json::to_string(self)?;
         let set_time = |()| match self.restored {
             Some(nanos) => {
@@ -72,7 +71,7 @@ impl EtcdFingerprint {
 
     /// Loads what [`EtcdFingerprint::save`] has stored in the directory `member`.
     pub(super) fn load(member: &Path) -> anyhow::Result<Self> {
-        let path = member.join(FILE);
+        let path = member.join(FINGERPRINT_FILE);
         let text = std::fs::read_to_string(&path);
         let text = text.with_context(|| format!("read {}", path.display()))?;
         serde_json::from_str(&text).with_context(|| format!("read {}", path.display()))
@@ -83,8 +82,8 @@ impl EtcdFingerprint {
         let member = directory.join("member");
         let imported = Self::load(&member)?;
         let restored = restore_time(&files.wal.join(&imported.segment), imported.term);
-        let has_times =
-            imported.restored.is_some() && modified(&member.join(FILE)) == imported.restored;
+        let has_times = imported.restored.is_some()
+            && modified(&member.join(FINGERPRINT_FILE)) == imported.restored;
         let is_replaced = has_times && restored.is_some() && restored != imported.restored;
         ensure!(
             !is_replaced && imported.has_log_of(files)? && imported.has_database_of(files)?,

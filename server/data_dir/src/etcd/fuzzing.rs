@@ -7,7 +7,8 @@ use metastore_etcd_wal::{LogEnd, Position};
 use metastore_fuzzing::directory;
 
 use super::EtcdFiles;
-use super::fingerprint::{EtcdFingerprint, FILE};
+use super::fingerprint::EtcdFingerprint;
+use crate::directory::import_layout::FINGERPRINT_FILE;
 
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
@@ -23,14 +24,14 @@ pub(crate) fn write_fingerprint() -> Vec<u8> {
         .and_then(|log| EtcdFingerprint::of(&log, end, applied))
         .and_then(|fingerprint| fingerprint.save(files.path()));
     written.expect("written");
-    fs::read(files.path().join(FILE)).expect("the file exists")
+    fs::read(files.path().join(FINGERPRINT_FILE)).expect("the file exists")
 }
 
 /// Reads the file, and compares it with a log of etcd.
 pub(crate) fn read_fingerprint(content: &[u8]) -> anyhow::Result<()> {
     let files = directory();
     let log = create_log(files.path())?;
-    fs::write(files.path().join(FILE), content)?;
+    fs::write(files.path().join(FINGERPRINT_FILE), content)?;
     EtcdFingerprint::load(files.path())?.has_log_of(&log)?;
     Ok(())
 }

@@ -23,10 +23,8 @@ use crate::builder::{build_with_log, write_origin};
 use crate::directory::{DataDirectory, Location};
 use crate::identity::Identity;
 
-/// The progress of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ImportProgress {
-    /// Number of imported records.
     pub records: u64,
     /// Their size.
     pub bytes: u64,
@@ -34,7 +32,6 @@ pub struct ImportProgress {
     pub database_bytes: u64,
 }
 
-/// The result of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ImportedEtcd {
     /// The newest revision of the database.
@@ -205,9 +202,10 @@ fn convert_log(
     // A crash can have lost the state that was written after the last entry. Then this member accepted a leader in that
     // term, and must not vote for another one.
     let last_term = entries.last().map_or(applied.term, |entry| entry.term);
-    let vote_for = match hard_state.term >= last_term {
-        true => hard_state.vote,
-        false => 0,
+    let vote_for = if hard_state.term >= last_term {
+        hard_state.vote
+    } else {
+        0
     };
     let convert = |entry: &RaftEntry| -> anyhow::Result<_> {
         let command = to_command(entry, min_lease_ttl)?;

@@ -8,8 +8,7 @@
 //! ```
 //!
 //! Numbers are little-endian. Blocks are ordered by keyspace, and their rows by key. Guarantees: a file under its final
-//! name is complete and durable; reading a corrupt file returns an error that names the cause. Does not depend on: when
-//! a dump is written.
+//! name is complete and durable; reading a corrupt file returns an error that names the cause.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};

@@ -1,8 +1,7 @@
 //! A leaf of the memory engine's tree: up to a few dozen rows in one buffer.
 //!
 //! Guarantees: rows are ordered by key. A row needs its own bytes, two to six bytes for its lengths, and eight for its
-//! slot. Replaced and deleted rows leave garbage, which never exceeds a quarter of the buffer. Does not depend on:
-//! other leaves.
+//! slot. Replaced and deleted rows leave garbage, which never exceeds a quarter of the buffer.
 
 use std::ops::Range;
 

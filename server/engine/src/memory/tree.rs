@@ -1,7 +1,7 @@
 //! The ordered map of the memory engine: a copy-on-write B+tree.
 //!
 //! Guarantees: a clone costs one reference count and is immutable; a write copies only the nodes that a clone shares.
-//! Leaves become full if keys are appended in ascending order. Does not depend on: keyspaces, batches, files.
+//! Leaves become full if keys are appended in ascending order.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;

@@ -95,9 +95,12 @@ fn merge_once(db: &DB, is_stopping: &AtomicBool) {
         return;
     };
     if reclaim::has_enough_tombstones(&files) {
-        let _ = reclaim::reclaim(db, &|_| match is_stopping.load(Ordering::Relaxed) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        let _ = reclaim::reclaim(db, &|_| {
+            if is_stopping.load(Ordering::Relaxed) {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         });
     }
     merge_small_ssts(db, &|| is_stopping.load(Ordering::Relaxed));

@@ -151,9 +151,10 @@ fn largest_file(directory: &Path) -> PathBuf {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
         let entry = entry.unwrap();
-        match entry.file_type().unwrap().is_dir() {
-            true => files.push(largest_file(&entry.path())),
-            false => files.push(entry.path()),
+        if entry.file_type().unwrap().is_dir() {
+            files.push(largest_file(&entry.path()))
+        } else {
+            files.push(entry.path())
         }
     }
     let size = |file: &PathBuf| fs::metadata(file).unwrap().len();

@@ -1,6 +1,4 @@
 //! The versions of one key in the index: the current one, and those that were superseded since the last compaction.
-//!
-//! Does not depend on: the key, the engine, locks, transactions.
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@
 //! numbers are equal.
 //!
 //! Guarantees: the result equals that of a binary search over the keys. A key needs its suffix and twelve bytes,
-//! without a separate allocation. Does not depend on: the values of the keys.
+//! without a separate allocation.
 
 use std::cmp::Ordering;
 use std::ops::Range;

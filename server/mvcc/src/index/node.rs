@@ -1,7 +1,7 @@
 //! The nodes of the tree: leaves with up to 64 keys and their versions, inner nodes with up to 64 children.
 //!
 //! Guarantees: a leaf stores in one bit per key whether it exists. Every node stores the main revision at which one of
-//! its keys was last created or deleted. Does not depend on: other properties of versions.
+//! its keys was last created or deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -21,12 +21,10 @@ pub(crate) const NODE_BYTES: usize = 32 << 10;
 /// Neighbours are merged if together their keys have at most this length.
 const MERGE_THRESHOLD_BYTES: usize = 24 << 10;
 
-/// A subtree.
 #[derive(Debug)]
 pub(crate) enum Node {
     /// Entries. A reader can keep a reference to a leaf; a writer then changes a copy.
     Leaf(Arc<Leaf>),
-    /// Subtrees.
     Inner(Box<Inner>),
 }
 

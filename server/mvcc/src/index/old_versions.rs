@@ -2,7 +2,7 @@
 //!
 //! Guarantees: appending takes O(1) and never copies many versions, finding one takes O(log n), and the cost of
 //! removing the oldest depends only on the number of removed versions. A key with a million versions is as fast as one
-//! with ten. Does not depend on: the engine, the index.
+//! with ten.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //!
 //! Guarantees: finding, inserting and counting take O(log n). Counting at an older revision visits only the leaves in
 //! which keys were created or deleted since then. A walk can skip subtrees without existing keys. Insertions in order
-//! leave full nodes. Does not depend on: other properties of versions, the engine, locks.
+//! leave full nodes.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -15,7 +15,6 @@ use crate::index::node::{Inner, Leaf, MAX_CHILDREN, NODE_BYTES, Node, Split};
 /// Number of entries in a leaf that is built in bulk. It leaves space for a few insertions.
 const BULK_LEAF_ENTRIES: usize = 60;
 
-/// The tree.
 #[derive(Debug)]
 pub(crate) struct Tree {
     root: Node,
@@ -174,7 +173,6 @@ impl Tree {
         delete_below(&mut self.root, Some(from), to, edit).is_some()
     }
 
-    /// Removes an entry.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<KeyVersions> {
         let removed = remove_below(&mut self.root, key);
         while let Node::Inner(inner) = &mut self.root {
@@ -315,7 +313,6 @@ fn edit_below(node: &mut Node, key: &[u8], edit: &mut EntryEditor<'_>) -> EditRe
 
 /// The effect of a deletion on a subtree.
 struct DeleteResult {
-    /// Number of deleted keys.
     deleted: u64,
     /// The main revision at which a key was last created or deleted.
     existence_changed_at: i64,

@@ -3,15 +3,55 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::deletion_run::{DeletionRun, deletion_event};
 use crate::event::{Event, EventKind, PrevKv};
-use crate::index::{KeyVersions, Leaf, PackedKey, Version};
-use crate::read::key_range::KeyRange;
+use crate::index::deletion_run::{DeletionRun, deletion_event};
+use crate::index::{DeletedSizes, Index, KeyVersions, Leaf, PackedKey, Version};
+use crate::key_range::KeyRange;
 use crate::record::{self, KeyValue};
 use crate::revision::Revision;
-use crate::shared::{DeletedSizes, Index};
 use crate::size::revision_bytes;
-use crate::write::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeyMeta {
+    pub create_revision: i64,
+    /// The revision that last changed the key.
+    pub mod_revision: Revision,
+    /// Number of writes since the key was created.
+    pub version: i64,
+    /// The lease; 0 for none.
+    pub lease: i64,
+}
+
+impl KeyMeta {
+    pub(crate) fn of(version: &Version, lease: i64) -> Self {
+        Self {
+            create_revision: version.create,
+            mod_revision: version.revision(),
+            version: version.version,
+            lease,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PutResult {
+    /// The metadata before the put; `None` if the key did not exist.
+    pub meta: Option<KeyMeta>,
+    /// The replaced key-value. [`crate::Txn::resolve`] returns it.
+    pub prev: ReplacedKv,
+}
+
+/// Refers to the key-value that a put of the open transaction replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplacedKv {
+    /// The revision of the put.
+    pub(crate) by: Revision,
+    /// The sequence number of the replaced change, if it belongs to the same transaction.
+    pub(crate) txn_sub: Option<u32>,
+}
+
+/// Keys and their former leases.
+pub type LeasedKeys = Vec<(Box<[u8]>, i64)>;
 
 /// The version that a write replaces.
 struct ReplacedVersion {
@@ -181,10 +221,7 @@ impl Index {
             }
             bits
         });
-        match found {
-            true => remaining,
-            false => &[],
-        }
+        if found { remaining } else { &[] }
     }
 
     /// Deletes the keys that `select` chooses, in the first leaf that has existing keys from `from` to before `to`.

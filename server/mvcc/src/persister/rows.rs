@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use metastore_engine::{Batch, Keyspace};
 
-use crate::deletion_run::{DeletionRun, encode_record};
 use crate::event::{Event, EventKind};
+use crate::index::deletion_run::{DeletionRun, encode_record};
 use crate::meta_row::MetaRow;
 use crate::recent_events::RecentChanges;
 use crate::record::KeyValue;

@@ -7,10 +7,10 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use crate::Error;
-use crate::index::Leaf;
-use crate::read::key_range::{KeyRange, RangeEnd};
+use crate::index::{Index, Leaf};
+use crate::key_range::{KeyRange, RangeEnd};
 use crate::revision_pins::Pin;
-use crate::shared::{Index, StoreInner};
+use crate::shared::StoreInner;
 
 /// Number of leaves that are cloned per lock.
 const LEAVES_PER_LOCK: usize = 32;

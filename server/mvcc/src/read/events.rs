@@ -4,16 +4,15 @@
 //! caller allows it.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use metastore_engine::Keyspace;
 
+use crate::Error;
 use crate::event::{Event, EventKind, EventLimits, Events, PrevKv};
 use crate::recent_events::RecentChanges;
-use crate::record::{self, KeyValue};
+use crate::record::{self, KeyValue, deletion_kv};
 use crate::revision::Revision;
 use crate::shared::StoreInner;
-use crate::{Error, record::put_number};
 
 /// Number of changes that are copied, or of keys that are looked up, per lock.
 const CHANGES_PER_LOCK: usize = 128;
@@ -268,12 +267,4 @@ fn stored_event(revision: Revision, row: &[u8]) -> Option<Event> {
             PrevKv::Unknown
         },
     })
-}
-
-/// Returns the key-value that watchers receive for a deletion: its record and its revision.
-pub(crate) fn deletion_kv(record: &[u8], main: i64) -> Arc<[u8]> {
-    let mut kv = Vec::with_capacity(record.len() + 11);
-    kv.extend_from_slice(record);
-    put_number(&mut kv, record::TAG_MOD_REVISION, main);
-    kv.into()
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::key_range::KeyRange;
 use crate::read::count::count_from_index;
 use crate::read::fetch::Fetched;
-use crate::read::key_range::KeyRange;
 use crate::read::scan::{Scan, ScanControl, ScannedKey};
 use crate::record::{KeyValue, put_element};
 use crate::revision::Revision;
@@ -22,7 +22,6 @@ const PIECE_BYTES: usize = 256 << 10;
 /// Number of values that are added to the cache per lock.
 const CACHED_PER_LOCK: usize = 32;
 
-/// The revisions of a read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadRevision {
     /// The revision to read.

@@ -1,17 +1,17 @@
 //! Scans a range at one revision, in steps. Each step holds the index lock only while it looks up the leaves.
 //!
 //! Guarantees: every key that existed at the revision is visited once, in order. No lock is held while keys are
-//! visited, so a suspended reader never blocks others. A pin protects the revision from compaction. Does not depend on:
-//! the purpose of the scan.
+//! visited, so a suspended reader never blocks others. A pin protects the revision from compaction.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use crate::Error;
-use crate::index::{KeyVersions, Leaf, PackedKey, SkipPolicy, Version};
-use crate::read::key_range::KeyRange;
+use crate::index::{Index, KeyVersions, Leaf, PackedKey, SkipPolicy, Version};
+use crate::key_range::KeyRange;
+use crate::query::Direction;
 use crate::revision_pins::Pin;
-use crate::shared::{Index, StoreInner};
+use crate::shared::StoreInner;
 
 /// Approximate number of entries in the leaves of one step.
 const ENTRIES_PER_LOCK: usize = 256;
@@ -31,21 +31,11 @@ pub(crate) struct ScannedKey<'a> {
 pub(crate) enum ScanControl {
     /// Continue. The visitor has copied this number of bytes.
     Continue(usize),
-    /// Stop the scan.
     Stop,
 }
 
 /// Called by a scan with each key.
 pub(crate) type KeyVisitor<'v> = dyn FnMut(ScannedKey<'_>) -> ScanControl + 'v;
-
-/// The order in which a scan visits the keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Direction {
-    /// Smallest first.
-    Ascending,
-    /// Greatest first.
-    Descending,
-}
 
 /// The position of a scan in a range at one revision.
 #[derive(Debug)]

@@ -6,10 +6,11 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use crate::key_range::KeyRange;
+use crate::query::Direction;
 use crate::read::count::count_from_index;
-use crate::read::key_range::KeyRange;
 use crate::read::range::{ReadRevision, TAG_RANGE_KVS};
-use crate::read::scan::{Direction, Scan, ScanControl, ScannedKey};
+use crate::read::scan::{Scan, ScanControl, ScannedKey};
 use crate::record::{KeyValue, put_element};
 use crate::revision::Revision;
 use crate::shared::StoreInner;
@@ -21,7 +22,6 @@ const FETCH_BATCH: usize = 256;
 /// result.
 const MAX_EXTRA_BYTES: usize = 4 << 20;
 
-/// A key of the result.
 struct SortedKey {
     /// Its position in the order of keys.
     position: u64,

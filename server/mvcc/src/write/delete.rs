@@ -6,10 +6,9 @@
 use parking_lot::RwLockWriteGuard;
 
 use super::{DeleteResult, LeasedKeys, Txn};
-use crate::index::Deletion;
-use crate::persister::pending_cost;
-use crate::read::key_range::KeyRange;
-use crate::shared::Index;
+use crate::index::{Deletion, Index};
+use crate::key_range::KeyRange;
+use crate::shared::checkpoints::pending_cost;
 use crate::{Error, Revision};
 
 /// Number of keys after whose deletion the index is unlocked.

@@ -2,7 +2,6 @@
 
 use metastore_mvcc::{KeyValue, Query, SortOrder, SortTarget};
 
-/// A change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Change {
     pub main: i64,

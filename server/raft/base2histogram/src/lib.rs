@@ -33,11 +33,8 @@ impl<T> Histogram<T> {
 pub struct PercentileStats {
     /// The number of values.
     pub samples: u64,
-    /// The median.
     pub p50: u64,
-    /// The 90th percentile.
     pub p90: u64,
-    /// The 99th percentile.
     pub p99: u64,
     /// The 99.9th percentile.
     pub p99_9: u64,

@@ -86,7 +86,6 @@ struct EncodedChunk {
     next: Option<ChunkStart>,
 }
 
-/// Reads one chunk.
 fn read_chunk(pinned: &PinnedSnapshot, start: &ChunkStart) -> Result<EncodedChunk, Error> {
     let mut rows = Vec::with_capacity(CHUNK_BYTES + CHUNK_BYTES / 8);
     let mut next = None;
@@ -128,7 +127,7 @@ fn put_row(rows: &mut Vec<u8>, space: Keyspace, key: &[u8], value: &[u8]) {
 type Row<'r> = (Keyspace, &'r [u8], &'r [u8], &'r [u8]);
 
 /// Returns the first row of a chunk; none if it is truncated.
-pub(super) fn first_row(rows: &[u8]) -> Option<Row<'_>> {
+pub(crate) fn first_row(rows: &[u8]) -> Option<Row<'_>> {
     let (&number, rows) = rows.split_first()?;
     let (key_length, rows) = rows.split_first_chunk::<4>()?;
     let (value_length, rows) = rows.split_first_chunk::<4>()?;

@@ -17,7 +17,6 @@ use super::{DecodeError, LogId, Membership, StoredMembership, log_id};
 /// On a follower, openraft clones the leader's node ten times for each log entry, so clones share their content.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerNode {
-    /// The member's name.
     pub name: Arc<str>,
     /// The URLs at which other members reach it.
     pub peer_urls: Arc<[String]>,
@@ -131,7 +130,6 @@ pub(super) fn encode_into(membership: &Membership, bytes: &mut Vec<u8>) {
     MembershipBytes::of(membership, None).encode_raw(bytes);
 }
 
-/// Encodes a membership.
 #[must_use]
 pub fn encode_membership(membership: &Membership) -> Vec<u8> {
     MembershipBytes::of(membership, None).encode_to_vec()

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use metastore_mvcc::Query;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
-use metastore_raft::{ProposeError, RaftNode};
+use metastore_raft::{ProposeError, RaftHandle};
 use tokio::task::JoinSet;
 
 use crate::member::{Member, until, within};
 
 /// Puts a value of `bytes` bytes.
-pub(crate) async fn put(raft: RaftNode, key: String, bytes: usize) -> Result<(), ProposeError> {
+pub(crate) async fn put(raft: RaftHandle, key: String, bytes: usize) -> Result<(), ProposeError> {
     let request = PutRequest {
         key: key.into(),
         value: vec![7_u8; bytes].into(),
@@ -84,7 +84,7 @@ impl Load {
 }
 
 async fn write(
-    raft: RaftNode,
+    raft: RaftHandle,
     name: String,
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,

@@ -10,7 +10,7 @@ use metastore_mvcc::Store;
 use metastore_proto::commandpb::command::Request;
 use metastore_raft::types::PeerNode;
 use metastore_raft::{
-    Connect, LocalMemberInfo, NotPrimaryLessor, Options, PrimaryLessor, RaftNode, Renewal,
+    Connect, LocalMemberInfo, NotPrimaryLessor, Options, PrimaryLessor, RaftHandle, Renewal,
     StateDirectory,
 };
 use metastore_state_machine::{Observer, StateMachine, StateView};
@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A member that stops when it is dropped.
 pub(crate) struct Member {
-    pub(crate) raft: RaftNode,
+    pub(crate) raft: RaftHandle,
     pub(crate) view: StateView,
     pub(crate) store: Store,
     pub(crate) network_link: NetworkLink,
@@ -89,7 +89,7 @@ impl Member {
         }
         let view = machine.view();
         let handle = runtime.handle().clone();
-        let raft = RaftNode::start(options, machine, store.clone(), state, handle.clone()).await;
+        let raft = RaftHandle::start(options, machine, store.clone(), state, handle.clone()).await;
         let raft = raft.expect("started");
         network.serve(network_link.clone(), raft.peer_routes(), handle);
         Self {
@@ -134,7 +134,7 @@ pub(crate) async fn start_all(
         let network_link = NetworkLink::new(id);
         let mut options = options((id, ids), &directory, network.connect(network_link.clone()));
         if let Some(times) = times {
-            (options.heartbeat, options.election) = times;
+            (options.settings.heartbeat, options.settings.election) = times;
         }
         members.push(Member::run(&network, network_link, &directory, options, None).await);
     }
@@ -175,16 +175,18 @@ fn options((id, ids): (u64, &[u64]), directory: &Path, connect: Connect) -> Opti
         joins: false,
         force_new: false,
         peer_urls: vec![url(id)],
-        heartbeat: Duration::from_millis(50),
-        election: Duration::from_millis(500),
+        settings: metastore_raft::Settings {
+            heartbeat: Duration::from_millis(50),
+            election: Duration::from_millis(500),
+            pre_vote: true,
+            early_election: true,
+            log_retention_bytes: 1 << 30,
+            fsync: true,
+            peer_idle_timeout: Duration::from_secs(5),
+            slow_apply: PATIENCE,
+        },
         log_directory: directory.join("log"),
-        log_retention_bytes: 1 << 30,
-        fsync: true,
-        pre_vote: true,
-        early_election: true,
         connect,
-        peer_idle_timeout: Duration::from_secs(5),
-        slow_apply: PATIENCE,
         identity: Arc::new(EmptyMember),
         lessor: Arc::new(EmptyMember),
         needs_space: |_| false,

@@ -39,9 +39,10 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let (from, to) = (entry?.path(), to.to_owned());
         let to = to.join(from.file_name().unwrap_or_default());
-        match from.is_dir() {
-            true => copy(&from, &to)?,
-            false => drop(fs::copy(&from, &to)?),
+        if from.is_dir() {
+            copy(&from, &to)?;
+        } else {
+            fs::copy(&from, &to)?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::DeleteRangeRequest;
-use metastore_raft::{ProposeError, RaftNode};
+use metastore_raft::{ProposeError, RaftHandle};
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::{Condvar, Mutex};
 use tempfile::TempDir;
@@ -58,7 +58,7 @@ impl Observer for GatedDeletions {
     }
 }
 
-async fn delete_all(raft: RaftNode) -> Result<(), ProposeError> {
+async fn delete_all(raft: RaftHandle) -> Result<(), ProposeError> {
     let request = DeleteRangeRequest {
         key: "a".into(),
         range_end: "z".into(),

@@ -155,7 +155,7 @@ async fn write_while_the_leader_fails() -> Duration {
 
 /// Writes keys below `name` until it is stopped. Returns the keys and the longest duration of a write.
 async fn write(
-    raft: metastore_raft::RaftNode,
+    raft: metastore_raft::RaftHandle,
     name: String,
     stop: Arc<AtomicBool>,
 ) -> (Vec<String>, Duration) {

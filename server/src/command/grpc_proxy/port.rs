@@ -1,7 +1,6 @@
 //! A port of the gRPC proxy: gRPC and HTTP, with or without TLS.
 //!
 //! Guarantees: when the proxy stops, the port is closed at once, and requests in progress have a limited time to finish.
-//! Does not depend on: the routes.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -39,7 +38,6 @@ pub(super) struct ConnectionOptions {
     pub(super) logs_requests: bool,
 }
 
-/// An open port.
 pub(super) struct Port {
     pub(super) listener: BoundListener,
     pub(super) tls: Option<ServerTls>,

@@ -5,10 +5,8 @@ use super::super::yaml_value::YamlValue;
 use super::super::{FileKey, Flag};
 use super::Map;
 
-/// A section of the file.
 pub(super) struct Section {
     pub(super) key: &'static str,
-    /// The section's type in Go.
     pub(super) go_type: &'static str,
     /// The struct that contains it as a field.
     pub(super) holder: &'static str,
@@ -35,7 +33,6 @@ const DISCOVERY: Section = Section {
     holder: "Config",
 };
 
-/// All sections.
 pub(super) const SECTIONS: [&Section; 4] = [
     &CLIENT_SECURITY,
     &DISCOVERY,
@@ -43,7 +40,6 @@ pub(super) const SECTIONS: [&Section; 4] = [
     &SOCKET_OPTIONS,
 ];
 
-/// The path of a flag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct YamlPath {
     /// The keys from the outermost, joined by dots. No key contains a dot.
@@ -83,7 +79,6 @@ fn top_level(holder: &str, key: &str) -> YamlPath {
     }
 }
 
-/// Returns the value at a path.
 pub(super) fn node_at<'a>(root: &'a Map, path: &str) -> Option<&'a YamlValue> {
     let (key, rest) = path
         .split_once('.')

@@ -106,9 +106,10 @@ pub(super) fn user_password(
 ) -> Result<AppliedCommand, ApplyError> {
     let auth = machine.tables.auth.load_full();
     let mut user = auth.user(&request.name).ok_or(Error::UserNotFound)?.clone();
-    user.password = match has_no_password(&user) {
-        true => bytes::Bytes::new(),
-        false => request.password_hash.clone(),
+    user.password = if has_no_password(&user) {
+        bytes::Bytes::new()
+    } else {
+        request.password_hash.clone()
     };
     tracing::info!(
         user_name = request.name,

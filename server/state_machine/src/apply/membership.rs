@@ -66,49 +66,6 @@ fn change(
     })
 }
 
-/// Logs the differences between two states of the members (etcd: `api/membership/cluster.go`).
-pub(crate) fn log_member_changes(local_id: u64, previous: &Members, next: &Members) {
-    let hex = |id: u64| format!("{id:x}");
-    let (cluster_id, local_member_id) = (hex(next.cluster_id()), hex(local_id));
-    for member in previous.iter().filter(|old| next.get(old.id).is_none()) {
-        tracing::info!(
-            cluster_id,
-            local_member_id,
-            removed_remote_peer_id = hex(member.id),
-            removed_remote_peer_urls = ?member.peer_urls,
-            removed_remote_peer_is_learner = member.is_learner,
-            "removed member"
-        );
-    }
-    for member in next.iter() {
-        match previous.get(member.id) {
-            None => tracing::info!(
-                cluster_id,
-                local_member_id,
-                added_peer_id = hex(member.id),
-                added_peer_peer_urls = ?member.peer_urls,
-                added_peer_is_learner = member.is_learner,
-                "added member"
-            ),
-            Some(old) if old.peer_urls != member.peer_urls => tracing::info!(
-                cluster_id,
-                local_member_id,
-                updated_remote_peer_id = hex(member.id),
-                updated_remote_peer_urls = ?member.peer_urls,
-                updated_remote_peer_is_learner = member.is_learner,
-                "updated member"
-            ),
-            Some(old) if old.is_learner && !member.is_learner => tracing::info!(
-                cluster_id,
-                local_member_id,
-                promoted_member_id = hex(member.id),
-                "promote member"
-            ),
-            Some(_) => {}
-        }
-    }
-}
-
 /// Records a member's name and client URLs. Ignored if the member is unknown or removed.
 pub(super) fn attributes(
     machine: &mut StateMachine,
@@ -127,7 +84,6 @@ pub(super) fn attributes(
     Ok(empty(machine))
 }
 
-/// Sets the cluster version.
 pub(super) fn cluster_version(
     machine: &mut StateMachine,
     request: &ClusterVersion,

@@ -191,9 +191,10 @@ fn execute(
             Some(Operation::RequestPut(request)) => {
                 let prior = put::write(txn, tables, request)?;
                 if let Some(body) = &mut body {
-                    let prev = match request.prev_kv {
-                        true => txn.replaced_kv(&prior.prev)?,
-                        false => None,
+                    let prev = if request.prev_kv {
+                        txn.replaced_kv(&prior.prev)?
+                    } else {
+                        None
                     };
                     txn_response::encode_put(body, txn.revision(), prev.as_deref());
                 }

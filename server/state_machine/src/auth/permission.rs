@@ -6,10 +6,11 @@ use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Caller, Command};
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
+use parking_lot::RwLock;
 
 use super::{Access, Auth};
 use crate::Error;
-use crate::view::StateTables;
+use crate::lease::Leases;
 
 /// Number of a lease's keys that are copied per lock of the leases.
 const KEYS_PER_LOCK: usize = 1024;
@@ -18,7 +19,7 @@ const KEYS_PER_LOCK: usize = 1024;
 /// member creates itself need no permission.
 pub(crate) fn check_command(
     auth: &Auth,
-    tables: &StateTables,
+    leases: &RwLock<Leases>,
     command: &Command,
 ) -> Result<(), Error> {
     let Some(request) = &command.request else {
@@ -26,7 +27,7 @@ pub(crate) fn check_command(
     };
     let checker = PermissionChecker {
         auth,
-        tables,
+        leases,
         caller: command.caller.as_ref(),
     };
     match request {
@@ -65,13 +66,13 @@ pub(crate) fn check_command(
 /// Rejects a transaction with any operation that is not allowed, even if its branch is not selected.
 pub(crate) fn check_txn(
     auth: &Auth,
-    tables: &StateTables,
+    leases: &RwLock<Leases>,
     caller: Option<&Caller>,
     request: &TxnRequest,
 ) -> Result<(), Error> {
     let checker = PermissionChecker {
         auth,
-        tables,
+        leases,
         caller,
     };
     checker.check_operations(request)
@@ -81,7 +82,7 @@ pub(crate) fn check_txn(
 /// revision.
 pub(crate) fn check_lease_keys(
     auth: &Auth,
-    tables: &StateTables,
+    leases: &RwLock<Leases>,
     caller: Option<&Caller>,
     access: Access,
     lease: i64,
@@ -89,7 +90,7 @@ pub(crate) fn check_lease_keys(
     if auth.check_root(caller).is_ok() {
         return Ok(());
     }
-    let ends = tables.leases.read().first_and_last_key(lease);
+    let ends = leases.read().first_and_last_key(lease);
     let Some([first, last]) = ends else {
         return Ok(());
     };
@@ -105,10 +106,7 @@ pub(crate) fn check_lease_keys(
         // The next step starts after the last key.
         keys.drain(..keys.len().saturating_sub(1));
         let checked = keys.len();
-        let exists = tables
-            .leases
-            .read()
-            .list_keys(lease, KEYS_PER_LOCK, &mut keys);
+        let exists = leases.read().list_keys(lease, KEYS_PER_LOCK, &mut keys);
         if !exists || keys.len() == checked {
             return Ok(());
         }
@@ -121,7 +119,7 @@ pub(crate) fn check_lease_keys(
 /// Checks the requests of one caller.
 struct PermissionChecker<'a> {
     auth: &'a Auth,
-    tables: &'a StateTables,
+    leases: &'a RwLock<Leases>,
     caller: Option<&'a Caller>,
 }
 
@@ -174,7 +172,7 @@ impl PermissionChecker<'_> {
     fn check_lease_write(&self, lease: i64) -> Result<(), Error> {
         match lease {
             0 => Ok(()),
-            lease => check_lease_keys(self.auth, self.tables, self.caller, Access::Write, lease),
+            lease => check_lease_keys(self.auth, self.leases, self.caller, Access::Write, lease),
         }
     }
 }

@@ -8,12 +8,10 @@ use super::Members;
 use crate::Error;
 
 impl Members {
-    /// Returns the number of learners.
     pub fn learners(&self) -> usize {
         self.iter().filter(|member| member.is_learner).count()
     }
 
-    /// Adds a member.
     pub(crate) fn add(&mut self, request: &MemberAdd) -> Result<(), Error> {
         let id = request.member_id;
         if self.is_removed(id) {
@@ -88,9 +86,10 @@ impl Members {
     /// Rejects peer URLs that another member already has.
     fn check_urls(&self, id: u64, peer_urls: &[String]) -> Result<(), Error> {
         let mut others = self.iter().filter(|member| member.id != id);
-        match others.any(|other| other.peer_urls.iter().any(|url| peer_urls.contains(url))) {
-            true => Err(Error::PeerUrlExists),
-            false => Ok(()),
+        if others.any(|other| other.peer_urls.iter().any(|url| peer_urls.contains(url))) {
+            Err(Error::PeerUrlExists)
+        } else {
+            Ok(())
         }
     }
 }

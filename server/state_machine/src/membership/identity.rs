@@ -8,9 +8,7 @@ use sha1::{Digest, Sha1};
 pub struct InitialMember {
     /// The id, computed like in etcd.
     pub id: u64,
-    /// Its name.
     pub name: String,
-    /// The URLs for its peers.
     pub peer_urls: Vec<String>,
 }
 

@@ -64,7 +64,6 @@ impl Member {
         }
     }
 
-    /// Applies the next entry.
     pub(crate) fn apply_entry(
         &mut self,
         entry: &Entry,

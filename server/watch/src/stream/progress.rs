@@ -1,4 +1,4 @@
-//! Progress notices: the revision up to which a watch has received all events.
+//! Progress notifications: the revision up to which a watch has received all events.
 //!
 //! Guarantees: the revision in a notice is never 0, never greater than that of an undelivered event, and never lower
 //! than one that any watch of the stream has reported. A request is answered as soon as all watches of the stream have
@@ -19,7 +19,7 @@ use crate::watches::{Mode, WatchKey};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Pending progress notices of a stream.
+/// Pending progress notifications of a stream.
 #[derive(Debug)]
 pub(super) struct ProgressReporter {
     requested: Option<ProgressRequest>,
@@ -29,7 +29,7 @@ pub(super) struct ProgressReporter {
     wake_revision: i64,
     /// Watches that were created with a start revision in the future.
     future: Vec<WatchKey>,
-    /// Watches that need a progress notice now.
+    /// Watches that need a progress notification now.
     due: VecDeque<WatchKey>,
     ticker: Ticker,
 }
@@ -41,7 +41,7 @@ struct ProgressRequest {
     last: i64,
 }
 
-/// The timer for watches with progress notices. Its intervals start at the creation of the stream.
+/// The timer for watches with progress notifications. Its intervals start at the creation of the stream.
 #[derive(Debug)]
 struct Ticker {
     started: Instant,
@@ -67,7 +67,7 @@ impl ProgressReporter {
         }
     }
 
-    /// Starts the timer when a watch requests progress notices.
+    /// Starts the timer when a watch requests progress notifications.
     pub(super) fn start_ticker(&mut self) {
         self.ticker.start();
     }
@@ -116,7 +116,7 @@ impl Ticker {
 }
 
 impl WatchStream {
-    /// Returns a progress notice if there is one. Call it only after everything that was matched is delivered.
+    /// Returns a progress notification if there is one. Call it only after everything that was matched is delivered.
     pub(super) fn next_progress_notice(&mut self, cx: &mut Context<'_>) -> Option<Notice> {
         if self.progress.ticker.tick(cx) {
             self.mark_watches_due();

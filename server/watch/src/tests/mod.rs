@@ -34,7 +34,6 @@ fn seeds(count: u64) -> Vec<u64> {
         .collect()
 }
 
-/// A decoded notice.
 #[derive(Debug, Clone, PartialEq)]
 enum DecodedNotice {
     Events {
@@ -48,7 +47,6 @@ enum DecodedNotice {
     Cancelled(i64, String),
 }
 
-/// A decoded event.
 #[derive(Debug, Clone, PartialEq)]
 struct Event {
     kind: EventKind,

@@ -1,4 +1,4 @@
-//! Tests progress notices, requested and periodic.
+//! Tests progress notifications, requested and periodic.
 
 use std::time::Duration;
 

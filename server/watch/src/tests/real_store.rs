@@ -338,7 +338,7 @@ impl Reader {
         self.received.insert(created.watch_id, received);
     }
 
-    /// Requests the last progress notice.
+    /// Requests the last progress notification.
     fn request_progress(&mut self) {
         // Without a watch, or with one that waits for a future revision, there would be no notice.
         self.stream.create(on("nothing")).unwrap();

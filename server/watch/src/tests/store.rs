@@ -64,16 +64,16 @@ struct Written {
 pub(super) struct Logged {
     pub(super) kind: EventKind,
     pub(super) kv: KeyValue,
-    /// The previous value.
     pub(super) prev_kv: Option<KeyValue>,
     prev: PrevKv,
 }
 
 impl Logged {
     fn change(&self, with_prev: bool) -> Change {
-        let prev = match with_prev {
-            true => self.prev.clone(),
-            false => PrevKv::Unknown,
+        let prev = if with_prev {
+            self.prev.clone()
+        } else {
+            PrevKv::Unknown
         };
         let key = 2..2 + self.kv.key.len();
         Change::new(self.kind, self.kv.encode_to_vec().into(), key, prev)

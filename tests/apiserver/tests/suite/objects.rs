@@ -10,7 +10,6 @@ use metastore_proto::mvccpb::KeyValue;
 use serde_json::json;
 use std::time::Duration;
 
-/// Returns a key of the store.
 async fn stored(fixture: &Fixture, key: &str) -> Result<Option<KeyValue>> {
     let request = RangeRequest {
         key: key.to_owned().into(),

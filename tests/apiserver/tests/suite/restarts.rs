@@ -17,9 +17,7 @@ const RECOVERY: Duration = Duration::from_secs(120);
 struct WriteResults {
     /// The newest acknowledged version of every object.
     acknowledged: BTreeMap<String, u64>,
-    /// The number of successful writes.
     writes: usize,
-    /// The number of failed writes.
     failures: usize,
 }
 

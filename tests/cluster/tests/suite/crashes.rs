@@ -13,7 +13,6 @@ use rand::RngExt;
 
 const RECOVERY: Duration = Duration::from_secs(60);
 
-/// The results of repeated kills.
 struct KillResults {
     kills: usize,
     acknowledged: usize,

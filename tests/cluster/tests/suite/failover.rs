@@ -20,7 +20,6 @@ const TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest time without successful writes after the leader was killed.
 const KILLED_MAX: Duration = Duration::from_secs(1);
 
-/// A failure of the leader.
 #[derive(Clone, Copy)]
 enum LeaderFailure {
     Killed,

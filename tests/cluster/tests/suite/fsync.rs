@@ -25,9 +25,10 @@ fn completed_syncs(trace: &str) -> usize {
                 completed += usize::from(succeeded(line));
             }
         } else if line.contains("fdatasync(") && line.contains(".wal>") {
-            match line.ends_with("<unfinished ...>") {
-                true => unfinished.push(thread),
-                false => completed += usize::from(succeeded(line)),
+            if line.ends_with("<unfinished ...>") {
+                unfinished.push(thread)
+            } else {
+                completed += usize::from(succeeded(line))
             }
         }
     }

@@ -30,7 +30,6 @@ const TRANSACTION_FACTOR: u64 = 10;
 /// Timeout for releasing memory.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// A member, and its client.
 struct MeasuredMember {
     cluster: Cluster,
     clients: Clients,

@@ -67,9 +67,10 @@ impl Readers {
                     if stop.load(Ordering::SeqCst) {
                         break;
                     }
-                    let request = match serializable {
-                        true => get_serializable(key(number % KEYS)),
-                        false => get(key(number % KEYS)),
+                    let request = if serializable {
+                        get_serializable(key(number % KEYS))
+                    } else {
+                        get(key(number % KEYS))
                     };
                     let started = Instant::now();
                     let response = clients.kv.range(request).await?.into_inner();

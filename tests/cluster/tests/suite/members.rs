@@ -19,7 +19,6 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 const WAIT: Duration = Duration::from_secs(90);
 
-/// A cluster with changing members.
 pub(crate) struct ChangingCluster {
     pub(crate) cluster: Cluster,
     pub(crate) members: Vec<usize>,
@@ -360,12 +359,13 @@ async fn add_kill_remove(engine: Engine, rounds: usize) -> Result<usize> {
         tokio::time::sleep(Duration::from_millis(delay)).await;
         membership.cluster.member(new).start().await?;
         membership.wait_for_voters().await?;
-        let victim = match membership.random.random_bool(0.5) {
-            true => leader(&membership.cluster).await?,
-            false => *membership
+        let victim = if membership.random.random_bool(0.5) {
+            leader(&membership.cluster).await?
+        } else {
+            *membership
                 .members
                 .choose(&mut membership.random)
-                .context("one")?,
+                .context("one")?
         };
         membership.cluster.member(victim).kill()?;
         membership.remove(victim).await?;

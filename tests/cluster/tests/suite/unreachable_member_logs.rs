@@ -80,17 +80,19 @@ async fn check_logs(flags: &[&str], allows_stalls: bool) -> Result<()> {
             let process = cluster.member(peer).process()?;
             line_counts.push(wait_for_status(process, id, ACTIVE).await?.len());
         }
-        match is_killed {
-            true => drop(cluster.member(follower).kill()?),
-            false => cluster.member(follower).pause()?,
+        if is_killed {
+            cluster.member(follower).kill()?;
+        } else {
+            cluster.member(follower).pause()?;
         }
         write_until(Instant::now() + AWAY, &url).await?;
         for peer in peers {
             wait_for_status(cluster.member(peer).process()?, id, INACTIVE).await?;
         }
-        match is_killed {
-            true => cluster.member(follower).start().await?,
-            false => cluster.member(follower).resume()?,
+        if is_killed {
+            cluster.member(follower).start().await?
+        } else {
+            cluster.member(follower).resume()?
         }
         for (peer, line_counts) in peers.into_iter().zip(line_counts) {
             let process = cluster.member(peer).process()?;

@@ -194,7 +194,6 @@ fn frame(frame_type: u8, flags: u8, stream: u8, payload: &[u8]) -> Result<Vec<u8
     Ok([&header[..], payload].concat())
 }
 
-/// Returns the types of the response frames of a stream.
 async fn response_frame_types(connection: &mut TcpStream, stream: u8) -> Result<Vec<u8>> {
     const DATA: u8 = 0;
     const RST_STREAM: u8 = 3;

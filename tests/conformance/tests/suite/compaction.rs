@@ -221,7 +221,6 @@ fn hash_kv_of_a_negative_revision_is_that_of_an_empty_store() -> Result<()> {
     })
 }
 
-/// Returns the number of finished compactions.
 async fn finished_compactions(t: &Session) -> Result<f64> {
     let metric = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
     Ok(Page::get(t).await?.value(metric, ""))

@@ -232,7 +232,6 @@ fn transactions_compare_and_branch() -> Result<()> {
     })
 }
 
-/// Returns the next response of a watch.
 async fn next_response(stream: &mut WatchStream) -> Result<WatchResponse> {
     let response = tokio::time::timeout(TIMEOUT, stream.message()).await;
     response.context("no answer")??.context("the stream ended")

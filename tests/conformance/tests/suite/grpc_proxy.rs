@@ -28,7 +28,6 @@ use tonic::codec::CompressionEncoding::Gzip;
 const START: Duration = Duration::from_secs(60);
 const NO_FLAGS: &[&str] = &[];
 
-/// A running proxy.
 struct Proxy {
     process: Process,
     port: Port,

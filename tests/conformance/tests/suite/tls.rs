@@ -260,7 +260,6 @@ fn the_certificate_flags_of_the_client_port_are_applied() -> Result<()> {
     })
 }
 
-/// The flags of a port.
 struct Flags {
     ca: &'static str,
     client_cert_auth: &'static str,

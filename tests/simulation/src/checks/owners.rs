@@ -14,7 +14,6 @@ pub(crate) struct Ownership {
     pub(crate) revision: i64,
     pub(crate) begin: Duration,
     pub(crate) end: Duration,
-    /// The TTL of its lease.
     pub(crate) ttl: Duration,
 }
 
@@ -42,7 +41,7 @@ pub(crate) fn check(owners: &[Ownership], conditions: Conditions) -> Result<()> 
 pub(crate) fn check_observed(sessions: &[Vec<(i64, i64)>]) -> Result<()> {
     let is_sorted =
         |leaders: &Vec<(i64, i64)>| leaders.is_sorted_by(|previous, next| previous < next);
-    // A new session begins with the present leader, which can be the last one of the previous session.
+    // A new session begins with the current leader, which can be the last one of the previous session.
     ensure!(
         sessions.iter().all(is_sorted) && sessions.iter().flatten().is_sorted(),
         "an observer has seen a former leader again: {sessions:?}"

@@ -70,12 +70,10 @@ fn apply(data: &mut BTreeMap<Bytes, KeyValue>, event: &Event) -> Option<KeyValue
     }
 }
 
-/// Returns the revision of an event.
 pub(crate) fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-/// Returns the key of an event.
 pub(crate) fn key(event: &Event) -> &[u8] {
     event.kv.as_ref().map_or(&[], |kv| &kv.key)
 }

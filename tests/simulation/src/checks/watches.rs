@@ -1,5 +1,5 @@
 //! Checks etcd's guarantees for watches: events are ordered, unique, complete and not split within a revision, also after
-//! the client has resumed through another member; after a progress notice for a revision, no event up to it follows.
+//! the client has resumed through another member; after a progress notification for a revision, no event up to it follows.
 
 use anyhow::{Context as _, Result, ensure};
 use metastore_proto::etcdserverpb::WatchCreateRequest;
@@ -25,7 +25,7 @@ pub(crate) struct Watch {
     pub(crate) responses: Vec<Received>,
 }
 
-/// A response to a watch. Without events, it is a progress notice.
+/// A response to a watch. Without events, it is a progress notification.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Received {
     /// The revision in its header.

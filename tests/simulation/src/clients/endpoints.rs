@@ -16,13 +16,12 @@ use tonic::{Code, Response, Status};
 use tower::ServiceExt as _;
 use tower::util::BoxCloneSyncService;
 
+use crate::address::{Address, CLIENTS};
 use crate::member::client_url;
-use crate::network::{Address, Network, Stream};
+use crate::network::{Network, Stream};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The address of the clients.
-pub(crate) const CLIENTS: Address = 0;
 /// The highest address of a member.
 const MAX_ADDRESS: Address = 9;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -94,7 +93,6 @@ impl Endpoints {
         connections.map(|connection| connection.channel.clone())
     }
 
-    /// Returns the next connection.
     pub(crate) fn connection(&self) -> &Connection {
         let next = self.next.fetch_add(1, Relaxed);
         &self.connections[next % self.connections.len()]

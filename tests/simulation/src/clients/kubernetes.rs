@@ -49,7 +49,6 @@ const MAX_PAGE_PAUSE: Duration = Duration::from_secs(1);
 /// kube-apiserver compacts every five minutes. Most simulations are shorter, so some of them compact more often.
 const COMPACTION_SECONDS: [u64; 3] = [10, 30, 300];
 
-/// Starts the clients.
 pub(super) fn start(context: &Context, clients: &mut JoinSet<Result<()>>) {
     clients.spawn(change_pods(context.clone()));
     clients.spawn(write_events(context.clone()));
@@ -81,16 +80,17 @@ impl Object {
         endpoints: &Endpoints,
         is_deleted: bool,
     ) -> Result<(), Status> {
-        let change = match is_deleted {
-            true => Request::RequestDeleteRange(DeleteRangeRequest {
+        let change = if is_deleted {
+            Request::RequestDeleteRange(DeleteRangeRequest {
                 key: self.key.clone().into(),
                 ..DeleteRangeRequest::default()
-            }),
-            false => Request::RequestPut(PutRequest {
+            })
+        } else {
+            Request::RequestPut(PutRequest {
                 key: self.key.clone().into(),
                 value: rand::random::<u64>().to_string().into(),
                 ..PutRequest::default()
-            }),
+            })
         };
         let response = self.send(endpoints, change).await?;
         let revision = response.header.map_or(0, |header| header.revision);
@@ -159,9 +159,10 @@ async fn change_pods(context: Context) -> Result<()> {
 }
 
 fn pause(has_succeeded: bool) -> Duration {
-    match has_succeeded {
-        true => rand::random_range(Duration::ZERO..MAX_PAUSE),
-        false => RETRY_INTERVAL,
+    if has_succeeded {
+        rand::random_range(Duration::ZERO..MAX_PAUSE)
+    } else {
+        RETRY_INTERVAL
     }
 }
 

@@ -17,7 +17,7 @@ use tonic::{Code, Response, Status};
 use super::Context;
 use super::endpoints::{Endpoints, RETRY_INTERVAL};
 use crate::checks::leases::{Lease, MAX_DELAY};
-use crate::system_calls::elapsed;
+use crate::virtual_time::elapsed;
 
 const CLIENTS: usize = 3;
 /// Members grant at least two seconds.
@@ -26,7 +26,6 @@ const MAX_TTL_SECONDS: i64 = 6;
 const RENEWALS_PER_TTL: u32 = 3;
 const MAX_RENEWALS: u32 = 20;
 
-/// Starts the clients.
 pub(super) fn start(context: &Context, clients: &mut JoinSet<Result<()>>) {
     for _ in 0..CLIENTS {
         clients.spawn(run(context.clone()));
@@ -132,7 +131,6 @@ async fn check_key(endpoints: &Endpoints, key: &str, lease: &mut Lease) {
     }
 }
 
-/// Returns whether a key exists.
 async fn exists(endpoints: &Endpoints, key: &str) -> Result<bool, Status> {
     let request = RangeRequest {
         key: key.to_owned().into(),

@@ -15,7 +15,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::endpoints::{Connection, RETRY_INTERVAL};
-use crate::network::{Address, Network};
+use crate::address::Address;
+use crate::network::Network;
 
 /// Writes and reads through a member until both succeed. Then the result becomes true.
 pub(crate) fn start(network: &Network, runtime: &Handle, member: Address) -> Arc<AtomicBool> {

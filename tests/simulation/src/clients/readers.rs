@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use super::Context;
 use super::endpoints::{REQUEST_TIMEOUT, RETRY_INTERVAL};
 use crate::checks::revisions::Response;
-use crate::system_calls::elapsed;
+use crate::virtual_time::elapsed;
 
 const CLIENTS: usize = 3;
 const KEY: &str = "reader";
@@ -27,7 +27,6 @@ enum Kind {
     SerializableRead,
 }
 
-/// Starts the clients.
 pub(super) fn start(context: &Context, clients: &mut JoinSet<Result<()>>) {
     for _ in 0..CLIENTS {
         clients.spawn(run(context.clone()));

@@ -11,7 +11,7 @@ use tokio_stream::StreamExt as _;
 use super::Context;
 use super::endpoints::RETRY_INTERVAL;
 use crate::checks::owners::Ownership;
-use crate::system_calls::elapsed;
+use crate::virtual_time::elapsed;
 
 const CLIENTS: usize = 3;
 const TTL: Duration = Duration::from_secs(4);
@@ -26,7 +26,6 @@ pub(super) enum Contest {
     Election,
 }
 
-/// Starts the clients.
 pub(super) fn start(context: &Context, clients: &mut JoinSet<Result<()>>, contest: Contest) {
     for _ in 0..CLIENTS {
         clients.spawn(compete(context.clone(), contest));

@@ -112,7 +112,7 @@ async fn receive(
     }
 }
 
-/// Creates a watch on the next member. Requests a progress notice at the same time, which must not arrive before the older
+/// Creates a watch on the next member. Requests a progress notification at the same time, which must not arrive before the older
 /// events.
 async fn open(
     endpoints: &Endpoints,

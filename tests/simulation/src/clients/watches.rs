@@ -25,7 +25,6 @@ const KEYS: u32 = 5;
 /// The maximum pause between two changes.
 const MAX_PAUSE: Duration = Duration::from_millis(400);
 
-/// Starts the clients.
 pub(super) fn start(context: &Context, clients: &mut JoinSet<Result<()>>) {
     let prefix = WatchCreateRequest {
         key: PREFIX.into(),
@@ -115,16 +114,19 @@ fn operations() -> Vec<RequestOp> {
     let first = rand::random_range(0..KEYS);
     let count: u32 = rand::random_range(1..=3);
     let keys = (first..first + count).map(|number| format!("{PREFIX}{}", number % KEYS));
-    let requests = keys.map(|key| match rand::random_ratio(1, 4) {
-        true => Request::RequestDeleteRange(DeleteRangeRequest {
-            key: key.into(),
-            ..DeleteRangeRequest::default()
-        }),
-        false => Request::RequestPut(PutRequest {
-            key: key.into(),
-            value: rand::random::<u32>().to_string().into(),
-            ..PutRequest::default()
-        }),
+    let requests = keys.map(|key| {
+        if rand::random_ratio(1, 4) {
+            Request::RequestDeleteRange(DeleteRangeRequest {
+                key: key.into(),
+                ..DeleteRangeRequest::default()
+            })
+        } else {
+            Request::RequestPut(PutRequest {
+                key: key.into(),
+                value: rand::random::<u32>().to_string().into(),
+                ..PutRequest::default()
+            })
+        }
     });
     requests.map(operation).collect()
 }

@@ -38,7 +38,6 @@ pub(crate) enum FileChange<'a> {
     Synced(BorrowedFd<'a>),
 }
 
-/// The files in a directory.
 pub(super) struct Files {
     root: PathBuf,
     model: Disk,

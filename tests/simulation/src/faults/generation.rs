@@ -12,7 +12,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::plan::{Fault, Kind};
-use crate::network::Address;
+use crate::address::Address;
 
 /// The maximum times between the end of a fault and the next one of its sequence: before the cluster has recovered, and
 /// mostly afterwards.
@@ -70,7 +70,7 @@ fn weight(kind: Kind) -> usize {
         Kind::Delay | Kind::Reset | Kind::ClockRate => 2,
         // Each takes many seconds or much work of the processor.
         Kind::Join | Kind::Replace | Kind::Lag => 2,
-        // Few decisions depend on the calendar.
+        // Few decisions depend on the wall clock.
         Kind::CalendarJump | Kind::CalendarStop => 1,
     }
 }

@@ -10,9 +10,9 @@ use rand::seq::IndexedRandom as _;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
+use crate::address::Address;
 use crate::cluster::Cluster;
 use crate::member::{Member, MemberFailure, peer_url};
-use crate::network::Address;
 use crate::story;
 
 /// What happens to the member.

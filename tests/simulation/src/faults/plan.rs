@@ -7,7 +7,7 @@ use std::fmt;
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 
-use crate::network::Address;
+use crate::address::Address;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -71,9 +71,10 @@ impl Pipe {
         if !self.state.lock().lost_by.contains(&address) {
             return;
         }
-        match address == self.from {
-            true => self.send(&[]),
-            false => self.close(),
+        if address == self.from {
+            self.send(&[])
+        } else {
+            self.close()
         }
     }
 

@@ -9,7 +9,6 @@ use super::message::Message;
 /// The first bytes of a client's HTTP/2 connection.
 pub(super) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// One direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Direction {
     /// From the process that has opened it.

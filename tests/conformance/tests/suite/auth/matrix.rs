@@ -92,9 +92,10 @@ pub(crate) fn requests() -> impl Iterator<Item = (&'static str, String, Bytes)> 
 /// Returns the method of a row.
 fn method(name: &str) -> String {
     let method = name.split('@').next().unwrap_or_default();
-    match method.starts_with("v3") {
-        true => method.to_owned(),
-        false => format!("etcdserverpb.{method}"),
+    if method.starts_with("v3") {
+        method.to_owned()
+    } else {
+        format!("etcdserverpb.{method}")
     }
 }
 
@@ -255,9 +256,10 @@ fn error_message(row: &str, response: Result<Option<Bytes>, Status>) -> Result<S
         ("Watch/Watch", Ok(Some(response))) => {
             let response = pb::WatchResponse::decode(response)?;
             let reason = response.cancel_reason.split("desc = ").last();
-            match response.canceled {
-                true => reason.unwrap_or_default().to_owned(),
-                false => "ok".to_owned(),
+            if response.canceled {
+                reason.unwrap_or_default().to_owned()
+            } else {
+                "ok".to_owned()
             }
         }
         ("v3electionpb.Election/Observe", Ok(None) | Err(_)) => "refused".to_owned(),

@@ -7,7 +7,6 @@ use metastore_harness::certificate::{
 
 use super::{Case, identity};
 
-/// A certificate with its key.
 pub(super) struct CertifiedKey {
     pub(super) content: Content,
     pub(super) key: CertificateKey,

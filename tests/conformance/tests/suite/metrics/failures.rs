@@ -26,9 +26,10 @@ async fn value(t: &Session, name: &str) -> Result<f64> {
 async fn pause_others(t: &Session, paused: bool) -> Result<()> {
     let mut cluster = t.cluster().await;
     for index in (0..t.size()).filter(|index| *index != t.index()) {
-        match paused {
-            true => cluster.member(index).pause()?,
-            false => cluster.member(index).resume()?,
+        if paused {
+            cluster.member(index).pause()?
+        } else {
+            cluster.member(index).resume()?
         }
     }
     Ok(())

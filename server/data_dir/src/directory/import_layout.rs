@@ -1,0 +1,177 @@
+//! Where the imported data are in a data directory of etcd.
+//!
+//! ```text
+//! <data-dir>/member/metastore           the data directory of MetaStore, complete
+//! <data-dir>/member/metastore.imported  empty; prevents a second import if that directory is deleted
+//! <data-dir>/metastore                  a link to it, for earlier versions, which have the directory here
+//! <data-dir>/metastore.imported         the mark of earlier versions
+//! ```
+//!
+//! Guarantees that `member` is the whole member, as in etcd: nothing outside it has an effect once it was deleted, renamed
+//! or replaced.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use metastore_engine::replace_file;
+
+use super::{DataDirectory, Error, create_private_dir, names};
+
+/// The name of MetaStore's subdirectory in the directories of etcd. etcd ignores it.
+pub(crate) const SUBDIRECTORY: &str = "metastore";
+/// The file in the directory `member` that identifies the files of etcd that were imported.
+pub(crate) const FINGERPRINT_FILE: &str = "ETCD";
+const MARK: &str = "metastore.imported";
+const LINK_TARGET: &str = "member/metastore";
+
+/// The paths in one data directory.
+#[derive(Debug, Clone)]
+pub(crate) struct Layout {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) member: PathBuf,
+    /// The imported data.
+    pub(crate) inside: PathBuf,
+    /// The link, or the data that an earlier version has imported.
+    pub(crate) outside: PathBuf,
+}
+
+impl Layout {
+    pub(crate) fn of(data_dir: &Path) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            member: data_dir.join("member"),
+            inside: data_dir.join(LINK_TARGET),
+            outside: data_dir.join(SUBDIRECTORY),
+        }
+    }
+
+    /// Returns the directory of the imported data, if there is one. Changes nothing.
+    pub(crate) fn find(&self) -> Result<Option<&Path>, Error> {
+        match (DataDirectory::exists(&self.inside), self.has_data_outside()) {
+            (true, true) => Err(Error::TwoImports(self.inside.clone(), self.outside.clone())),
+            (true, false) => Ok(Some(&self.inside)),
+            (false, true) => Ok(Some(&self.outside)),
+            (false, false) => Ok(None),
+        }
+    }
+
+    fn has_link(&self) -> bool {
+        fs::read_link(&self.outside).is_ok_and(|target| target == Path::new(LINK_TARGET))
+    }
+
+    fn has_data_outside(&self) -> bool {
+        let is_same = self.outside.canonicalize().ok() == self.inside.canonicalize().ok();
+        !is_same && DataDirectory::exists(&self.outside)
+    }
+
+    /// Returns whether this member has imported data before.
+    pub(crate) fn has_mark(&self) -> bool {
+        self.member.join(MARK).exists()
+    }
+
+    /// As [`Self::has_mark`], for earlier versions. Beside the link, their mark may belong to another `member`.
+    pub(crate) fn has_earlier_mark(&self) -> bool {
+        !self.has_link() && self.data_dir.join(MARK).exists()
+    }
+
+    /// Returns whether a name in the data directory is left over from a `member` that no longer exists.
+    pub(crate) fn is_leftover(&self, name: &Path) -> bool {
+        (name == Path::new(SUBDIRECTORY) && self.has_link()) || name == Path::new(MARK)
+    }
+
+    /// Moves the data that an earlier version has imported into `member`, if they are not there. Returns their directory,
+    /// which stays the same if it is a mount or a link.
+    pub(crate) fn move_inside(&self) -> Result<&Path, Error> {
+        if !self.has_data_outside() {
+            return Ok(&self.inside);
+        }
+        // Fails while a member runs on the data.
+        let _stopped = DataDirectory::open_existing(&self.outside)?;
+        let move_directory = || -> anyhow::Result<()> {
+            anyhow::ensure!(!self.outside.is_symlink(), "it is a link");
+            if !self.member.exists() {
+                create_private_dir(&self.member)?;
+            }
+            Ok(fs::rename(&self.outside, &self.inside)?)
+        };
+        if let Err(error) = move_directory() {
+            tracing::warn!(
+                %error,
+                directory = %self.outside.display(),
+                "failed to move the imported data into member; delete them too whenever you delete or replace member"
+            );
+            return Ok(&self.outside);
+        }
+        tracing::info!(directory = %self.inside.display(), "moved the imported data into member, which must not be deleted");
+        Ok(&self.inside)
+    }
+
+    /// Creates the link, without which an earlier version would import etcd's files again.
+    pub(crate) fn create_link(&self) -> io::Result<()> {
+        if self.outside.is_symlink() {
+            return Ok(());
+        }
+        symlink(LINK_TARGET, &self.outside)?;
+        File::open(&self.data_dir)?.sync_all()
+    }
+
+    /// Completes the layout around the imported data in `member`. A member must start even if its disk is full.
+    pub(crate) fn complete(&self) {
+        let mark = self.member.join(MARK);
+        let create_mark = || replace_file(&mark, &mark.with_extension("new"), b"");
+        let marked = if mark.exists() { Ok(()) } else { create_mark() };
+        let completed = marked.and(self.create_link());
+        if let Err(error) = completed.and_then(|()| remove_file(&self.data_dir.join(MARK))) {
+            tracing::warn!(%error, "failed to mark the import; an earlier version of MetaStore must not be started here");
+        }
+    }
+
+    /// Removes what would bring back an import whose `member` was deleted or replaced. Data are only renamed.
+    pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
+        if self.has_data_outside() {
+            set_aside(&self.outside)?;
+        }
+        remove_file(&self.data_dir.join(MARK))?;
+        if self.has_link() {
+            remove_file(&self.outside)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the marks and the link, so that etcd's files can be imported again.
+    pub(crate) fn forget_import(&self) -> io::Result<()> {
+        remove_file(&self.member.join(MARK))?;
+        self.remove_leftovers()
+    }
+}
+
+/// Renames a directory that belongs to a former member, and returns its new path.
+pub(crate) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
+    let mut names =
+        (1..=u32::MAX).map(|number| directory.with_extension(format!("former-{number}")));
+    let former = names.find(|name| !name.exists());
+    let former = former.ok_or(io::ErrorKind::AlreadyExists)?;
+    fs::rename(directory, &former)?;
+    tracing::warn!(directory = %former.display(), "renamed the files of a former member; delete them if you do not need them");
+    Ok(former)
+}
+
+fn remove_file(path: &Path) -> io::Result<()> {
+    if path.symlink_metadata().is_err() {
+        return Ok(());
+    }
+    fs::remove_file(path)
+}
+
+/// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that contains such a log,
+/// which is the case if the flag names the subdirectory itself.
+pub(crate) fn log_directory(directory: &Path) -> Result<PathBuf, Error> {
+    let is_metastore_log = |name: &String| name.ends_with(".wal") && !name.contains('-');
+    Ok(if names(directory)?.iter().any(is_metastore_log) {
+        directory.to_owned()
+    } else {
+        directory.join(SUBDIRECTORY)
+    })
+}

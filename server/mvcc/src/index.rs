@@ -1,0 +1,153 @@
+//! The key index: all keys and their versions, sorted, in memory.
+//!
+//! Guarantees: get, put and count take O(log n); the metadata of a key has a constant size. Does not depend on: the
+//! engine, locks.
+
+pub(crate) mod deletion_run;
+mod entry;
+mod keys;
+mod node;
+mod old_versions;
+mod tree;
+#[cfg(test)]
+mod tree_tests;
+mod value_cache;
+mod write;
+
+use std::ops::ControlFlow;
+
+use crate::key_range::KeyRange;
+use crate::revision::Revision;
+use crate::size::{EMPTY_STORE_BYTES, revision_bytes};
+use crate::{Event, IndexSize};
+use value_cache::Cache;
+
+pub(crate) use entry::{KeyVersions, Version};
+pub(crate) use keys::{PackedKey, sort_prefix};
+pub(crate) use node::Leaf;
+pub(crate) use tree::{SkipPolicy, Tree};
+pub(crate) use write::Deletion;
+pub use write::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
+
+/// The key index, and sums that depend on it.
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    pub(crate) tree: Tree,
+    /// The main revision of the newest write in the tree. It is greater than the committed one while a transaction is
+    /// open.
+    pub(crate) tip: i64,
+    /// The changes of the open transaction. For a large transaction, only the newest ones.
+    pub(crate) open: Vec<Event>,
+    /// Total size of all revisions in the tree, and of the current ones.
+    logical: u64,
+    in_use: u64,
+    size: IndexSize,
+    cache: Cache,
+}
+
+/// What a series of deletions changes in the sums of the index.
+#[derive(Debug, Default)]
+pub(crate) struct DeletedSizes {
+    /// Number of deletions.
+    pub(crate) count: u64,
+    /// Total size of the deletions as revisions.
+    pub(crate) added: u64,
+    /// Total size of the versions that they replace.
+    pub(crate) replaced: u64,
+    /// Total size of the values that were cached.
+    pub(crate) uncached: usize,
+}
+
+impl Index {
+    /// Creates an empty index that caches at most `value_cache_bytes` of values.
+    pub(crate) fn new(value_cache_bytes: usize) -> Self {
+        Self {
+            cache: Cache::new(value_cache_bytes),
+            ..Self::default()
+        }
+    }
+
+    /// Returns a change of the open transaction, unless it was already moved to the recent events.
+    pub(crate) fn open_event(&self, revision: Revision) -> Option<&Event> {
+        let first = self.open.first()?.revision;
+        let at = revision.sub.checked_sub(first.sub)?;
+        let event = self.open.get(at as usize)?;
+        (event.revision == revision).then_some(event)
+    }
+
+    /// Returns the size that counts towards the quota.
+    pub(crate) fn logical_bytes(&self) -> u64 {
+        EMPTY_STORE_BYTES + self.logical
+    }
+
+    /// Returns the numbers that determine the memory of the index.
+    pub(crate) fn size(&self) -> IndexSize {
+        self.size
+    }
+
+    /// Returns the size of the current versions.
+    pub(crate) fn in_use_bytes(&self) -> u64 {
+        EMPTY_STORE_BYTES + self.in_use
+    }
+
+    /// Counts a key that was added.
+    pub(crate) fn count_key(&mut self, key: &[u8]) {
+        self.size.keys += 1;
+        self.size.key_bytes += key.len() as u64;
+    }
+
+    /// Removes a key whose versions are all removed.
+    pub(crate) fn remove_key(&mut self, key: &[u8]) {
+        if self.tree.remove(key).is_some() {
+            self.size.keys -= 1;
+            self.size.key_bytes -= key.len() as u64;
+        }
+    }
+
+    /// Updates the sums after a write. `superseded` is the previous current version.
+    pub(crate) fn count_write(&mut self, version: &Version, superseded: Option<&Version>) {
+        self.size.versions += 1;
+        let bytes = revision_bytes(version.record_len);
+        self.logical += bytes;
+        if version.is_live() {
+            self.in_use += bytes;
+        }
+        if let Some(old) = superseded.filter(|old| old.is_live()) {
+            self.in_use -= revision_bytes(old.record_len);
+        }
+    }
+
+    /// Updates the sums after existing keys were deleted.
+    pub(crate) fn count_deletions(&mut self, sizes: &DeletedSizes) {
+        self.size.versions += sizes.count;
+        self.logical += sizes.added;
+        self.in_use -= sizes.replaced;
+        self.count_cached(0, sizes.uncached);
+    }
+
+    /// Updates the sums after a superseded version was removed.
+    pub(crate) fn count_removal(&mut self, version: &Version) {
+        self.size.versions -= 1;
+        self.logical -= revision_bytes(version.record_len);
+    }
+
+    /// Visits the existing keys of a range in order. The range must not be a single key.
+    pub(crate) fn visit_live(
+        &self,
+        key_range: KeyRange<&[u8]>,
+        visit: &mut dyn FnMut(PackedKey<'_>, &KeyVersions) -> ControlFlow<()>,
+    ) {
+        let _ = self.tree.walk(
+            key_range.from,
+            key_range.bound(),
+            SkipPolicy::DeadSubtrees,
+            &mut |leaf, range| {
+                let live = range.filter(|at| leaf.entries()[*at].is_live());
+                for at in live {
+                    visit(leaf.key(at), &leaf.entries()[at])?;
+                }
+                ControlFlow::Continue(())
+            },
+        );
+    }
+}

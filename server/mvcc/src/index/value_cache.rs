@@ -1,0 +1,103 @@
+//! The cached values of current keys.
+
+use std::sync::Arc;
+
+use super::Index;
+use crate::revision::Revision;
+
+/// Limits the size of cached values with a clock hand that moves from leaf to leaf.
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    bytes: usize,
+    budget: usize,
+    /// The key from which the clock hand continues.
+    hand: Box<[u8]>,
+    /// Evicted values. A background thread frees them.
+    evicted: Vec<Arc<[u8]>>,
+}
+
+impl Cache {
+    pub(super) fn new(budget: usize) -> Self {
+        Self {
+            budget,
+            ..Self::default()
+        }
+    }
+}
+
+/// Above this number, the writer frees evicted values itself.
+const MAX_EVICTED_VALUES: usize = 64 << 10;
+
+impl Index {
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.cache.bytes
+    }
+
+    /// Returns whether a value of `bytes` fits into the cache without evicting another one.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        self.cache.bytes + bytes <= self.cache.budget
+    }
+
+    /// Updates the size of the cache, and evicts values if it exceeds its limit.
+    pub(crate) fn count_cached(&mut self, added: usize, removed: usize) {
+        self.cache.bytes = self.cache.bytes + added - removed;
+        if self.cache.bytes > self.cache.budget {
+            self.advance_clock_hand();
+        }
+    }
+
+    pub(crate) fn is_cache_enabled(&self) -> bool {
+        self.cache.budget > 0
+    }
+
+    /// Caches a value from the engine, if it is still the current one and no reader uses its leaf.
+    pub(crate) fn cache_value(&mut self, key: &[u8], revision: Revision, kv: Arc<[u8]>) {
+        let bytes = kv.len();
+        let Some(entry) = self.tree.try_get_mut(key) else {
+            return;
+        };
+        if entry.value.is_none() && entry.current.revision() == revision && entry.is_live() {
+            entry.value = Some(kv);
+            self.count_cached(bytes, 0);
+        }
+    }
+
+    /// Visits one leaf: keeps the values that were read since the last visit and evicts the others. Skips a leaf that a
+    /// reader is using.
+    fn advance_clock_hand(&mut self) {
+        let (leaf, fence) = self.tree.leaf_mut(&self.cache.hand);
+        self.cache.hand = fence.unwrap_or_default();
+        let Some(leaf) = Arc::get_mut(leaf) else {
+            return;
+        };
+        let read_marks = leaf.take_read_marks();
+        let mut freed = 0;
+        for at in 0..leaf.entries().len() {
+            if read_marks >> at & 1 == 0
+                && let Some(value) = leaf.entry_mut(at).value.take()
+            {
+                freed += value.len();
+                self.cache.evicted.push(value);
+            }
+        }
+        self.cache.bytes -= freed;
+        self.limit_evicted();
+    }
+
+    /// Returns the evicted values. Drop them outside of the lock.
+    pub(crate) fn take_evicted(&mut self) -> Vec<Arc<[u8]>> {
+        std::mem::take(&mut self.cache.evicted)
+    }
+
+    /// Returns the values to the index after more were added.
+    pub(crate) fn put_evicted(&mut self, values: Vec<Arc<[u8]>>) {
+        self.cache.evicted = values;
+        self.limit_evicted();
+    }
+
+    fn limit_evicted(&mut self) {
+        if self.cache.evicted.len() >= MAX_EVICTED_VALUES {
+            self.cache.evicted.clear();
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Reads at a revision.
+
+pub(crate) mod count;
+pub(crate) mod events;
+pub(crate) mod fetch;
+pub(crate) mod range;
+pub(crate) mod range_cursor;
+pub(crate) mod scan;
+pub(crate) mod sort;

@@ -1,0 +1,372 @@
+//! The queue of checkpoints between the writer and the thread in `persister.rs`, and its backpressure.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use metastore_blocking::Condvar;
+use metastore_engine::{Batch, Operation};
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::event::Event;
+use crate::{Error, Health, Options};
+
+/// If more bytes are pending, they are written immediately.
+const IMMEDIATE_WRITE_BYTES: usize = 4 << 20;
+/// Checkpoints are merged until their batch has this size.
+pub(crate) const BATCH_BYTES: usize = 2 << 20;
+/// Delay before a failed write is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes that a change needs in the engine's batch in addition to its key-value.
+const CHANGE_OVERHEAD: usize = 100;
+
+/// A state that can be written to the engine, or a part of the transaction that leads to the next one.
+#[derive(Debug, Default)]
+pub(crate) struct Checkpoint {
+    /// Its number. A merged checkpoint has the number of the newest one, a part that of the previous checkpoint.
+    number: u64,
+    /// It includes all changes below this sequence number of `recent`.
+    pub(crate) end: u64,
+    pub(crate) system: Batch,
+    /// `None` for a part.
+    pub(crate) applied: Option<Vec<u8>>,
+    bytes: usize,
+    /// Size of the rows of runs, which is not a part of `bytes`.
+    pub(crate) run_rows: usize,
+}
+
+/// Sizes of the changes since the last checkpoint.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ChangeBytes {
+    /// Size of the changes that have events.
+    pub(crate) pending: usize,
+    /// Memory of the runs of deletions.
+    pub(crate) runs: usize,
+    /// Size of the rows that the engine will have for these runs.
+    pub(crate) run_rows: usize,
+}
+
+#[derive(Debug)]
+struct PersisterState {
+    checkpoints: VecDeque<Checkpoint>,
+    /// The numbers of the newest checkpoint, and of the newest one in the engine.
+    newest_checkpoint: u64,
+    written_checkpoint: u64,
+    /// The applied value in the engine.
+    applied: Option<Vec<u8>>,
+    pending_bytes: usize,
+    /// Size of the rows of pending runs, which is not a part of `pending_bytes`.
+    pending_run_rows: usize,
+    /// Whether the thread waits for a notification.
+    idle: bool,
+    /// Whether a caller waits, so that writes must not be delayed.
+    urgent: bool,
+    stop: bool,
+    attempts: u64,
+    failure: Option<Error>,
+    health: Health,
+    counts: PersisterCounters,
+}
+
+/// Counters of the persister since the store was opened.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PersisterCounters {
+    pub(crate) back_pressure_waits: u64,
+    pub(crate) batches_written: u64,
+    pub(crate) write_errors: u64,
+    pub(crate) pending_bytes: usize,
+}
+
+/// The queue of checkpoints.
+#[derive(Debug)]
+pub(crate) struct Persister {
+    state: Mutex<PersisterState>,
+    /// Wakes the thread.
+    wakeup: Condvar,
+    /// Wakes callers that wait for the thread.
+    progress: Condvar,
+}
+
+/// Returns the size that a change counts towards the pending bytes.
+pub(crate) fn pending_cost(event: &Event) -> usize {
+    event.kv.len() + CHANGE_OVERHEAD
+}
+
+impl Persister {
+    pub(crate) fn new(applied: Option<Vec<u8>>) -> Self {
+        Self {
+            state: Mutex::new(PersisterState {
+                checkpoints: VecDeque::new(),
+                newest_checkpoint: 0,
+                written_checkpoint: 0,
+                applied,
+                pending_bytes: 0,
+                pending_run_rows: 0,
+                idle: false,
+                urgent: false,
+                stop: false,
+                attempts: 0,
+                failure: None,
+                health: Health::Healthy,
+                counts: PersisterCounters::default(),
+            }),
+            wakeup: Condvar::new(),
+            progress: Condvar::new(),
+        }
+    }
+
+    /// Adds a checkpoint with all changes below `end`. `changes` are the sizes of those since the last one. Takes the
+    /// `system` rows, which are empty afterwards, and the applied value. Waits while more than `bound` bytes are
+    /// pending.
+    pub(crate) fn add_checkpoint(
+        &self,
+        end: u64,
+        changes: ChangeBytes,
+        system: &mut Batch,
+        applied: &[u8],
+        bound: usize,
+    ) {
+        let bytes = changes.pending + changes.runs + system.byte_len() + applied.len();
+        let mut state = self.state.lock();
+        state.newest_checkpoint += 1;
+        let number = state.newest_checkpoint;
+        state.pending_bytes += bytes;
+        state.pending_run_rows += changes.run_rows;
+        let fits = state.checkpoints.back().is_some_and(|last| {
+            let rows = last.run_rows + changes.run_rows;
+            last.applied.is_some() && last.bytes + bytes + rows <= BATCH_BYTES
+        });
+        match state.checkpoints.back_mut() {
+            Some(last) if fits => {
+                last.merge(number, end, bytes, system, applied);
+                last.run_rows += changes.run_rows;
+            }
+            _ => {
+                let mut checkpoint = Checkpoint::default();
+                checkpoint.merge(number, end, bytes, system, applied);
+                checkpoint.run_rows = changes.run_rows;
+                state.checkpoints.push_back(checkpoint);
+            }
+        }
+        if state.idle || state.pending_bytes >= IMMEDIATE_WRITE_BYTES {
+            state.idle = false;
+            self.wakeup.notify_one();
+        }
+        if state.pending_bytes > bound {
+            self.wait_for_backlog(state, bound);
+        }
+    }
+
+    /// Adds a part: the changes below `end` can be written to the engine before the next checkpoint is complete. Waits
+    /// until the previous parts are written. If the engine's disk is full, it waits only while more than
+    /// `pending_bytes` are pending.
+    pub(crate) fn mark_part(&self, end: u64, bytes: usize, options: &Options) {
+        let mut state = self.state.lock();
+        let number = state.newest_checkpoint;
+        state.pending_bytes += bytes;
+        state.checkpoints.push_back(Checkpoint {
+            number,
+            end,
+            bytes,
+            ..Checkpoint::default()
+        });
+        state.idle = false;
+        state.urgent = true;
+        self.wakeup.notify_one();
+        while state.pending_bytes > options.part_bytes.max(bytes)
+            && !state.stop
+            && state.health == Health::Healthy
+        {
+            self.progress.wait(&mut state);
+        }
+        if state.pending_bytes > options.pending_bytes {
+            self.wait_for_backlog(state, options.pending_bytes);
+        }
+    }
+
+    /// Returns whether more than `bytes` are pending.
+    pub(crate) fn has_pending(&self, bytes: usize) -> bool {
+        self.state.lock().pending_bytes > bytes
+    }
+
+    /// Returns whether the engine still has to write more than `bytes`.
+    pub(crate) fn has_backlog(&self, bytes: usize) -> bool {
+        let state = self.state.lock();
+        state.pending_bytes + state.pending_run_rows > bytes
+    }
+
+    /// Waits until at most `bound` bytes are pending, or the engine has failed permanently.
+    fn wait_for_backlog(&self, mut state: MutexGuard<'_, PersisterState>, bound: usize) {
+        state.counts.back_pressure_waits += 1;
+        state.urgent = true;
+        self.wakeup.notify_one();
+        tracing::warn!(
+            pending_bytes = state.pending_bytes,
+            "too many changes are pending; writes wait for the storage engine"
+        );
+        while state.pending_bytes > bound && !state.stop && !state.health_failed() {
+            self.progress.wait(&mut state);
+        }
+    }
+
+    /// Waits until all existing checkpoints are written to the engine. Returns the applied value in the engine.
+    pub(crate) fn wait_until_persisted(&self) -> Result<Option<Vec<u8>>, Error> {
+        let mut state = self.state.lock();
+        let (target, attempts) = (state.newest_checkpoint, state.attempts);
+        while state.written_checkpoint < target {
+            if state.stop {
+                return Err(Error::Stopped);
+            }
+            match &state.failure {
+                Some(failure) if state.attempts > attempts || state.health_failed() => {
+                    return Err(failure.clone());
+                }
+                _ => {}
+            }
+            state.urgent = true;
+            self.wakeup.notify_one();
+            self.progress.wait(&mut state);
+        }
+        Ok(state.applied.clone())
+    }
+
+    pub(crate) fn next_checkpoint_number(&self) -> u64 {
+        self.state.lock().newest_checkpoint + 1
+    }
+
+    /// Waits until checkpoint `number` is written to the engine. It does not have to exist yet. Returns false if the
+    /// persister stops or fails first.
+    pub(crate) fn wait_for_checkpoint(&self, number: u64) -> bool {
+        let mut state = self.state.lock();
+        while state.written_checkpoint < number && !state.stop {
+            self.progress.wait(&mut state);
+        }
+        state.written_checkpoint >= number
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        self.state.lock().health.clone()
+    }
+
+    pub(crate) fn counts(&self) -> PersisterCounters {
+        let state = self.state.lock();
+        PersisterCounters {
+            pending_bytes: state.pending_bytes,
+            ..state.counts
+        }
+    }
+
+    /// Stops the thread after the current batch and wakes all waiting callers.
+    pub(crate) fn stop(&self) {
+        self.state.lock().stop = true;
+        self.wakeup.notify_all();
+        self.progress.notify_all();
+    }
+
+    /// Returns the next checkpoint to write, after waiting for more changes to join it. Returns `None` when the
+    /// persister stops.
+    pub(crate) fn next_checkpoint(&self, gather: Duration) -> Option<Checkpoint> {
+        let mut state = self.state.lock();
+        while state.checkpoints.is_empty() && !state.stop {
+            state.urgent = false;
+            state.idle = true;
+            self.wakeup.wait(&mut state);
+        }
+        state.idle = false;
+        let deadline = Instant::now() + gather;
+        while !state.stop
+            && !state.urgent
+            && state.checkpoints.len() == 1
+            && state.pending_bytes < IMMEDIATE_WRITE_BYTES
+        {
+            if self.wakeup.wait_until(&mut state, deadline).timed_out() {
+                break;
+            }
+        }
+        if state.stop {
+            return None;
+        }
+        state.checkpoints.pop_front()
+    }
+
+    /// Records that `checkpoint` is in the engine. Returns true if the health changes.
+    pub(crate) fn succeeded(&self, checkpoint: Checkpoint) -> bool {
+        let mut state = self.state.lock();
+        state.written_checkpoint = checkpoint.number;
+        state.pending_bytes -= checkpoint.bytes;
+        state.pending_run_rows -= checkpoint.run_rows;
+        if checkpoint.applied.is_some() {
+            state.applied = checkpoint.applied;
+        }
+        state.counts.batches_written += 1;
+        state.failure = None;
+        self.progress.notify_all();
+        std::mem::replace(&mut state.health, Health::Healthy) != Health::Healthy
+    }
+
+    /// Records a failed write. Returns true if the health changes.
+    pub(crate) fn failed(&self, error: Error) -> bool {
+        let health = if error.is_out_of_space() {
+            Health::NoSpace(error.to_string())
+        } else if error.is_corruption() {
+            Health::Corrupt(error.to_string())
+        } else {
+            Health::Failed(error.to_string())
+        };
+        let mut state = self.state.lock();
+        state.attempts += 1;
+        state.counts.write_errors += 1;
+        state.failure = Some(error);
+        self.progress.notify_all();
+        let changed = state.health != health;
+        state.health = health;
+        changed
+    }
+
+    /// Waits before the next attempt. Returns false if there is none.
+    pub(crate) fn wait_to_retry(&self) -> bool {
+        let mut state = self.state.lock();
+        let deadline = Instant::now() + RETRY_INTERVAL;
+        while !state.stop {
+            if state.health_failed() {
+                self.wakeup.wait(&mut state);
+            } else if self.wakeup.wait_until(&mut state, deadline).timed_out() {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl PersisterState {
+    fn health_failed(&self) -> bool {
+        matches!(self.health, Health::Failed(_) | Health::Corrupt(_))
+    }
+}
+
+impl Checkpoint {
+    fn merge(&mut self, number: u64, end: u64, bytes: usize, system: &mut Batch, applied: &[u8]) {
+        self.number = number;
+        self.end = end;
+        self.bytes += bytes;
+        if self.system.is_empty() {
+            std::mem::swap(&mut self.system, system);
+        } else {
+            append(&mut self.system, system);
+        }
+        system.clear();
+        let current = self.applied.get_or_insert_default();
+        current.clear();
+        current.extend_from_slice(applied);
+    }
+}
+
+/// Appends the operations of another batch.
+pub(crate) fn append(batch: &mut Batch, other: &Batch) {
+    for operation in other.operations() {
+        match operation {
+            Operation::Put { space, key, value } => batch.put(space, key, value),
+            Operation::Delete { space, key } => batch.delete(space, key),
+            Operation::DeleteRange { space, from, to } => batch.delete_range(space, from, to),
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Connects the state machine to openraft: applies committed entries, returns their outcomes and provides snapshots.
+//!
+//! Each batch of entries is applied, then published (`publish_events`), then the applied index advances, and then the
+//! waiting clients get their responses. So after a response no read or watch on this member returns older data.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::{Stream, StreamExt};
+use metastore_mvcc::Store;
+use metastore_proto::commandpb::{Command, Entry};
+use metastore_proto::etcdserverpb::Member;
+use metastore_state_machine::{AppliedState, LogPosition, Outcome, StateMachine, StateView};
+use openraft::storage::{
+    ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot,
+};
+use openraft::{EntryPayload, OptionalSend};
+use prost::Message;
+
+use crate::apply::flush::StateFlusher;
+use crate::apply::visible_state::{VisibleState, changes_only_keys};
+use crate::error::ProposeError;
+use crate::shared_state::SharedState;
+use crate::snapshot::{PinnedSnapshot, SnapshotCache, SnapshotData, SnapshotOf};
+use crate::state_directory::StateDirectory;
+use crate::types::{self, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+
+type C = TypeConfig;
+
+/// Maximum number of entries that are applied before they are published. It limits how long a reader waits for new data
+/// while a long log is replayed.
+const MAX_ENTRIES_PER_BATCH: usize = 64;
+
+/// An entry with more commands counts as slow.
+const MAX_INLINE_COMMANDS: usize = 512;
+/// Time after which applying yields to other tasks. Raft has only one thread, and heartbeats must not be delayed.
+const MAX_APPLY_SLICE: Duration = Duration::from_millis(2);
+
+/// Returns whether a command may take long to apply.
+pub type IsSlowCommand = fn(&Command) -> bool;
+
+/// The state machine that openraft uses.
+pub(crate) struct StateMachineAdapter {
+    pub(crate) machine: StateMachine,
+    pub(crate) view: StateView,
+    pub(crate) store: Store,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) visible: Arc<VisibleState>,
+    pub(crate) directory: Arc<StateDirectory>,
+    /// An entry that takes longer to apply is logged.
+    pub(crate) slow_apply: Duration,
+    pub(crate) is_slow_command: IsSlowCommand,
+    pub(crate) flusher: Arc<StateFlusher>,
+    pub(crate) snapshot_cache: Arc<SnapshotCache>,
+}
+
+/// Sequence numbers and outcomes of the batches for which clients wait.
+type PendingOutcomes = Vec<(u64, Vec<Outcome>)>;
+
+impl StateMachineAdapter {
+    /// Returns whether a batch may take long to apply.
+    fn is_slow(&self, batch: &Entry) -> bool {
+        batch.commands.len() > MAX_INLINE_COMMANDS
+            || batch.commands.iter().any(self.is_slow_command)
+    }
+
+    /// Applies an entry. `batch` contains its commands, if it has any.
+    fn apply_entry(
+        &mut self,
+        entry: &types::Entry,
+        batch: Option<&Entry>,
+        pending_outcomes: &mut PendingOutcomes,
+    ) -> io::Result<()> {
+        let position = log_position(entry.log_id);
+        match (&entry.payload, batch) {
+            (EntryPayload::Membership(membership), _) => {
+                apply_membership(&mut self.machine, entry.log_id, membership);
+            }
+            (_, Some(batch)) => {
+                let has_waiter = batch.origin == self.shared.member_id
+                    && self.shared.waiters.contains(batch.sequence);
+                let since = Instant::now();
+                let outcomes = self.machine.apply(position, batch, has_waiter);
+                let outcomes = outcomes.map_err(io::Error::other)?;
+                let took = since.elapsed();
+                if took > self.slow_apply && batch.commands.len() > 1 {
+                    warn_slow_apply(took, self.slow_apply, position, batch);
+                }
+                if has_waiter {
+                    pending_outcomes.push((batch.sequence, outcomes));
+                }
+            }
+            (_, None) => self.machine.apply_empty_entry(position),
+        }
+        Ok(())
+    }
+
+    /// Publishes the effects of the entries up to `last`, and responds to their clients.
+    fn publish(
+        &mut self,
+        last: LogId,
+        pending_outcomes: &mut PendingOutcomes,
+        responders: &mut Vec<ApplyResponder<C>>,
+    ) {
+        self.machine.publish_events();
+        self.shared.set_members(self.view.members());
+        self.shared.set_applied(last.index + 1);
+        for (sequence, outcomes) in pending_outcomes.drain(..) {
+            self.shared.waiters.complete(sequence, outcomes);
+        }
+        self.shared
+            .set_settled_term(last.committed_leader_id().term);
+        responders
+            .drain(..)
+            .for_each(|responder| responder.send(()));
+    }
+
+    /// Returns a snapshot of the current state, or the one that a transfer is reading.
+    fn pin_snapshot(&mut self) -> io::Result<Arc<PinnedSnapshot>> {
+        if let Some(pinned) = self.snapshot_cache.reusable() {
+            return Ok(pinned);
+        }
+        // An engine without disk space may lag behind, but its persisted state is a valid snapshot. An error would stop
+        // raft, and no entry is applied while this waits.
+        let snapshot = if self.store.has_backlog() {
+            self.store.persisted_snapshot()
+        } else {
+            self.store.snapshot()
+        };
+        let snapshot = snapshot.or_else(|_| self.store.persisted_snapshot());
+        let snapshot = snapshot.map_err(io::Error::other)?;
+        let applied_state = AppliedState::read_from(&snapshot).map_err(io::Error::other)?;
+        let meta = types::position_of(&applied_state)?;
+        let pinned = PinnedSnapshot::new(meta, self.directory.kind().name(), snapshot.view);
+        self.snapshot_cache.set(pinned.clone());
+        Ok(pinned)
+    }
+}
+
+/// An entry with many commands can be slow, although none of them gets its own warning.
+#[cold]
+fn warn_slow_apply(took: Duration, expected: Duration, position: LogPosition, entry: &Entry) {
+    tracing::warn!(
+        ?took,
+        expected_duration = ?expected,
+        prefix = "",
+        request = format_args!(
+            "{} commands of {} bytes, term {}, index {}",
+            entry.commands.len(),
+            entry.encoded_len(),
+            position.term,
+            position.index
+        ),
+        "apply request took too long"
+    );
+}
+
+/// Applies the entry `id`, which changes raft's membership.
+pub(crate) fn apply_membership(
+    machine: &mut StateMachine,
+    id: LogId,
+    membership: &types::Membership,
+) {
+    let stored = StoredMembership::new(Some(id), membership.clone());
+    let stored = types::encode_stored_membership(&stored);
+    machine.apply_membership(log_position(id), &stored, &members_of(membership));
+}
+
+/// Converts a membership to the members of the state machine.
+fn members_of(membership: &types::Membership) -> Vec<Member> {
+    let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
+    membership
+        .nodes()
+        .map(|(id, node)| Member {
+            id: *id,
+            name: node.name.to_string(),
+            peer_urls: node.peer_urls.to_vec(),
+            client_urls: Vec::new(),
+            is_learner: !voters.contains(id),
+        })
+        .collect()
+}
+
+pub(crate) fn log_position(id: LogId) -> LogPosition {
+    LogPosition {
+        term: id.committed_leader_id().term,
+        index: id.index,
+    }
+}
+
+impl RaftStateMachine<C> for StateMachineAdapter {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = FlushedSnapshotBuilder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        let applied = self
+            .machine
+            .applied()
+            .map(|position| types::log_id(position.term, position.index));
+        Ok((
+            applied,
+            types::stored_membership_of(self.machine.raft_membership())?,
+        ))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
+    {
+        let mut pending_outcomes = PendingOutcomes::new();
+        let mut responders = Vec::new();
+        let mut unpublished = None;
+        let mut slice_start = Instant::now();
+        while let Some(item) = entries.next().await {
+            if slice_start.elapsed() > MAX_APPLY_SLICE {
+                tokio::task::yield_now().await;
+                slice_start = Instant::now();
+            }
+            let (entry, responder) = item?;
+            let batch = match &entry.payload {
+                EntryPayload::Normal(proposal) => {
+                    Some(proposal.take_entry().map_err(io::Error::other)?)
+                }
+                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+            };
+            let is_slow = batch.as_ref().is_some_and(|batch| self.is_slow(batch));
+            if is_slow && let Some(last) = unpublished.take() {
+                // The clients of earlier entries do not wait for this one.
+                self.publish(last, &mut pending_outcomes, &mut responders);
+            }
+            let mut commands = batch.iter().flat_map(|batch| &batch.commands);
+            let only_keys = is_slow && commands.all(changes_only_keys);
+            self.visible.entry_started(entry.log_id.index, only_keys);
+            // An entry that takes long or may wait for the engine must not block raft's thread.
+            let blocks = is_slow || self.store.is_engine_lagging();
+            let mut apply = || self.apply_entry(&entry, batch.as_ref(), &mut pending_outcomes);
+            if blocks {
+                metastore_blocking::block_in_place(&mut apply)?
+            } else {
+                apply()?
+            }
+            self.visible.entry_applied(entry.log_id.index);
+            unpublished = Some(entry.log_id);
+            responders.extend(responder);
+            if pending_outcomes.len() + responders.len() >= MAX_ENTRIES_PER_BATCH {
+                self.publish(entry.log_id, &mut pending_outcomes, &mut responders);
+                unpublished = None;
+            }
+        }
+        if let Some(last) = unpublished {
+            self.publish(last, &mut pending_outcomes, &mut responders);
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> FlushedSnapshotBuilder {
+        FlushedSnapshotBuilder {
+            flusher: self.flusher.clone(),
+        }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotData,
+    ) -> Result<(), io::Error> {
+        let SnapshotData::Received(staged) = snapshot else {
+            return Err(io::Error::other(
+                "a snapshot without a state cannot be installed",
+            ));
+        };
+        let incoming_leader_snapshot_index = meta.last_log_id.map_or(0, |id| id.index + 1);
+        let current_applied_index = self.shared.applied();
+        tracing::info!(
+            current_applied_index,
+            incoming_leader_snapshot_index,
+            "applying snapshot"
+        );
+        self.snapshot_cache.clear();
+        self.visible
+            .replacing_state(meta.last_log_id.map_or(0, |id| id.index + 1));
+        metastore_blocking::block_in_place(|| {
+            self.directory.promote(&staged).map_err(io::Error::other)?;
+            let (store, writer) = self
+                .store
+                .replace_engine(staged.engine.clone())
+                .map_err(io::Error::other)?;
+            self.machine
+                .replace_store(store, writer)
+                .map_err(io::Error::other)?;
+            self.directory.remove_unused()
+        })?;
+        self.flusher.set_durable(meta.clone());
+        self.shared.set_members(self.view.members());
+        self.shared
+            .set_applied(meta.last_log_id.map_or(0, |id| id.index + 1));
+        // The installed state does not contain the outcomes of its commands.
+        self.shared.waiters.fail_all(ProposeError::ConnectionLost);
+        if let Some(last) = meta.last_log_id {
+            self.shared
+                .set_settled_term(last.committed_leader_id().term);
+        }
+        tracing::info!(
+            current_applied_index,
+            incoming_leader_snapshot_index,
+            "applied snapshot"
+        );
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf>, io::Error> {
+        let pinned = metastore_blocking::block_in_place(|| self.pin_snapshot())?;
+        Ok(Some(Snapshot {
+            meta: pinned.meta.clone(),
+            snapshot: SnapshotData::Pinned(pinned),
+        }))
+    }
+}
+
+/// Reports the position up to which the state is durable, which openraft calls building a snapshot. The flush has
+/// already been done.
+pub(crate) struct FlushedSnapshotBuilder {
+    flusher: Arc<StateFlusher>,
+}
+
+impl RaftSnapshotBuilder<C> for FlushedSnapshotBuilder {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf, io::Error> {
+        Ok(Snapshot {
+            meta: self.flusher.durable(),
+            snapshot: SnapshotData::Position,
+        })
+    }
+}

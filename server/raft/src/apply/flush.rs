@@ -1,0 +1,81 @@
+//! Makes the applied state durable and records its position, which openraft calls a snapshot of this member.
+//!
+//! openraft treats an error of a snapshot as fatal, but a full disk is not. So the flush runs outside of openraft, can
+//! fail and be retried, and openraft is notified only after a success.
+
+use std::io;
+use std::sync::Arc;
+
+use metastore_mvcc::{Error, Snapshot, Store};
+use metastore_state_machine::AppliedState;
+use parking_lot::Mutex;
+
+use crate::types::{self, SnapshotMeta};
+
+/// Flushes the state and records the position up to which it is durable.
+pub(crate) struct StateFlusher {
+    store: Store,
+    durable: Mutex<SnapshotMeta>,
+}
+
+impl StateFlusher {
+    /// Creates a flusher. The state with which the store was opened is durable.
+    pub(crate) fn new(store: Store) -> io::Result<Self> {
+        let snapshot = store.snapshot().map_err(failed)?;
+        let durable = Mutex::new(snapshot_meta(&snapshot)?);
+        Ok(Self { store, durable })
+    }
+
+    /// Makes everything durable that was applied before the call. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The engine cannot flush; what was durable before still is. Retry after [`io::ErrorKind::StorageFull`] and
+    /// [`io::ErrorKind::Interrupted`] (another state has replaced this one).
+    pub(crate) fn flush(&self) -> io::Result<()> {
+        let engine = self.store.engine();
+        self.flush_once().map_err(|error| {
+            let replaced = !Arc::ptr_eq(&engine, &self.store.engine());
+            if replaced {
+                io::Error::new(io::ErrorKind::Interrupted, error)
+            } else {
+                error
+            }
+        })
+    }
+
+    fn flush_once(&self) -> io::Result<()> {
+        // The position is read before the flush, so the flush includes it.
+        let snapshot = self.store.snapshot().map_err(failed)?;
+        let position = snapshot_meta(&snapshot)?;
+        drop(snapshot);
+        self.store.flush().map_err(failed)?;
+        self.set_durable(position);
+        Ok(())
+    }
+
+    /// Records that another state, which is durable up to `position`, has replaced the store's.
+    pub(crate) fn set_durable(&self, position: SnapshotMeta) {
+        let mut durable = self.durable.lock();
+        if position.last_log_id > durable.last_log_id {
+            *durable = position;
+        }
+    }
+
+    /// Returns the position up to which the state is durable.
+    pub(crate) fn durable(&self) -> SnapshotMeta {
+        self.durable.lock().clone()
+    }
+}
+
+fn snapshot_meta(snapshot: &Snapshot) -> io::Result<SnapshotMeta> {
+    let applied_state = AppliedState::read_from(snapshot).map_err(io::Error::other)?;
+    types::position_of(&applied_state)
+}
+
+fn failed(error: Error) -> io::Error {
+    match &error {
+        source if source.is_out_of_space() => io::Error::new(io::ErrorKind::StorageFull, error),
+        Error::Stopped => io::Error::new(io::ErrorKind::Interrupted, error),
+        _ => io::Error::other(error),
+    }
+}

@@ -1,0 +1,5 @@
+//! Tasks that limit the log, and react to a full or slow disk.
+
+pub(crate) mod full_disk_transfer;
+pub(crate) mod log_retention;
+pub(crate) mod slow_sync;

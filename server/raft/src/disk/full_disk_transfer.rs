@@ -1,0 +1,62 @@
+//! Transfers leadership to a member with free disk space when the leader's disk is full.
+//!
+//! etcd's member would have exited by then. Guarantees that nothing changes if no other member has free disk space, or
+//! if the disk is full only for a moment.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+
+use crate::replica::Replica;
+
+/// Interval between two checks while the disk is full.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the disk must be full. A purge of the log may free disk space.
+const FULL_GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// Time until the next attempt.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Runs until the group is stopped.
+pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
+    let mut full_since = None;
+    while !replica.shared.is_stopped() {
+        if !replica.disk_space.is_full() {
+            full_since = None;
+            tokio::select! {
+                () = replica.disk_space.wait_full() => {}
+                () = replica.shared.wait_stopped() => return,
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if !(replica.is_leader() && replica.disk_space.is_full()) {
+            full_since = None;
+            continue;
+        }
+        let since: &mut Instant = full_since.get_or_insert_with(Instant::now);
+        if since.elapsed() < FULL_GRACE_PERIOD {
+            continue;
+        }
+        if let Some(target) = voter_with_disk_space(&replica).await {
+            let member = format!("{target:x}");
+            tracing::warn!(
+                member,
+                "disk is full; transferring leadership to a member with free disk space"
+            );
+            // The next check shows whether the transfer succeeded.
+            replica.begin_transfer(target);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns the voter with the longest log, of those with free disk space.
+async fn voter_with_disk_space(replica: &Replica) -> Option<u64> {
+    let calls = replica.other_voters().into_iter().map(async |id| {
+        let response = replica.call_hello(id).await?;
+        response.has_room.then_some(id)
+    });
+    let candidates: BTreeSet<u64> = join_all(calls).await.into_iter().flatten().collect();
+    replica.most_up_to_date_voter(|id| candidates.contains(&id))
+}

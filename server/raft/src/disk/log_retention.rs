@@ -1,0 +1,258 @@
+//! Decides how long log entries are retained.
+//!
+//! An entry can be purged after the engine has flushed it and every follower has received it. Entries for slow
+//! followers are retained up to a limit; after that the follower needs a snapshot. Nothing is purged while this member
+//! receives a snapshot (openraft issue 2116), nor entries that the receiver of a snapshot will need. If the disk is
+//! full, entries are purged earlier, but never before they are flushed.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use metastore_mvcc::Store;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::apply::flush::StateFlusher;
+use crate::log::store::LogStore;
+use crate::replica::Replica;
+use crate::rpc::snapshot_receiver::SnapshotReceiver;
+use crate::snapshot::SnapshotCache;
+use crate::types::error_cause::is_corruption;
+
+/// Interval between two checks of the log.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A flush is due after this size of the log, or after this age of the oldest change.
+const MAX_UNFLUSHED_BYTES: u64 = 128 << 20;
+const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
+/// Number of entries that are retained for followers that are slightly behind, if the size limit allows it.
+const MIN_RETAINED_ENTRIES: u64 = 10_000;
+/// Size of the log that is retained for them if the disk is full.
+const RETAINED_BYTES_WHEN_FULL: u64 = 16 << 20;
+
+/// Flushes the state and purges the log.
+pub(crate) struct LogRetention {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) log: LogStore,
+    pub(crate) store: Store,
+    pub(crate) flusher: Arc<StateFlusher>,
+    pub(crate) receiver: Arc<SnapshotReceiver>,
+    pub(crate) snapshot_cache: Arc<SnapshotCache>,
+    /// Maximum size of the log that is retained for a slow follower.
+    pub(crate) max_log_bytes: u64,
+}
+
+/// The position of the last flush.
+struct FlushPoint {
+    bytes: u64,
+    applied: u64,
+    at: Instant,
+}
+
+impl LogRetention {
+    /// Runs until the group is stopped.
+    pub(crate) async fn run(self) {
+        let mut tick = tokio::time::interval(POLL_INTERVAL);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut flushed = self.now();
+        // After a downtime the log may exceed its limit.
+        let mut purge_due = true;
+        while !self.replica.shared.is_stopped() {
+            tick.tick().await;
+            self.snapshot_cache.expire();
+            if self.receiver.may_have_partial() {
+                let receiver = self.receiver.clone();
+                // This fails only when the runtime is shut down.
+                let _ = metastore_blocking::spawn_blocking(move || receiver.expire()).await;
+            }
+            if self.receiver.is_busy() {
+                continue;
+            }
+            let now = self.now();
+            if self.is_due(&flushed, &now) {
+                if self.flush().await {
+                    purge_due = true;
+                }
+                flushed = now;
+            }
+            if (purge_due || self.replica.disk_space.is_full()) && !self.receiver.is_busy() {
+                self.purge().await;
+                purge_due = false;
+            }
+        }
+    }
+
+    fn now(&self) -> FlushPoint {
+        FlushPoint {
+            bytes: self.log.bytes_appended(),
+            applied: self.replica.shared.applied(),
+            at: Instant::now(),
+        }
+    }
+
+    fn is_due(&self, last: &FlushPoint, now: &FlushPoint) -> bool {
+        // The memory engine writes its whole state with each flush, so it flushes less often.
+        let max_unflushed_bytes = MAX_UNFLUSHED_BYTES
+            .max(self.store.engine().estimated_flush_bytes() / 2)
+            .min(self.max_log_bytes / 2);
+        let bytes = now.bytes - last.bytes;
+        let is_old = last.at.elapsed() > MAX_UNFLUSHED_AGE && bytes > 1 << 20;
+        now.applied > last.applied
+            && (bytes >= max_unflushed_bytes || is_old || self.replica.disk_space.is_full())
+    }
+
+    /// Makes the state durable and notifies openraft. Returns whether both succeeded.
+    async fn flush(&self) -> bool {
+        let flusher = self.flusher.clone();
+        let result = metastore_blocking::spawn_blocking(move || flusher.flush()).await;
+        if let Err(error) = result.unwrap_or_else(|panicked| Err(io::Error::other(panicked))) {
+            tracing::warn!(error = %error, "failed to flush the state; the log is retained");
+            let is_transient = matches!(
+                error.kind(),
+                io::ErrorKind::StorageFull | io::ErrorKind::Interrupted
+            );
+            if !is_transient && !self.replica.shared.is_stopped() {
+                let is_corruption = is_corruption(&error);
+                self.replica
+                    .disk_space
+                    .set_failed(&error.to_string(), is_corruption);
+            }
+            return false;
+        }
+        let durable = self.flusher.durable().last_log_id;
+        if self.replica.raft.trigger().snapshot().await.is_err() {
+            return false;
+        }
+        let wait = self.replica.raft.wait(Some(Duration::from_secs(60)));
+        let updated = wait.metrics(|metrics| metrics.snapshot >= durable, "the flush is known");
+        updated.await.is_ok()
+    }
+
+    /// Purges the entries that are durable and no longer needed.
+    async fn purge(&self) {
+        let bytes_max = if self.replica.disk_space.is_full() {
+            RETAINED_BYTES_WHEN_FULL.min(self.max_log_bytes)
+        } else {
+            self.max_log_bytes
+        };
+        let durable = self.flusher.durable().last_log_id;
+        let retained = RetentionNeeds {
+            durable: durable.map_or(0, |id| id.index + 1),
+            followers: slowest_follower(&self.replica),
+            too_many_bytes: self.log.purge_index_for(bytes_max).map(|index| index + 1),
+            transfer: self.snapshot_cache.first_needed_index(),
+            full: self.replica.disk_space.is_full(),
+        };
+        let end = retained.purge_end();
+        if end > 0 {
+            let _ = self.replica.raft.trigger().purge_log(end - 1).await;
+        }
+    }
+}
+
+/// The entries that must be retained. Each number is an index plus one.
+#[derive(Debug, Clone, Copy)]
+struct RetentionNeeds {
+    /// The state is durable up to here.
+    durable: u64,
+    /// Every follower has the log up to here; none if this member has no followers.
+    followers: Option<u64>,
+    /// Up to here the log exceeds its limit; none if it does not.
+    too_many_bytes: Option<u64>,
+    /// The receiver of a snapshot will need the log from here on.
+    transfer: Option<u64>,
+    full: bool,
+}
+
+impl RetentionNeeds {
+    /// Returns the index after the last entry to purge; 0 if there is none.
+    fn purge_end(self) -> u64 {
+        let idle = self.durable.saturating_sub(MIN_RETAINED_ENTRIES);
+        let unneeded = idle.min(self.followers.unwrap_or(idle));
+        let end = unneeded.max(self.too_many_bytes.unwrap_or(0));
+        let end = match self.transfer {
+            Some(needed) if !self.full => end.min(needed),
+            _ => end,
+        };
+        end.min(self.durable)
+    }
+}
+
+/// Returns the index after the last entry that every follower has; none if this member has no followers.
+fn slowest_follower(replica: &Replica) -> Option<u64> {
+    let metrics = replica.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let local_id = replica.shared.member_id;
+    let replication = metrics.replication.as_ref()?;
+    let followers = replication.iter().filter(|(id, _)| **id != local_id);
+    followers
+        .map(|(_, matched)| matched.map_or(0, |id| id.index + 1))
+        .min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEEDS: RetentionNeeds = RetentionNeeds {
+        durable: 100_000,
+        followers: None,
+        too_many_bytes: None,
+        transfer: None,
+        full: false,
+    };
+
+    #[test]
+    fn entries_are_never_purged_before_they_are_flushed() {
+        let retained = RetentionNeeds {
+            too_many_bytes: Some(200_000),
+            full: true,
+            ..NEEDS
+        };
+        assert_eq!(retained.purge_end(), 100_000);
+        assert_eq!(
+            RetentionNeeds {
+                durable: 0,
+                ..retained
+            }
+            .purge_end(),
+            0
+        );
+    }
+
+    #[test]
+    fn entries_for_followers_are_kept_up_to_a_size() {
+        let retained = RetentionNeeds {
+            followers: Some(5_000),
+            ..NEEDS
+        };
+        assert_eq!(NEEDS.purge_end(), 90_000);
+        assert_eq!(retained.purge_end(), 5_000);
+        let too_many_bytes = Some(60_000);
+        assert_eq!(
+            RetentionNeeds {
+                too_many_bytes,
+                ..retained
+            }
+            .purge_end(),
+            60_000
+        );
+    }
+
+    #[test]
+    fn entries_for_a_snapshot_transfer_are_kept_unless_the_disk_is_full() {
+        let retained = RetentionNeeds {
+            too_many_bytes: Some(95_000),
+            transfer: Some(40_000),
+            ..NEEDS
+        };
+        assert_eq!(retained.purge_end(), 40_000);
+        assert_eq!(
+            RetentionNeeds {
+                full: true,
+                ..retained
+            }
+            .purge_end(),
+            95_000
+        );
+    }
+}

@@ -1,0 +1,309 @@
+//! The handle of the raft group: start, propose, read, transfer leadership, stop.
+
+mod bootstrap;
+mod force_new;
+mod options;
+mod peer_port;
+mod start;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use metastore_proto::commandpb::Command;
+use metastore_state_machine::Outcome;
+use openraft::async_runtime::WatchReceiver;
+use tokio::runtime::Handle;
+
+use crate::error::{Failure, ProposeError, ReadError};
+use crate::lease_requests::{self, Renewal};
+use crate::membership::removal;
+use crate::metrics::Counters;
+use crate::proposal::proposer;
+use crate::proposal::queue::Queue;
+use crate::read::batcher::ReadIndexBatcher;
+use crate::replica::Replica;
+use crate::replica::progress::LogProgress;
+use crate::rpc::grpc_service::PeerService;
+use crate::rpc::prober::PeerProber;
+use crate::rpc::request_handler::PeerRequestHandler;
+use crate::shared_state::Leadership;
+
+pub use options::{Options, Settings};
+
+/// Positions in the log, counted from 1 as in etcd.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LogIndexes {
+    /// Index of the last entry known to be committed.
+    pub committed: u64,
+    /// Index of the last entry applied here.
+    pub applied: u64,
+}
+
+/// This member's handle of the raft group. A clone is another handle.
+#[derive(Clone)]
+pub struct RaftHandle {
+    replica: Arc<Replica>,
+    queue: Arc<Queue>,
+    reads: ReadIndexBatcher,
+    runtime: Handle,
+    service: Arc<PeerService>,
+    request_handler: Arc<PeerRequestHandler>,
+    peer_idle_timeout: Duration,
+    prober: Arc<PeerProber>,
+}
+
+impl RaftHandle {
+    /// Appends a command to the log. The future resolves when this member has applied it.
+    pub fn propose(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
+        self.propose_in(None, command)
+    }
+
+    /// As [`Self::propose`], for a command that this member proposes as the leader of `term`. When that term has ended
+    /// the command is dropped; it is not forwarded to another leader.
+    pub async fn propose_as_leader(
+        &self,
+        term: u64,
+        command: Command,
+    ) -> Result<Outcome, ProposeError> {
+        self.propose_in(Some(term), command).await
+    }
+
+    /// Queues the command before it returns, so that the future does not contain it. The futures of all writes contain this
+    /// one, and are moved several times.
+    fn propose_in(
+        &self,
+        term: Option<u64>,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
+        let proposing = self.replica.shared.group_metrics.start_proposal();
+        // The whole entry is checked again later. This check protects the other commands of the entry.
+        let queued = if self.replica.disk_space.rejects_command(&command) {
+            Err(ProposeError::NoSpace)
+        } else {
+            proposer::enqueue(&self.queue, command, term)
+        };
+        async move {
+            let outcome = match queued {
+                Ok(outcome) => outcome.await.unwrap_or(Err(ProposeError::Stopped)),
+                Err(error) => Err(error),
+            };
+            proposing.finish(&outcome);
+            outcome
+        }
+    }
+
+    /// Resolves when the state of this member includes everything that a client of any member has seen before the call.
+    pub async fn read_barrier(&self) -> Result<(), ReadError> {
+        let replica = self.replica.clone();
+        let round = move || {
+            let replica = replica.clone();
+            async move { replica.run_read_index().await }
+        };
+        let is_expensive = self.replica.shared.voters() > 1;
+        self.reads
+            .wait_for_round(&self.runtime, is_expensive, round)
+            .await
+    }
+
+    /// Returns whether the state of this member certainly includes everything that a client of any member has seen, so that
+    /// a linearizable read does not need [`Self::read_barrier`]. This is true only without other members.
+    pub fn has_newest_state(&self) -> bool {
+        let shared = &self.replica.shared;
+        let last_membership = self.replica.log.membership_end();
+        shared
+            .sole_member
+            .has_newest_state(shared.applied(), last_membership)
+    }
+
+    /// Resolves when this member has applied everything that was committed before the call. Unlike
+    /// [`Self::read_barrier`], it also waits for entries that no client has seen yet.
+    pub async fn wait_all_applied(&self) -> Result<(), ReadError> {
+        self.replica.wait_all_applied().await
+    }
+
+    /// Resolves when this member has applied the entry at `index`, which may never happen.
+    pub async fn wait_applied(&self, index: u64) {
+        self.replica.shared.wait_applied(index).await;
+    }
+
+    /// Returns the leader as far as this member knows it.
+    pub fn leadership(&self) -> Leadership {
+        self.replica.shared.leadership()
+    }
+
+    /// Returns a channel with all changes of the leadership.
+    pub fn watch_leadership(&self) -> tokio::sync::watch::Receiver<Leadership> {
+        self.replica.shared.watch_leadership()
+    }
+
+    /// Returns the committed and the applied index.
+    pub fn log_indexes(&self) -> LogIndexes {
+        let metrics = self.replica.raft.data_metrics();
+        let committed = metrics
+            .borrow_watched()
+            .local_committed
+            .map_or(0, |id| id.index + 1);
+        let applied = self.replica.shared.applied();
+        LogIndexes {
+            committed: committed.max(applied),
+            applied,
+        }
+    }
+
+    /// Returns whether all members can report indexes that count revisions.
+    pub fn counts_revisions(&self) -> bool {
+        // A member may have been removed since the last call of the others.
+        self.prober.update_index_agreement(false);
+        self.prober.index_agreement.is_agreed()
+    }
+
+    /// Returns the number of commands that have not been applied yet.
+    pub fn pending_commands(&self) -> usize {
+        self.queue.len() + self.replica.shared.waiters.len()
+    }
+
+    /// Returns the counters since the start.
+    pub fn counters(&self) -> Counters {
+        let group_metrics = &self.replica.shared.group_metrics;
+        let metrics = self.replica.raft.data_metrics();
+        let last = metrics.borrow_watched().last_log;
+        Counters {
+            voters: self.replica.shared.voters(),
+            last_term: last.map_or(0, |id| id.committed_leader_id().term),
+            last_index: last.map_or(0, |id| id.index + 1),
+            leader_changes: group_metrics.leader_changes.load(Ordering::Relaxed),
+            failed_proposals: group_metrics.failed_proposals.load(Ordering::Relaxed),
+            slow_read_indexes: group_metrics.slow_read_indexes.load(Ordering::Relaxed),
+            failed_read_indexes: group_metrics.failed_read_indexes.load(Ordering::Relaxed),
+            late_heartbeats: group_metrics.late_heartbeats.load(Ordering::Relaxed),
+            installing: group_metrics.installing.load(Ordering::Relaxed),
+            state_sending: group_metrics.state_sending.snapshot(),
+            state_sync: group_metrics.state_sync.snapshot(),
+            state_saving: group_metrics.state_saving.snapshot(),
+            log: self.replica.log.metrics(),
+            log_times: self.replica.log.times(),
+            retained_log_bytes: self.replica.log.retained_bytes(),
+            peers: self.replica.peers.counters(),
+        }
+    }
+
+    /// Returns the runtime for the peer port. Raft runs on it as well, so that no message switches threads.
+    pub fn runtime(&self) -> &Handle {
+        &self.runtime
+    }
+
+    /// Renews a lease on the leader; returns none if it does not exist.
+    pub async fn renew_lease(&self, id: i64) -> Result<Option<Renewal>, ReadError> {
+        lease_requests::renew(&self.replica, &self.request_handler.leases, id).await
+    }
+
+    /// Returns the remaining whole seconds of a lease from the leader; none if it does not exist.
+    pub async fn lease_remaining(&self, id: i64) -> Result<Option<i64>, ReadError> {
+        lease_requests::remaining(&self.replica, &self.request_handler.leases, id).await
+    }
+
+    /// Transfers leadership to another voter, if this member leads and there is one. Resolves when another member leads
+    /// or `limit` has passed, in addition to the time for the messages and syncs of an election.
+    pub async fn transfer_leadership(&self, limit: Duration) {
+        let replica = &self.replica;
+        let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time;
+        let limit = limit + (delays * 2).min(replica.timeouts.request_timeout);
+        if let Err(error) = tokio::time::timeout(limit, replica.transfer_leadership(|_| true)).await
+        {
+            let local_member_id = format!("{:x}", replica.shared.member_id);
+            tracing::warn!(local_member_id, %error, "leadership transfer failed");
+        }
+    }
+
+    /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the caller limits the time.
+    pub async fn transfer_leadership_to(&self, target: u64) {
+        self.replica.transfer_leadership_to(target).await;
+    }
+
+    /// Returns how long a request may wait for the log.
+    pub fn request_timeout(&self) -> Duration {
+        self.replica.timeouts.request_timeout
+    }
+
+    /// Returns the ids of the voters, ascending. They match the table of members, except for a member that was just
+    /// added or removed.
+    pub fn voters(&self) -> Vec<u64> {
+        let membership = self.replica.membership();
+        let mut voters: Vec<u64> = membership.membership().voter_ids().collect();
+        voters.sort_unstable();
+        voters
+    }
+
+    /// Calls every other member, so that [`Self::active_for`] is up to date afterwards.
+    pub async fn probe_members(&self) {
+        self.prober.call_all().await;
+    }
+
+    /// Returns how long another member has been responding without interruption; none if it does not respond.
+    pub fn active_for(&self, member: u64) -> Option<Duration> {
+        self.replica.peers.active_for(member)
+    }
+
+    /// Returns how much of the log a member has, from the leader.
+    pub async fn progress(&self, member: u64) -> Result<LogProgress, ReadError> {
+        self.replica.progress_from_leader(member).await
+    }
+
+    /// Returns whether this member has been removed from its cluster. Another member may have reported that.
+    pub fn is_removed(&self) -> bool {
+        self.replica.shared.is_removed()
+    }
+
+    /// Resolves when this member has been removed from its cluster, and its vote no longer counts or no other member is
+    /// reachable.
+    pub async fn wait_removed(&self) {
+        let shared = &self.replica.shared;
+        shared.wait_removed().await;
+        if !self.wait_vote_removed(shared.member_id).await {
+            tracing::warn!(
+                "no other member is reachable; stopping without confirmation of the removal"
+            );
+        }
+    }
+
+    /// Waits until the vote of a removed member no longer counts; the caller limits the time. Returns false if that is
+    /// this member, and no other one is reachable.
+    pub async fn wait_vote_removed(&self, member: u64) -> bool {
+        removal::wait_vote_removed(&self.replica, member).await
+    }
+
+    /// Stops raft. Everything that was acknowledged is already on disk.
+    pub async fn stop(&self) {
+        self.replica.shared.set_stopped();
+        self.queue.wake();
+        if let Err(error) = self.replica.raft.shutdown().await {
+            tracing::warn!(error = %error, "raft did not stop cleanly");
+        }
+    }
+
+    /// Resolves when the process must exit, because raft's core, the log or the engine has failed.
+    pub async fn wait_failed(&self) -> Failure {
+        tokio::select! {
+            failure = self.core_failed() => failure,
+            failure = self.replica.disk_space.wait_failed() => failure,
+            failure = self.replica.origin_check.wait_failed() => failure,
+        }
+    }
+
+    async fn core_failed(&self) -> Failure {
+        // The core closes this channel when it ends. The metrics with the reason change with every entry, so waiting for
+        // them would wake this task as often.
+        let mut core = self.replica.raft.server_metrics();
+        while core.changed().await.is_ok() {}
+        let metrics = self.replica.raft.metrics();
+        let state = metrics.borrow_watched().running_state.clone();
+        match state {
+            Err(fatal) if !self.replica.shared.is_stopped() => Failure::from(&fatal),
+            _ => std::future::pending().await,
+        }
+    }
+}

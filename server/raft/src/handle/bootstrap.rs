@@ -1,0 +1,129 @@
+//! Starts a member: an empty one bootstraps the cluster or waits for the log of an existing one, and another one
+//! continues with its log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use metastore_peer::{client_without_identity, hello_request};
+use metastore_proto::peerpb::HelloResponse;
+use tokio::runtime::Handle;
+
+use crate::error::StartError;
+use crate::handle::Options;
+use crate::leadership::election::Elections;
+use crate::replica::Replica;
+
+/// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same time wait for it.
+const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Bootstraps the cluster if necessary, and starts the task for elections.
+pub(crate) async fn bootstrap(
+    replica: &Arc<Replica>,
+    runtime: &Handle,
+    options: &Options,
+) -> Result<(), StartError> {
+    initialize_empty_member(replica, runtime, options).await?;
+    let elections = Elections::new(
+        replica.clone(),
+        options.settings.pre_vote,
+        options.settings.early_election,
+    );
+    runtime.spawn(elections.run());
+    Ok(())
+}
+
+/// Bootstraps the cluster on an empty member, unless it already runs.
+///
+/// The members take turns by rank, so that they do not all campaign at the same time after a simultaneous start.
+async fn initialize_empty_member(
+    replica: &Arc<Replica>,
+    runtime: &Handle,
+    options: &Options,
+) -> Result<(), StartError> {
+    let initialized = replica.raft.is_initialized().await;
+    let initialized = initialized.map_err(|error| StartError::Other(error.to_string()))?;
+    if initialized || options.initial_members.is_empty() {
+        return Ok(());
+    }
+    if is_cluster_running(options).await? || options.joins {
+        return Ok(());
+    }
+    let rank = options
+        .initial_members
+        .keys()
+        .position(|id| *id == options.member_id)
+        .unwrap_or(0);
+    let (raft, members) = (replica.raft.clone(), options.initial_members.clone());
+    let delay = options.settings.election * 2 * u32::try_from(rank).unwrap_or(u32::MAX);
+    let initialize = async move {
+        tokio::time::sleep(delay).await;
+        // Fails if this member has received a log from the others meanwhile. Then nothing is left to do.
+        if let Err(error) = raft.initialize(members).await {
+            tracing::debug!(error = %error, "another member has bootstrapped the cluster");
+        }
+    };
+    if rank == 0 {
+        initialize.await;
+    } else {
+        drop(runtime.spawn(initialize))
+    }
+    Ok(())
+}
+
+/// Returns whether one of the other members reports that the cluster already runs.
+async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
+    let members = options.initial_members.iter();
+    let others = members.filter(|(id, _)| **id != options.member_id);
+    let urls = others.flat_map(|(id, node)| node.peer_urls.iter().map(|url| (*id, url.clone())));
+    let calls: Vec<_> = urls.map(|(id, url)| call_hello(id, url, options)).collect();
+    let mut is_running = false;
+    for (id, response) in join_all(calls).await.into_iter().flatten() {
+        check_peer(id, &response, options)?;
+        // A member that is initialized but finds no leader may never get one. Then this member bootstraps in its turn, with
+        // the same entry.
+        is_running |= response.cluster_id == options.cluster_id
+            && response.initialized
+            && response.knows_leader;
+    }
+    Ok(is_running)
+}
+
+async fn call_hello(id: u64, url: String, options: &Options) -> Option<(u64, HelloResponse)> {
+    let connect = options.connect.clone();
+    let mut client = client_without_identity(connect, url, options.settings.peer_idle_timeout);
+    let call = client.hello(hello_request(options.cluster_id, options.member_id));
+    let response =
+        tokio::time::timeout(options.settings.election.max(MIN_HELLO_TIMEOUT), call).await;
+    Some((id, response.ok()?.ok()?.into_inner()))
+}
+
+/// Checks whether this member can form a cluster with the one that has responded. A member of another cluster will be
+/// replaced, so this one starts and waits for it (etcd: `isMemberBootstrapped` in server/etcdserver/cluster_util.go),
+/// unless that cluster knows this member's id.
+fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<(), StartError> {
+    if response.cluster_id != options.cluster_id {
+        return if response.asker_known {
+            Err(StartError::AlreadyBootstrapped(options.member_id))
+        } else {
+            Ok(())
+        };
+    }
+    // Checked for empty members, too: once there is a log, neither can change its engine.
+    let local_engine = options.identity.engine();
+    if response.engine != local_engine {
+        return Err(StartError::EngineMismatch {
+            member: id,
+            peer_engine: response.engine.clone(),
+            local_engine: local_engine.to_owned(),
+        });
+    }
+    if response.asker_removed {
+        return Err(StartError::Removed(options.member_id));
+    }
+    // If another member knows this one, this one has lost its data and must not vote again.
+    if response.asker_known {
+        return Err(StartError::AlreadyBootstrapped(options.member_id));
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! Turns a member of a larger cluster into a cluster of one member. This recovers a cluster whose other members are
+//! permanently lost (etcd: --force-new-cluster, `NewConfigChangeEntries` of `server/etcdserver/bootstrap.go`).
+//!
+//! Before raft runs, two entries of a new term are appended to the log: the first makes this member the only voter, the
+//! second removes the others from the table of members. The existing log is kept, committed or not. So no acknowledged
+//! write is lost, and an unacknowledged one may be applied, as after any election.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metastore_proto::commandpb::{self, Command, OnlyMember, command::Request};
+use metastore_state_machine::{ENTRY_FORMAT, Members};
+use openraft::storage::{RaftLogReader, RaftLogStorage};
+
+use crate::error::StartError;
+use crate::handle::Options;
+use crate::log::store::LogStore;
+use crate::types::{Entry, Membership, PeerNode, Proposal, Vote, log_id};
+
+/// Makes this member the only one. Does nothing if there is no log.
+pub(crate) async fn force_new_cluster(
+    log: &mut LogStore,
+    options: &Options,
+    members: &Members,
+) -> Result<(), StartError> {
+    let member = options.member_id;
+    let failed = |error: std::io::Error| StartError::Other(format!("force a new cluster: {error}"));
+    let Some(last) = log.get_log_state().await.map_err(failed)?.last_log_id else {
+        return Ok(());
+    };
+    let vote = log.get_log_reader().await.read_vote().await;
+    let voted = vote.map_err(failed)?.map_or(0, |vote| vote.leader_id.term);
+    let term = voted.max(last.committed_leader_id().term) + 1;
+    let current = members.get(member);
+    // A removed member is no longer in the table, and without a URL no other member could join it.
+    let peer_urls = current.map(|member| &member.peer_urls);
+    let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
+    let node = PeerNode {
+        name: current
+            .map(|member| member.name.as_str().into())
+            .unwrap_or_default(),
+        peer_urls: peer_urls.unwrap_or(&options.peer_urls).as_slice().into(),
+    };
+    let only_member = OnlyMember {
+        member_id: member,
+        peer_urls: node.peer_urls.to_vec(),
+    };
+    let membership = Membership::new(
+        vec![BTreeSet::from([member])],
+        BTreeMap::from([(member, node)]),
+    );
+    let membership = membership.map_err(|error| StartError::Other(error.to_string()))?;
+    tracing::warn!(
+        local_member_id = format_args!("{member:x}"),
+        last_index = last.index,
+        "forcing restart member: it is the only one of its cluster from now on"
+    );
+    let entry = |offset: u64, payload| Entry {
+        log_id: log_id(term, last.index + offset),
+        payload,
+    };
+    let entries = vec![
+        entry(1, openraft::EntryPayload::Membership(membership)),
+        entry(2, openraft::EntryPayload::Normal(proposal(only_member))),
+    ];
+    log.save_vote(&Vote::new(term, member))
+        .await
+        .map_err(failed)?;
+    log.append_and_wait(entries).await.map_err(failed)
+}
+
+/// Creates a proposal without a waiting client: origin 0 is not a member.
+fn proposal(only_member: OnlyMember) -> Proposal {
+    Proposal::from_entry(commandpb::Entry {
+        format: ENTRY_FORMAT,
+        origin: 0,
+        sequence: 0,
+        commands: vec![Command {
+            caller: None,
+            request: Some(Request::OnlyMember(only_member)),
+        }],
+    })
+}

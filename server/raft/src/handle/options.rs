@@ -1,0 +1,61 @@
+//! The settings of a member of the raft group.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metastore_peer::Connect;
+
+use crate::apply::adapter::IsSlowCommand;
+use crate::lease_requests::PrimaryLessor;
+use crate::replica::disk_space::NeedsSpace;
+use crate::rpc::grpc_service::LocalMemberInfo;
+use crate::types::PeerNode;
+
+/// What flags select. The configuration and the node contain it as a whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Settings {
+    /// Interval between heartbeats.
+    pub heartbeat: Duration,
+    /// Time without contact to the leader after which a follower campaigns.
+    pub election: Duration,
+    /// Whether a candidate first checks that it would win, so that it does not disrupt a leader.
+    pub pre_vote: bool,
+    /// Whether a restarted member campaigns as soon as it is certain that there is no leader (etcd:
+    /// --initial-election-tick-advance).
+    pub early_election: bool,
+    /// Size of the log that is retained for slow followers.
+    pub log_retention_bytes: u64,
+    /// Whether the disk is synced before anything is acknowledged (etcd: false with --unsafe-no-fsync).
+    pub fsync: bool,
+    /// How long a connection to another member may receive nothing before it is closed (etcd: --raft-read-timeout).
+    pub peer_idle_timeout: Duration,
+    /// An entry that takes longer to apply is logged (etcd: --warning-apply-duration).
+    pub slow_apply: Duration,
+}
+
+/// The identity of a member, its settings, and what raft needs from other crates.
+pub struct Options {
+    pub cluster_id: u64,
+    pub member_id: u64,
+    /// The initial members of an empty member, including itself, by id.
+    pub initial_members: BTreeMap<u64, PeerNode>,
+    /// Whether an empty member joins an existing cluster, and waits for its log instead of bootstrapping.
+    pub joins: bool,
+    /// Whether all other members are permanently lost (etcd: --force-new-cluster).
+    pub force_new: bool,
+    /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this member.
+    pub peer_urls: Vec<String>,
+    pub log_directory: PathBuf,
+    pub settings: Settings,
+    /// Opens connections to other members.
+    pub connect: Connect,
+    /// Information about this member for its peers.
+    pub identity: Arc<dyn LocalMemberInfo>,
+    pub lessor: Arc<dyn PrimaryLessor>,
+    /// Returns whether a command needs disk space, and is rejected when the disk is full.
+    pub needs_space: NeedsSpace,
+    /// Returns whether a command may take long, so that it does not run on raft's thread.
+    pub is_slow_command: IsSlowCommand,
+}

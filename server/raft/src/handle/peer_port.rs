@@ -1,0 +1,62 @@
+//! The peer port: gRPC calls and connections of other members.
+
+use axum::extract::Request;
+use axum::routing::get;
+use metastore_peer::{
+    IncomingPeer, MAX_MESSAGE_BYTES, MeteredService, PATH, PeerHeaderCheck, PeerUpgrade,
+};
+use metastore_proto::peerpb::peer_server::PeerServer;
+use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
+
+use super::RaftHandle;
+
+impl RaftHandle {
+    fn peer_header_check(&self) -> PeerHeaderCheck {
+        PeerHeaderCheck {
+            cluster_id: self.replica.peers.cluster_id(),
+            member_id: self.replica.shared.member_id,
+        }
+    }
+
+    /// Returns the routes of the peer port: gRPC calls and connections.
+    pub fn peer_routes(&self) -> Routes {
+        let server = PeerServer::from_arc(self.service.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        let calls = Routes::new(MeteredService {
+            inner: InterceptedService::new(server, self.peer_header_check()),
+            peers: self.replica.peers.clone(),
+        });
+        let this = self.clone();
+        let connections = get(move |request: Request| async move { this.connect(request) });
+        calls.into_axum_router().route(PATH, connections).into()
+    }
+
+    /// Responds to a request for a connection, and serves the connection if it was accepted.
+    fn connect(&self, request: Request) -> http::Response<String> {
+        let (response, upgrade) = PeerUpgrade::accept(&self.peer_header_check(), request);
+        if let Some(upgrade) = upgrade {
+            let request_handler = self.request_handler.clone();
+            // The member with the longer timeout sends fewer pings.
+            let idle_timeout = self.peer_idle_timeout.max(upgrade.idle_timeout);
+            let incoming_peer = IncomingPeer {
+                peers: self.replica.peers.clone(),
+                from: upgrade.from,
+                purpose: upgrade.purpose,
+            };
+            self.runtime.spawn(async move {
+                match upgrade.into_stream().await {
+                    Ok(stream) => {
+                        metastore_peer::serve(stream, request_handler, incoming_peer, idle_timeout)
+                            .await
+                    }
+                    Err(error) => {
+                        tracing::debug!(error = %error, "failed to accept a peer connection")
+                    }
+                }
+            });
+        }
+        response
+    }
+}

@@ -1,0 +1,266 @@
+//! Starts a member of the raft group: opens its log, connects its parts and starts their tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metastore_mvcc::Store;
+use metastore_peer::Peers;
+use metastore_state_machine::StateMachine;
+use metastore_wal as wal;
+use openraft::{Config, SnapshotPolicy};
+use tokio::runtime::Handle;
+
+use super::{Options, RaftHandle};
+use crate::apply::adapter::StateMachineAdapter;
+use crate::apply::flush::StateFlusher;
+use crate::apply::visible_state::VisibleState;
+use crate::disk::full_disk_transfer;
+use crate::disk::log_retention::LogRetention;
+use crate::disk::slow_sync;
+use crate::error::{Failure, StartError};
+use crate::handle::bootstrap;
+use crate::handle::force_new;
+use crate::leadership::heartbeat;
+use crate::leadership::publisher::follow_leadership;
+use crate::log::store::LogStore;
+use crate::membership::sync;
+use crate::proposal::proposer::Proposer;
+use crate::proposal::queue::Queue;
+use crate::read::batcher::ReadIndexBatcher;
+use crate::replica::disk_space::DiskSpace;
+use crate::replica::origin::OriginCheck;
+use crate::replica::{OpenRaft, Replica, Timeouts};
+use crate::rpc::grpc_service::PeerService;
+use crate::rpc::index_agreement::IndexAgreement;
+use crate::rpc::network::NetworkFactory;
+use crate::rpc::prober::PeerProber;
+use crate::rpc::request_handler::PeerRequestHandler;
+use crate::rpc::snapshot_receiver::SnapshotReceiver;
+use crate::shared_state::SharedState;
+use crate::snapshot::SnapshotCache;
+use crate::state_directory::StateDirectory;
+
+impl RaftHandle {
+    /// Opens the log, replays it and joins the group. All tasks of raft run on `runtime`.
+    pub async fn start(
+        options: Options,
+        machine: StateMachine,
+        store: Store,
+        directory: StateDirectory,
+        runtime: Handle,
+    ) -> Result<Self, StartError> {
+        let (handle, directory) = (runtime.clone(), Arc::new(directory));
+        runtime
+            .spawn(
+                async move { Self::start_replica(options, machine, store, directory, handle).await },
+            )
+            .await
+            .map_err(|error| StartError::Other(error.to_string()))?
+    }
+
+    async fn start_replica(
+        options: Options,
+        machine: StateMachine,
+        store: Store,
+        directory: Arc<StateDirectory>,
+        runtime: Handle,
+    ) -> Result<Self, StartError> {
+        let disk_space = DiskSpace::new(options.needs_space);
+        let log = open_log(&options, &machine, &disk_space).await?;
+        disk_space.follow_store_health(&store);
+        let flusher = Arc::new(StateFlusher::new(store.clone()).map_err(other)?);
+        let purged_log = log.clone();
+        let snapshot_cache = Arc::new(SnapshotCache::new(move || purged_log.purged()));
+        let applied = machine.applied().map_or(0, |position| position.index + 1);
+        let view = machine.view();
+        let (id, force_new) = (options.member_id, options.force_new);
+        let shared = Arc::new(SharedState::new(id, applied, view.members(), force_new));
+        let visible = Arc::new(VisibleState::new(store.clone(), applied));
+        let peers = Arc::new(peers(&options, &runtime));
+        let adapter = StateMachineAdapter {
+            machine,
+            view,
+            store: store.clone(),
+            shared: shared.clone(),
+            visible: visible.clone(),
+            directory: directory.clone(),
+            slow_apply: options.settings.slow_apply,
+            is_slow_command: options.is_slow_command,
+            flusher: flusher.clone(),
+            snapshot_cache: snapshot_cache.clone(),
+        };
+        let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
+        let network = NetworkFactory::new(peers.clone(), shared.clone(), times);
+        let origin_check = OriginCheck::new(&log, options.identity.has_published(id));
+        let raft = start_raft(&options, times, network, &log, adapter).await?;
+        let (raft, states) = ((raft, log.clone()), (shared.clone(), visible));
+        let replica = Replica::new(raft, origin_check, peers, states, disk_space.clone(), times);
+        let replica = Arc::new(replica);
+        runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
+        let queue = spawn_proposer(&runtime, &replica);
+        let prober = start_prober(&runtime, &replica, &options, &directory);
+        spawn_background_tasks(&runtime, &replica);
+        let receiver = Arc::new(SnapshotReceiver::new(directory));
+        let retention = LogRetention {
+            replica: replica.clone(),
+            log,
+            store: store.clone(),
+            flusher,
+            receiver: receiver.clone(),
+            snapshot_cache,
+            max_log_bytes: options.settings.log_retention_bytes,
+        };
+        runtime.spawn(retention.run());
+        let service = Arc::new(PeerService {
+            replica: replica.clone(),
+            identity: options.identity.clone(),
+            receiver,
+            store,
+            prober: prober.clone(),
+        });
+        let request_handler = Arc::new(PeerRequestHandler::new(&replica, &options.lessor));
+        replica.peers.set_request_handler(&request_handler);
+        let this = Self {
+            replica,
+            queue,
+            reads: ReadIndexBatcher::default(),
+            runtime,
+            service,
+            request_handler,
+            peer_idle_timeout: idle_timeout(&options),
+            prober,
+        };
+        bootstrap::bootstrap(&this.replica, &this.runtime, &options).await?;
+        Ok(this)
+    }
+}
+
+fn other(error: impl std::fmt::Display) -> StartError {
+    StartError::Other(error.to_string())
+}
+
+/// Returns how long a connection may receive nothing. The response to a ping must fit in, at any usable distance.
+fn idle_timeout(options: &Options) -> Duration {
+    options
+        .settings
+        .peer_idle_timeout
+        .max(options.settings.election * 2)
+}
+
+fn peers(options: &Options, runtime: &Handle) -> Peers {
+    let (cluster, member) = (options.cluster_id, options.member_id);
+    // A late heartbeat must not cause a failover, but another connection should be used before an election starts.
+    let failover_timeout = (options.settings.election / 4).max(options.settings.heartbeat * 2);
+    let times = (idle_timeout(options), failover_timeout);
+    Peers::new(
+        cluster,
+        member,
+        options.connect.clone(),
+        times,
+        runtime.clone(),
+    )
+}
+
+/// Opens the log that belongs to the state of `machine`.
+async fn open_log(
+    options: &Options,
+    machine: &StateMachine,
+    disk_space: &Arc<DiskSpace>,
+) -> Result<LogStore, StartError> {
+    let directory = &options.log_directory;
+    // A restored or received state always has a log with a vote. Opening the log would create a new one where it is
+    // missing.
+    if machine.applied().is_some() && wal::is_blank(directory)? {
+        return Err(StartError::LogMissing(directory.clone()));
+    }
+    let mut log = LogStore::open(log_options(options, disk_space))?;
+    // openraft notices this only if the log knows of later committed entries, and otherwise panics at the next one.
+    if log.purged() > machine.applied().map(|position| position.index) {
+        return Err(StartError::StateMissing);
+    }
+    if options.force_new {
+        let members = machine.view().members();
+        force_new::force_new_cluster(&mut log, options, &members).await?;
+    }
+    Ok(log)
+}
+
+async fn start_raft(
+    options: &Options,
+    times: Timeouts,
+    network: NetworkFactory,
+    log: &LogStore,
+    adapter: StateMachineAdapter,
+) -> Result<OpenRaft, StartError> {
+    let config = Arc::new(config(options.cluster_id, times).map_err(other)?);
+    OpenRaft::new(options.member_id, config, network, log.clone(), adapter)
+        .await
+        .map_err(|fatal| StartError::Storage(Failure::from(&fatal)))
+}
+
+/// Starts the task that proposes commands, and returns its queue.
+fn spawn_proposer(runtime: &Handle, replica: &Arc<Replica>) -> Arc<Queue> {
+    let queue = Arc::new(Queue::default());
+    // The high bits are random per run, so sequence numbers of earlier runs do not occur again.
+    let first_sequence = rand::random::<u64>() >> 1;
+    runtime.spawn(Proposer::new(queue.clone(), replica.clone(), first_sequence).run());
+    queue
+}
+
+/// Starts to check whether the other members can be reached.
+fn start_prober(
+    runtime: &Handle,
+    replica: &Arc<Replica>,
+    options: &Options,
+    directory: &StateDirectory,
+) -> Arc<PeerProber> {
+    let agreement = IndexAgreement::load(directory.path());
+    let prober = PeerProber::new(replica.clone(), options.identity.clone(), agreement);
+    let prober = Arc::new(prober);
+    runtime.spawn(prober.clone().run());
+    prober
+}
+
+/// Starts the tasks that react to changes of leadership, disk space and members.
+fn spawn_background_tasks(runtime: &Handle, replica: &Arc<Replica>) {
+    runtime.spawn(follow_leadership(replica.clone()));
+    runtime.spawn(heartbeat::trigger_heartbeats(replica.clone()));
+    runtime.spawn(full_disk_transfer::transfer_leadership_when_full(
+        replica.clone(),
+    ));
+    runtime.spawn(sync::sync_membership(replica.clone()));
+    runtime.spawn(slow_sync::log_hanging_syncs(replica.clone()));
+}
+
+fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {
+    wal::Options {
+        fsync: options.settings.fsync,
+        on_space: Some(disk_space.log_space_callback()),
+        ..wal::Options::new(options.log_directory.clone())
+    }
+}
+
+/// openraft's timer is off: `heartbeat` and `election` replace it. So its intervals are only timeouts.
+fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigError> {
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    Config {
+        cluster_name: format!("{cluster_id:x}"),
+        enable_tick: false,
+        // The timeout of a heartbeat.
+        heartbeat_interval: millis(times.call_timeout),
+        // The timeout of a vote and of a leadership transfer, which include a sync.
+        election_timeout_min: millis(times.request_timeout),
+        // How long a leader accepts writes after it has sent the last heartbeat that a quorum acknowledged.
+        election_timeout_max: millis(times.request_timeout + times.heartbeat),
+        // With a full channel the core would neither vote nor append while a slow entry is applied.
+        state_machine_channel_size: Some(1 << 20),
+        install_snapshot_timeout: 60_000,
+        max_payload_entries: 4096,
+        replication_lag_threshold: u64::MAX,
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        enable_leader_restore: Some(false),
+        ..Config::default()
+    }
+    .validate()
+}

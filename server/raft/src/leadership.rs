@@ -1,0 +1,6 @@
+//! Heartbeats, elections and transfers of leadership.
+
+pub(crate) mod election;
+pub(crate) mod heartbeat;
+pub(crate) mod publisher;
+mod transfer;

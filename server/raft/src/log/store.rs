@@ -1,0 +1,404 @@
+//! openraft's log storage, based on [`metastore_wal`].
+//!
+//! Guarantees that openraft's core waits for the disk only to save a vote, to truncate, or if too many entries are
+//! pending.
+
+mod stream;
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, Range, RangeBounds, RangeInclusive};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures::Stream;
+use metastore_wal::{self as wal, Position, Wal};
+use openraft::storage::LeaderBoundedStreamResult;
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::type_config::alias::LeaderIdOf;
+use openraft::{EntryPayload, OptionalSend, RaftLogReader};
+use tokio::sync::oneshot;
+
+use crate::types::{self, Entry, LogId, TypeConfig, Vote};
+
+use stream::EntryStream;
+
+/// Maximum size of the entries in one message to a follower, and in one read from files.
+const MAX_READ_BYTES: usize = 1 << 20;
+/// Maximum size of the entries that wait for the disk. With more, openraft waits, too.
+const MAX_PENDING_BYTES: usize = 64 << 20;
+
+/// An entry as the log stores it.
+#[derive(Debug, Clone)]
+#[repr(transparent)]
+pub(crate) struct LogEntry(Entry);
+
+impl LogEntry {
+    fn has_membership(&self) -> bool {
+        matches!(self.0.payload, EntryPayload::Membership(_))
+    }
+}
+
+impl From<Entry> for LogEntry {
+    fn from(entry: Entry) -> Self {
+        Self(entry)
+    }
+}
+
+impl From<LogEntry> for Entry {
+    fn from(entry: LogEntry) -> Self {
+        entry.0
+    }
+}
+
+/// The raft log of a member. Clones refer to the same log.
+#[derive(Debug, Clone)]
+pub struct LogStore {
+    wal: Wal<LogEntry>,
+    /// The index after the last entry with a membership that raft has appended since the start; 0 if there is none.
+    membership_end: Arc<AtomicU64>,
+}
+
+impl LogStore {
+    /// Opens the log, or creates one in an empty directory.
+    ///
+    /// # Errors
+    /// As for [`Wal::open`]: a corrupt log is an error and stays unchanged.
+    pub fn open(options: wal::Options) -> Result<Self, wal::Error> {
+        Ok(Self {
+            wal: Wal::open(options)?,
+            membership_end: Arc::default(),
+        })
+    }
+
+    /// Returns whether the log has disk space. If it is [`wal::LogSpace::Full`], new commands must be rejected.
+    #[must_use]
+    pub fn space(&self) -> wal::LogSpace {
+        self.wal.space()
+    }
+
+    /// Returns the number of bytes written since the log was opened.
+    #[must_use]
+    pub fn bytes_appended(&self) -> u64 {
+        self.wal.metrics().bytes
+    }
+
+    /// Returns the size of the retained log.
+    #[must_use]
+    pub fn retained_bytes(&self) -> u64 {
+        self.wal.retained_bytes()
+    }
+
+    /// Returns the index up to which the log can be purged so that about `bytes` of it are retained; none if it is not
+    /// longer.
+    #[must_use]
+    pub fn purge_index_for(&self, bytes: u64) -> Option<u64> {
+        self.wal.purge_index_for(bytes)
+    }
+
+    /// Returns the index after the last entry.
+    pub(crate) fn length(&self) -> u64 {
+        self.last().map_or(0, |last| last.index + 1)
+    }
+
+    /// Returns the index after the last entry with a membership that raft has appended since the start; 0 if there is none.
+    /// It changes before a new member can receive anything.
+    pub(crate) fn membership_end(&self) -> u64 {
+        self.membership_end.load(Ordering::Acquire)
+    }
+
+    /// Returns the last vote, which may not be durable yet.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.wal.vote().map(raft_vote)
+    }
+
+    /// Returns the last entry, which may not be durable yet.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.wal.with_summary(|log| log.last).map(log_id)
+    }
+
+    /// Returns the last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        let committed = self.wal.with_summary(|log| log.committed.max(log.purged));
+        committed.map(log_id)
+    }
+
+    /// Returns whether the log has this entry.
+    pub(crate) fn contains(&self, id: LogId) -> bool {
+        self.wal.term_at(id.index) == Some(position(id).term)
+    }
+
+    /// Returns whether the log has this entry of its leader, or has purged it.
+    pub(crate) fn covers(&self, id: LogId) -> bool {
+        self.contains(id) || self.purged() >= Some(id.index)
+    }
+
+    /// Returns the index of the last purged entry, if there is one.
+    pub(crate) fn purged(&self) -> Option<u64> {
+        let purged = self.wal.with_summary(|log| log.purged);
+        purged.map(|position| position.index)
+    }
+
+    /// Returns the counters since the log was opened.
+    #[must_use]
+    pub fn metrics(&self) -> wal::Metrics {
+        self.wal.metrics()
+    }
+
+    /// Returns the durations of writes and syncs since the log was opened.
+    #[must_use]
+    pub fn times(&self) -> wal::DurationHistograms {
+        self.wal.times()
+    }
+
+    /// Appends entries before raft runs, and waits until they are durable.
+    pub(crate) async fn append_and_wait(&self, entries: Vec<Entry>) -> io::Result<()> {
+        let (sender, receiver) = oneshot::channel();
+        let entries = entries.into_iter().map(LogEntry).collect();
+        self.wal
+            .append(entries, Box::new(|result| drop(sender.send(result))))?;
+        Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
+    }
+
+    /// Waits until everything queued before is durable.
+    pub(crate) async fn wait_until_durable(&self) -> io::Result<()> {
+        let (sender, receiver) = oneshot::channel();
+        self.wal
+            .on_all_durable(Box::new(|result| drop(sender.send(result))))?;
+        Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = LogReader;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+        let log_summary = self.wal.log_summary();
+        Ok(LogState {
+            last_purged_log_id: log_summary.purged.map(log_id),
+            last_log_id: log_summary.last.map(log_id),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> LogReader {
+        LogReader {
+            wal: self.wal.clone(),
+        }
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let vote = wal::Vote {
+            term: vote.leader_id.term,
+            member: vote.leader_id.voted_for,
+            granted: vote.committed,
+        };
+        // After a crash it does not matter whether a vote was granted, and the next entry is written after it anyway.
+        let is_same = |saved: wal::Vote| (saved.term, saved.member) == (vote.term, vote.member);
+        if vote.granted && self.wal.vote().is_some_and(is_same) {
+            return Ok(self.wal.save_granted_vote(vote)?);
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.wal
+            .save_vote(vote, Box::new(|result| drop(sender.send(result))))?;
+        Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        match committed {
+            Some(log_id) => Ok(self.wal.save_committed(position(log_id))?),
+            None => Ok(()),
+        }
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        Ok(self.wal.log_summary().committed.map(log_id))
+    }
+
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<TypeConfig>,
+    ) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let entries: Vec<LogEntry> = entries.into_iter().map(LogEntry).collect();
+        if let Some(membership) = entries.iter().rfind(|entry| entry.has_membership()) {
+            let end = membership.0.log_id.index + 1;
+            self.membership_end.store(end, Ordering::Release);
+        }
+        if self.wal.pending_bytes() > MAX_PENDING_BYTES {
+            self.wait_until_durable().await?;
+        }
+        let on_durable = Box::new(|result: Result<(), wal::Error>| {
+            callback.io_completed(result.map_err(Into::into))
+        });
+        Ok(self.wal.append(entries, on_durable)?)
+    }
+
+    async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
+        self.wal.truncate_after(last_log_id.map(position))?;
+        // A snapshot that is installed next becomes durable immediately. The truncated entries must not reappear after
+        // it.
+        self.wait_until_durable().await
+    }
+
+    async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+        Ok(self.wal.purge(position(log_id))?)
+    }
+}
+
+/// Reads the log of a [`LogStore`].
+#[derive(Debug, Clone)]
+pub struct LogReader {
+    wal: Wal<LogEntry>,
+}
+
+impl LogReader {
+    /// Calls `read` on this thread if it needs no I/O, otherwise on a thread that may block.
+    async fn read(
+        &self,
+        from: u64,
+        read: impl FnOnce(&Wal<LogEntry>) -> Result<Vec<LogEntry>, wal::Error> + Send + 'static,
+    ) -> Result<Vec<Entry>, io::Error> {
+        let entries = if from >= self.wal.cached_from() {
+            read(&self.wal)
+        } else {
+            let wal = self.wal.clone();
+            let reading = metastore_blocking::spawn_blocking(move || read(&wal));
+            reading.await.map_err(io::Error::other)?
+        };
+        Ok(entries?.into_iter().map(|LogEntry(entry)| entry).collect())
+    }
+}
+
+impl RaftLogReader<TypeConfig> for LogReader {
+    async fn leader_bounded_stream<RB>(
+        &mut self,
+        leader: LeaderIdOf<TypeConfig>,
+        range: RB,
+    ) -> impl Stream<Item = LeaderBoundedStreamResult<TypeConfig>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        EntryStream::new(self.wal.clone(), indexes(&range)).bounded(leader)
+    }
+
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        EntryStream::new(self.wal.clone(), indexes(&range))
+    }
+
+    async fn try_get_log_entries<RB>(&mut self, range: RB) -> Result<Vec<Entry>, io::Error>
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let range = indexes(&range);
+        self.read(range.start, move |wal| wal.read(range)).await
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+        Ok(self.wal.vote().map(raft_vote))
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
+        self.read(start, move |wal| {
+            wal.read_limited(start..end, MAX_READ_BYTES)
+        })
+        .await
+    }
+
+    async fn get_key_log_ids(
+        &mut self,
+        range: RangeInclusive<LogId>,
+    ) -> Result<Vec<LogId>, io::Error> {
+        let (first, last) = (range.start().index, range.end().index);
+        let log_summary = self.wal.log_summary();
+        let last_positions =
+            log_summary
+                .last_position_per_term()
+                .scan(false, |is_finished, position| {
+                    let within = !*is_finished;
+                    *is_finished = position.index >= last;
+                    within.then(|| Position {
+                        index: position.index.min(last),
+                        ..position
+                    })
+                });
+        Ok(last_positions
+            .filter(|position| position.index >= first)
+            .map(log_id)
+            .collect())
+    }
+}
+
+impl wal::Entry for LogEntry {
+    fn position(&self) -> Position {
+        position(self.0.log_id)
+    }
+
+    fn byte_len(&self) -> usize {
+        match &self.0.payload {
+            EntryPayload::Normal(proposal) => proposal.byte_len(),
+            _ => types::encode_entry(&self.0).len(),
+        }
+    }
+
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&types::encode_entry(&self.0));
+    }
+
+    fn decode(position: Position, bytes: Bytes) -> Result<Self, String> {
+        let entry = types::decode_entry(log_id(position), bytes);
+        entry.map(Self).map_err(|error| error.to_string())
+    }
+}
+
+fn position(id: LogId) -> Position {
+    Position {
+        term: id.committed_leader_id().term,
+        index: id.index,
+    }
+}
+
+fn log_id(position: Position) -> LogId {
+    types::log_id(position.term, position.index)
+}
+
+fn raft_vote(vote: wal::Vote) -> Vote {
+    let wal::Vote {
+        term,
+        member,
+        granted,
+    } = vote;
+    if granted {
+        Vote::new_committed(term, member)
+    } else {
+        Vote::new(term, member)
+    }
+}
+
+fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(excluded) => excluded.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}

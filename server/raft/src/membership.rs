@@ -1,0 +1,6 @@
+//! Joining a cluster, and changes of raft's voters.
+
+pub(crate) mod joining;
+mod log_growth;
+pub(crate) mod removal;
+pub(crate) mod sync;

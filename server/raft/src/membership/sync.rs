@@ -1,0 +1,409 @@
+//! Keeps raft's own membership in sync with the table of members in the log.
+//!
+//! An administrator changes the members with a command, which takes effect when it is applied, regardless of the
+//! leader. The leader then changes raft's membership, one entry at a time. A new member starts as a learner and becomes
+//! a voter when it has caught up, because an unreachable voter would count in every quorum. If its vote would not make
+//! the quorum larger, it becomes a voter as soon as it responds: it may be needed before it has caught up. A removed
+//! member loses its vote.
+//!
+//! Guarantees: every new quorum overlaps every previous one; a new leader continues where the last one stopped; a
+//! removed leader transfers its leadership before it loses its vote.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use metastore_state_machine::Members;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::raft::Precondition;
+use openraft::{ChangeMembers, EntryPayload};
+
+use crate::membership::log_growth::LogGrowth;
+use crate::replica::Replica;
+use crate::replica::progress::PeerView;
+use crate::types::{CommittedLeaderId, Membership, PeerNode, TypeConfig};
+
+/// Interval between two checks of whether a member has caught up.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Pause after raft has rejected a change.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Members that all respond and have the whole log. Without a next step for them there is none for any others.
+struct AllCaughtUp;
+
+impl PeerView for AllCaughtUp {
+    fn has_caught_up(&self, _: u64) -> bool {
+        true
+    }
+
+    fn is_reachable(&self, _: u64) -> bool {
+        true
+    }
+}
+
+/// The next change that the leader makes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum MembershipStep {
+    /// Updates the peer URLs of these members.
+    UpdateNodes(BTreeMap<u64, PeerNode>),
+    /// Replaces the voters and learners.
+    ChangeVoters(Membership),
+    /// Transfers leadership, because this member was removed.
+    TransferLeadership,
+}
+
+/// Keeps raft's membership in sync while this member leads, and closes the connections to members that have left.
+pub(crate) async fn sync_membership(replica: Arc<Replica>) {
+    let mut members = replica.shared.watch_members();
+    let mut leadership = replica.shared.watch_leadership();
+    let mut raft_members = replica.raft.server_metrics();
+    let mut log = replica.raft.data_metrics();
+    let mut growth = LogGrowth::default();
+    while !replica.shared.is_stopped() {
+        replica.peers.remove(|id| replica.is_removed(id));
+        let last = replica.last_log_id();
+        replica.record_log_length(&mut growth);
+        if replica.is_leader() && replica.next_step().is_some() {
+            take_step(&replica).await;
+        }
+        // While the log grows, its length is read at intervals, because each entry would wake this task.
+        let is_leader = replica.is_leader();
+        let polls = is_leader && (growth.is_pending() || !replica.is_in_sync());
+        tokio::select! {
+            changed = members.changed() => if changed.is_err() { return },
+            changed = leadership.changed() => if changed.is_err() { return },
+            changed = raft_members.changed() => if changed.is_err() { return },
+            // Each response to a heartbeat changes the other metrics.
+            grown = log.wait_until(|now| now.last_log != last), if is_leader && !polls => if grown.is_err() { return },
+            () = tokio::time::sleep(POLL_INTERVAL), if polls => {}
+        }
+    }
+}
+
+async fn take_step(replica: &Replica) {
+    let term = replica.shared.leadership().term;
+    // A new leader may not have applied all entries of its predecessors. Its old table of members could restore removed
+    // ones.
+    let Some(index) = replica.read_index().await else {
+        return;
+    };
+    replica.shared.wait_applied(index).await;
+    let now = replica.membership();
+    let Some(step) = replica.next_step() else {
+        return;
+    };
+    tracing::info!(?step, "changing raft's membership");
+    // A member that has caught up with this leader may lag far behind the next one.
+    let base = [
+        Precondition::CommittedLeaderId {
+            committed_leader_id: CommittedLeaderId::new(term),
+        },
+        Precondition::LastMembershipLogId {
+            last_membership_log_id: *now.log_id(),
+        },
+    ];
+    let changed = match step {
+        MembershipStep::UpdateNodes(nodes) => {
+            let change = ChangeMembers::SetNodes(nodes);
+            replica.raft.change_membership_if(change, true, base).await
+        }
+        MembershipStep::ChangeVoters(next) => {
+            let raft = &replica.raft;
+            raft.append_membership(next, EntryPayload::Blank, base)
+                .await
+        }
+        MembershipStep::TransferLeadership => {
+            let members = replica.shared.members();
+            let transfer = replica.transfer_leadership(|id| members.get(id).is_some());
+            let _ = tokio::time::timeout(replica.timeouts.max_election_time, transfer).await;
+            return;
+        }
+    };
+    if let Err(error) = changed {
+        report(&error);
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn report(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) {
+    match error {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {}
+        _ => tracing::warn!(error = %error, "failed to change raft's membership; retrying"),
+    }
+}
+
+impl Replica {
+    /// Records the length of the log, and updates the earlier one.
+    fn record_log_length(&self, growth: &mut LogGrowth) {
+        let earlier = match self.log_length() {
+            Some(length) => growth.record(Instant::now(), length, self.timeouts.max_election_time),
+            None => {
+                *growth = LogGrowth::default();
+                None
+            }
+        };
+        self.earlier_length
+            .store(earlier.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Returns whether raft's membership matches the table of members, so that there is no next step whatever the other
+    /// members do.
+    fn is_in_sync(&self) -> bool {
+        let (members, now) = (self.shared.members(), self.membership());
+        let local_id = self.shared.member_id;
+        next_step(&members, now.membership(), local_id, &AllCaughtUp).is_none()
+    }
+
+    fn next_step(&self) -> Option<MembershipStep> {
+        let (members, now) = (self.shared.members(), self.membership());
+        next_step(&members, now.membership(), self.shared.member_id, self)
+    }
+}
+
+/// Returns the next change from raft's membership `now` towards the table of members; none if they match, or if the
+/// change has to wait.
+///
+/// Only one voter changes at a time, so that every quorum overlaps the previous ones. A removed voter that does not
+/// respond is removed first, because it weakens the quorum. One that responds is removed last, because it strengthens
+/// the quorum.
+pub(crate) fn next_step(
+    members: &Members,
+    now: &Membership,
+    leader: u64,
+    peers: &impl PeerView,
+) -> Option<MembershipStep> {
+    if members.is_empty() {
+        return None;
+    }
+    let updated = changed_nodes(members, now);
+    if !updated.is_empty() {
+        return Some(MembershipStep::UpdateNodes(updated));
+    }
+    let mut voters: BTreeSet<u64> = now.voter_ids().collect();
+    let removed = |id: &u64| members.get(*id).is_none() && *id != leader;
+    let lost = |id: &u64| removed(id) && !peers.is_reachable(*id);
+    let promoted = |id: &u64| {
+        let votes = members.get(*id).is_some_and(|member| !member.is_learner);
+        let costs_nothing = voters.len().is_multiple_of(2) && peers.is_reachable(*id);
+        votes && !voters.contains(id) && (costs_nothing || peers.has_caught_up(*id))
+    };
+    if let Some(id) = voters.iter().copied().find(lost) {
+        voters.remove(&id);
+    } else if let Some(id) = now.nodes().map(|(id, _)| *id).find(promoted) {
+        voters.insert(id);
+    } else if let Some(id) = voters.iter().copied().find(removed) {
+        voters.remove(&id);
+    }
+    let nodes = nodes(members, now, &voters);
+    let next = Membership::new(vec![voters.clone()], nodes).ok()?;
+    if next != *now {
+        return Some(MembershipStep::ChangeVoters(next));
+    }
+    let can_lead = |id: &u64| *id != leader && members.get(*id).is_some();
+    let is_removed = members.get(leader).is_none();
+    (is_removed && voters.iter().any(can_lead)).then_some(MembershipStep::TransferLeadership)
+}
+
+/// Returns the members whose peer URLs have changed.
+fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<u64, PeerNode> {
+    let update = |(id, node): (&u64, &PeerNode)| {
+        let urls = &members.get(*id)?.peer_urls;
+        let updated = PeerNode {
+            name: node.name.clone(),
+            peer_urls: urls.as_slice().into(),
+        };
+        (**urls != *node.peer_urls).then_some((*id, updated))
+    };
+    now.nodes().filter_map(update).collect()
+}
+
+/// Returns all members that take part in raft: those in the table, and those that still have a vote.
+fn nodes(members: &Members, now: &Membership, voters: &BTreeSet<u64>) -> BTreeMap<u64, PeerNode> {
+    let current = now.nodes().map(|(id, node)| (*id, node.clone()));
+    let is_needed = |(id, _): &(u64, PeerNode)| members.get(*id).is_some() || voters.contains(id);
+    let mut nodes: BTreeMap<u64, PeerNode> = current.filter(is_needed).collect();
+    for member in members.iter() {
+        nodes.entry(member.id).or_insert_with(|| PeerNode {
+            name: member.name.as_str().into(),
+            peer_urls: member.peer_urls.as_slice().into(),
+        });
+    }
+    nodes
+}
+
+#[cfg(test)]
+mod tests {
+    use metastore_proto::etcdserverpb::Member;
+
+    use super::*;
+    use crate::log::initial::{INITIAL_LOG_POSITION, encode_continued_membership};
+    use crate::types::decode_stored_membership;
+
+    /// The members that respond, and those of them that have caught up.
+    struct TestPeers(&'static [u64], &'static [u64]);
+
+    impl PeerView for TestPeers {
+        fn has_caught_up(&self, id: u64) -> bool {
+            self.1.contains(&id)
+        }
+
+        fn is_reachable(&self, id: u64) -> bool {
+            self.0.contains(&id)
+        }
+    }
+
+    fn urls(id: u64) -> Vec<String> {
+        vec![format!("http://peer{id}:2380")]
+    }
+
+    fn table(voters: &[u64], learners: &[u64]) -> Members {
+        let member = |(id, is_learner): (u64, bool)| Member {
+            id,
+            peer_urls: urls(id),
+            is_learner,
+            ..Member::default()
+        };
+        let voters = voters.iter().map(|id| (*id, false));
+        let learners = learners.iter().map(|id| (*id, true));
+        voters.chain(learners).map(member).collect()
+    }
+
+    fn raft(voters: &[u64], learners: &[u64]) -> Membership {
+        let node = |id: &u64| {
+            let node = PeerNode {
+                peer_urls: urls(*id).into(),
+                ..PeerNode::default()
+            };
+            (*id, node)
+        };
+        let nodes: BTreeMap<_, _> = voters.iter().chain(learners).map(node).collect();
+        Membership::new(vec![voters.iter().copied().collect()], nodes).expect("a membership")
+    }
+
+    /// Member 1 leads.
+    fn step(members: &Members, now: &Membership, peers: &TestPeers) -> Option<MembershipStep> {
+        next_step(members, now, 1, peers)
+    }
+
+    #[test]
+    fn a_new_member_becomes_a_voter_when_it_has_caught_up() {
+        let members = table(&[1, 2], &[]);
+        let no_members = TestPeers(&[], &[]);
+        let learning = Some(MembershipStep::ChangeVoters(raft(&[1], &[2])));
+        assert_eq!(step(&members, &raft(&[1], &[]), &no_members), learning);
+        assert_eq!(
+            step(&members, &raft(&[1], &[2]), &TestPeers(&[2], &[])),
+            None
+        );
+        let voting = Some(MembershipStep::ChangeVoters(raft(&[1, 2], &[])));
+        let ready = TestPeers(&[2], &[2]);
+        assert_eq!(step(&members, &raft(&[1], &[2]), &ready), voting);
+        assert_eq!(step(&members, &raft(&[1, 2], &[]), &ready), None);
+        let learner = table(&[1], &[2]);
+        assert_eq!(step(&learner, &raft(&[1], &[2]), &ready), None);
+    }
+
+    #[test]
+    fn a_third_voter_is_added_immediately() {
+        let members = table(&[1, 2, 3], &[]);
+        let now = raft(&[1, 2], &[3]);
+        let voting = Some(MembershipStep::ChangeVoters(raft(&[1, 2, 3], &[])));
+        assert_eq!(step(&members, &now, &TestPeers(&[2], &[2])), None);
+        assert_eq!(step(&members, &now, &TestPeers(&[2, 3], &[2])), voting);
+    }
+
+    #[test]
+    fn unreachable_voters_are_removed_before_reachable_ones() {
+        let members = table(&[1, 2, 4], &[]);
+        let now = raft(&[1, 2, 3], &[4]);
+        let lost = Some(MembershipStep::ChangeVoters(raft(&[1, 2], &[4])));
+        assert_eq!(step(&members, &now, &TestPeers(&[2, 4], &[2, 4])), lost);
+        let all = TestPeers(&[2, 3, 4], &[2, 3, 4]);
+        let grown = Some(MembershipStep::ChangeVoters(raft(&[1, 2, 3, 4], &[])));
+        assert_eq!(step(&members, &now, &all), grown);
+        let shrunk = Some(MembershipStep::ChangeVoters(raft(&[1, 2, 4], &[])));
+        assert_eq!(step(&members, &raft(&[1, 2, 3, 4], &[]), &all), shrunk);
+    }
+
+    #[test]
+    fn a_removed_leader_transfers_leadership_when_another_member_can_lead() {
+        let members = table(&[2], &[]);
+        let lagging = TestPeers(&[2], &[]);
+        assert_eq!(step(&members, &raft(&[1], &[2]), &lagging), None);
+        let ready = TestPeers(&[2], &[2]);
+        let voting = Some(MembershipStep::ChangeVoters(raft(&[1, 2], &[])));
+        assert_eq!(step(&members, &raft(&[1], &[2]), &ready), voting);
+        let transfer = Some(MembershipStep::TransferLeadership);
+        assert_eq!(step(&members, &raft(&[1, 2], &[]), &ready), transfer);
+    }
+
+    #[test]
+    fn changed_peer_urls_are_updated() {
+        let mut changed = table(&[1], &[]).iter().cloned().collect::<Vec<_>>();
+        changed[0].peer_urls = urls(9);
+        let node = PeerNode {
+            peer_urls: urls(9).into(),
+            ..PeerNode::default()
+        };
+        let expected = Some(MembershipStep::UpdateNodes([(1, node)].into()));
+        let members = changed.into_iter().collect();
+        assert_eq!(
+            step(&members, &raft(&[1], &[]), &TestPeers(&[], &[])),
+            expected
+        );
+    }
+
+    #[test]
+    fn the_membership_of_a_continued_log_is_written_to_the_log_first() {
+        let voters = BTreeSet::from([1, 2]);
+        let nodes = raft(&[1, 2], &[])
+            .nodes()
+            .map(|(id, node)| (*id, node.clone()))
+            .collect();
+        let bytes = encode_continued_membership(INITIAL_LOG_POSITION, voters, nodes);
+        let stored = decode_stored_membership(&bytes.expect("encoded")).expect("decoded");
+        // Member 2 has been removed by an entry after the state.
+        let members = table(&[1], &[]);
+        let Some(MembershipStep::UpdateNodes(nodes)) =
+            step(&members, stored.membership(), &TestPeers(&[2], &[2]))
+        else {
+            panic!("the URLs must be replaced first")
+        };
+        assert_eq!(*nodes[&1].peer_urls, *urls(1));
+    }
+
+    #[test]
+    fn in_sync_members_need_no_step_whatever_their_state() {
+        let voters: [&[u64]; 4] = [&[1, 2], &[1, 2, 3], &[2, 3], &[1]];
+        let tables = voters.map(|voters| [table(voters, &[]), table(voters, &[4])]);
+        let memberships = voters.map(|voters| [raft(voters, &[]), raft(voters, &[4])]);
+        let mut in_sync = 0;
+        for members in tables.as_flattened() {
+            for now in memberships.as_flattened() {
+                if next_step(members, now, 1, &AllCaughtUp).is_some() {
+                    continue;
+                }
+                in_sync += 1;
+                for peers in [
+                    TestPeers(&[], &[]),
+                    TestPeers(&[2, 3], &[]),
+                    TestPeers(&[2, 4], &[4]),
+                ] {
+                    assert_eq!(step(members, now, &peers), None, "{members:?} {now:?}");
+                }
+            }
+        }
+        assert!(in_sync > 0);
+    }
+
+    #[test]
+    fn needs_no_step_without_members() {
+        let no_members = TestPeers(&[], &[]);
+        assert_eq!(
+            step(&Members::default(), &raft(&[1], &[]), &no_members),
+            None
+        );
+    }
+}

@@ -1,0 +1,408 @@
+//! Batches commands into log entries and sends the entries to the leader.
+//!
+//! Commands that arrive while entries are in flight form the next entry, so one entry, one sync and one message carry
+//! all commands that were waiting. While there is no known leader, the commands stay in the queue.
+//!
+//! Each attempt is bound to one term. An entry that its leader has not appended in that term will never be appended. So
+//! when this member has applied an entry of a later term, it knows the result of all earlier attempts. Then it proposes
+//! the commands of clients again that are still waiting. Commands that this member proposed as the leader are dropped
+//! when its term ends.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use metastore_peer::{CallError, FutureSet, Kind, MAX_MESSAGE_BYTES};
+use metastore_proto::commandpb::{Command, Entry};
+use metastore_proto::peerpb::{ProposeRequest, ProposeResponse, propose_response};
+use tokio::sync::oneshot;
+
+use crate::error::ProposeError;
+use crate::proposal::append::{AppendOutcome, append};
+use crate::proposal::queue::{Batch, Queue};
+use crate::replica::Replica;
+use crate::shared_state::Leadership;
+use crate::shared_state::waiters::OutcomeReceiver;
+use crate::types::Proposal;
+
+/// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the disk idle while a
+/// batch crosses the network.
+const MAX_ENTRIES_IN_FLIGHT: usize = 2;
+/// Maximum size of the commands in one entry, unless a single command is larger.
+const MAX_ENTRY_BYTES: usize = 1 << 20;
+/// Size from which applying an entry takes long enough to write the next one meanwhile.
+const LARGE_ENTRY_BYTES: usize = 128 << 10;
+/// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each other's messages even
+/// if their flags differ. Six times the largest request that etcd recommends.
+pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (2 << 20);
+/// Time after which an entry is proposed again that its leader has not appended.
+const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// How much longer than the request timeout a command in flight waits for its outcome. A command that no leader has appended
+/// fails at the timeout, in the queue.
+const OUTCOME_GRACE_PERIOD: Duration = Duration::from_millis(100);
+/// Interval between two checks of whether commands have waited for too long.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Proposes the commands in the queue.
+pub(crate) struct Proposer {
+    queue: Arc<Queue>,
+    replica: Arc<Replica>,
+    sequence: u64,
+    /// The last term whose leader has confirmed that it appends entries only in the requested term. Members of earlier
+    /// versions do not confirm it.
+    checked_term: Arc<AtomicU64>,
+    /// Whether the last entry was large, or could not take all waiting commands.
+    is_busy: bool,
+}
+
+impl Proposer {
+    /// `first_sequence` must be higher than all sequence numbers of earlier runs of this member.
+    pub(crate) fn new(queue: Arc<Queue>, replica: Arc<Replica>, first_sequence: u64) -> Self {
+        Self {
+            queue,
+            replica,
+            sequence: first_sequence,
+            checked_term: Arc::default(),
+            is_busy: false,
+        }
+    }
+
+    /// Runs until the group is stopped.
+    pub(crate) async fn run(mut self) {
+        tokio::spawn(follow_leadership(self.queue.clone(), self.replica.clone()));
+        let mut attempts = FutureSet::default();
+        let mut tick = tokio::time::interval(EXPIRY_INTERVAL);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !self.replica.shared.is_stopped() {
+            // Without waiting commands there is no timer, so that an idle member sleeps.
+            let has_waiting =
+                attempts.len() + self.queue.len() + self.replica.shared.waiters.len() > 0;
+            // Commands that have to wait for the end of an attempt do not wake this thread.
+            let can_start = self.can_start_attempt(attempts.len());
+            tokio::select! {
+                biased;
+                () = poll_fn(|context| attempts.poll_next(context)) => {}
+                () = self.queue.wait_non_empty(), if can_start => {}
+                _ = tick.tick(), if has_waiting => self.expire(),
+            }
+            while self.can_start_attempt(attempts.len()) {
+                let leadership = self.replica.shared.leadership();
+                if leadership.leader == 0 {
+                    break;
+                }
+                let Some(batch) = self.queue.take_batch(MAX_ENTRY_BYTES) else {
+                    break;
+                };
+                if batch.since.elapsed() > self.replica.timeouts.request_timeout {
+                    // This process was suspended for a while.
+                    self.queue.put_back(batch);
+                    self.expire();
+                    continue;
+                }
+                let has_remaining = self.queue.len() > 0;
+                let attempt = self.start_attempt(batch, leadership);
+                self.is_busy = has_remaining || attempt.proposal.byte_len() >= LARGE_ENTRY_BYTES;
+                attempts.push(attempt.deliver());
+            }
+        }
+    }
+
+    /// Returns whether another entry may follow those that are in flight.
+    ///
+    /// A leader that is the sole voter commits an entry with its own sync, and its disk syncs one after the other. So waiting
+    /// commands lose little time in the queue, where later ones join them.
+    fn can_start_attempt(&self, in_flight: usize) -> bool {
+        let is_sole_voter = self.replica.is_leader() && self.replica.shared.voters() == 1;
+        let max_in_flight = if is_sole_voter && !self.is_busy {
+            1
+        } else {
+            MAX_ENTRIES_IN_FLIGHT
+        };
+        in_flight < max_in_flight
+    }
+
+    /// Creates an entry from a batch, for the current leader.
+    fn start_attempt(&mut self, batch: Batch, leadership: Leadership) -> Attempt {
+        self.sequence += 1;
+        let entry = Entry {
+            format: 1,
+            origin: self.replica.shared.member_id,
+            sequence: self.sequence,
+            commands: batch.commands,
+        };
+        self.replica
+            .shared
+            .waiters
+            .register(self.sequence, batch.since, batch.senders);
+        Attempt {
+            queue: self.queue.clone(),
+            replica: self.replica.clone(),
+            checked_term: self.checked_term.clone(),
+            sequence: self.sequence,
+            proposal: Proposal::from_entry(entry),
+            since: batch.since,
+            decided_in: batch.term,
+            leadership,
+        }
+    }
+
+    fn expire(&self) {
+        let now = Instant::now();
+        let limit = self.replica.timeouts.request_timeout;
+        let error = |since| timeout_error(&self.replica, since);
+        self.queue.expire(now, limit, error);
+        // Commands that no leader has appended get their error from the queue first.
+        let waiters = &self.replica.shared.waiters;
+        waiters.expire(now, limit + OUTCOME_GRACE_PERIOD, error);
+    }
+}
+
+/// Drops the leader's own commands when its term ends, and wakes the queue when there is a leader.
+async fn follow_leadership(queue: Arc<Queue>, replica: Arc<Replica>) {
+    let mut leadership = replica.shared.watch_leadership();
+    while !replica.shared.is_stopped() {
+        let now = *leadership.borrow_and_update();
+        queue.drop_other_terms((now.leader == replica.shared.member_id).then_some(now.term));
+        if now.leader != 0 {
+            queue.wake();
+        }
+        if leadership.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// One attempt to append an entry in one term.
+struct Attempt {
+    queue: Arc<Queue>,
+    replica: Arc<Replica>,
+    checked_term: Arc<AtomicU64>,
+    sequence: u64,
+    proposal: Proposal,
+    since: Instant,
+    /// The term in which this member proposed the commands as the leader; none for the commands of clients.
+    decided_in: Option<u64>,
+    leadership: Leadership,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AttemptResult {
+    /// The entry is committed. The clients get their responses when this member applies it.
+    Committed,
+    /// The leader has not appended the entry and never will.
+    NotAppended,
+    /// The entry may have been appended.
+    Unknown,
+    Failed(ProposeError),
+}
+
+impl Attempt {
+    /// Proposes the entry and handles the result.
+    async fn deliver(self) {
+        let Self {
+            ref replica,
+            sequence,
+            leadership,
+            ..
+        } = self;
+        let waiters = &replica.shared.waiters;
+        if replica.disk_space.rejects_proposal(&self.proposal) {
+            return waiters.fail(sequence, ProposeError::NoSpace);
+        }
+        let is_leader = leadership.leader == replica.shared.member_id;
+        if self
+            .decided_in
+            .is_some_and(|term| !is_leader || term != leadership.term)
+        {
+            return waiters.fail(sequence, ProposeError::TermEnded);
+        }
+        let result = if is_leader {
+            self.append().await
+        } else {
+            self.forward().await
+        };
+        match result {
+            AttemptResult::Committed => {}
+            AttemptResult::Failed(error) => waiters.fail(sequence, error),
+            AttemptResult::Unknown => waiters.fail(sequence, ProposeError::LeaderFailure),
+            AttemptResult::NotAppended if self.decided_in.is_some() => {
+                waiters.fail(sequence, ProposeError::TermEnded);
+            }
+            AttemptResult::NotAppended => {
+                if replica.shared.leadership() == leadership {
+                    tokio::time::sleep(LEADER_RETRY_INTERVAL).await;
+                }
+                self.put_back();
+            }
+        }
+    }
+
+    /// Returns the commands to the queue, unless their clients already have a response.
+    fn put_back(self) {
+        let waiters = &self.replica.shared.waiters;
+        let Some(senders) = waiters.withdraw(self.sequence) else {
+            return;
+        };
+        // Decoding cannot fail, because this member encoded the entry.
+        let commands = self.proposal.take_entry().map(|entry| entry.commands);
+        self.queue.put_back(Batch {
+            commands: commands.unwrap_or_default(),
+            senders,
+            since: self.since,
+            term: None,
+        });
+    }
+
+    async fn append(&self) -> AttemptResult {
+        let term = self.leadership.term;
+        match append(&self.replica.raft, self.proposal.clone(), term).await {
+            AppendOutcome::Committed(_) => AttemptResult::Committed,
+            AppendOutcome::Rejected => AttemptResult::NotAppended,
+            AppendOutcome::Stopped => AttemptResult::Failed(ProposeError::Stopped),
+            AppendOutcome::Unknown => {
+                self.replica.shared.wait_settled(term).await;
+                AttemptResult::NotAppended
+            }
+        }
+    }
+
+    /// Sends the entry to the leader. The wait is limited by the request timeout, because a leader without a quorum
+    /// might respond only after a network partition has healed.
+    async fn forward(&self) -> AttemptResult {
+        let (timeouts, term) = (&self.replica.timeouts, self.leadership.term);
+        let settled = self.replica.shared.wait_settled(term);
+        let forwarded = async {
+            tokio::pin!(settled);
+            let result = tokio::select! {
+                result = self.forward_once() => result,
+                () = &mut settled => return self.result_after_term(),
+            };
+            if result != AttemptResult::Unknown {
+                return result;
+            }
+            settled.await;
+            self.result_after_term()
+        };
+        let limit = timeouts.request_timeout + OUTCOME_GRACE_PERIOD;
+        let forwarded = tokio::time::timeout(limit, forwarded).await;
+        // The deadline of the waiting clients applies.
+        forwarded.unwrap_or(AttemptResult::Committed)
+    }
+
+    /// Returns the result for an entry that this member has not applied, although it has applied one of a later term.
+    fn result_after_term(&self) -> AttemptResult {
+        if self.checked_term.load(Relaxed) == self.leadership.term {
+            AttemptResult::NotAppended
+        } else {
+            AttemptResult::Unknown
+        }
+    }
+
+    async fn forward_once(&self) -> AttemptResult {
+        use propose_response::Result as Answer;
+        let Leadership { leader, term, .. } = self.leadership;
+        let Some(links) = self.replica.links(leader) else {
+            return AttemptResult::NotAppended;
+        };
+        let request = ProposeRequest {
+            entry: self.proposal.encoded(),
+            term,
+        };
+        let response = links.control.call(Kind::Propose, &request).await;
+        let response = response.map(|response: ProposeResponse| {
+            if response.checks_term {
+                self.checked_term.store(term, Relaxed);
+            }
+            response.result()
+        });
+        match response {
+            Ok(Answer::Committed) => AttemptResult::Committed,
+            Ok(Answer::NotLeader) => AttemptResult::NotAppended,
+            Ok(Answer::OutcomeUnknown) => AttemptResult::Unknown,
+            Ok(Answer::Full) => AttemptResult::Failed(ProposeError::NoSpace),
+            Ok(Answer::Overloaded) => AttemptResult::Failed(ProposeError::TooManyRequests),
+            // The request was not sent.
+            Err(CallError::NotSent(_)) => AttemptResult::NotAppended,
+            // The request may have arrived.
+            Err(_) => AttemptResult::Unknown,
+        }
+    }
+}
+
+/// Returns the error for a command that has waited since `since` for too long. As etcd, it distinguishes whether there
+/// was a leader.
+fn timeout_error(replica: &Replica, since: Instant) -> ProposeError {
+    if !replica.shared.had_leader_since(since) {
+        return ProposeError::NoLeader;
+    }
+    let waited = since.elapsed();
+    let local_id = replica.shared.member_id;
+    let is_connected = |id: u64| id == local_id || replica.peers.active_for(id) > Some(waited);
+    let is_connected = match replica.shared.leadership().leader {
+        0 => None,
+        leader if leader == local_id => {
+            let members = replica.shared.members();
+            let connected = members
+                .iter()
+                .filter(|member| is_connected(member.id))
+                .count();
+            Some(connected > members.len() / 2)
+        }
+        leader => Some(is_connected(leader)),
+    };
+    let elected = replica.elected_at().map(|at| at.elapsed());
+    let leaderless = replica.timeouts.max_election_time;
+    classify_timeout(waited, elected, leaderless, is_connected)
+}
+
+/// Follows parseProposeCtxErr of `server/etcdserver/server.go`. `elected`: for how long this member has led;
+/// `leaderless`: how long there may have been no leader before; `is_connected`: whether the leader, or on the leader a
+/// quorum, was reachable all the time, if there is a leader.
+fn classify_timeout(
+    waited: Duration,
+    elected: Option<Duration>,
+    leaderless: Duration,
+    is_connected: Option<bool>,
+) -> ProposeError {
+    let fell_between = |elected: Duration| waited > elected && waited - elected < leaderless;
+    match is_connected {
+        _ if elected.is_some_and(fell_between) => ProposeError::LeaderFailure,
+        Some(false) => ProposeError::ConnectionLost,
+        Some(true) | None => ProposeError::Timeout,
+    }
+}
+
+/// Adds a command to the queue. The returned channel receives its outcome when this member has applied it. With a `term`,
+/// this member proposes it as the leader of that term.
+pub(crate) fn enqueue(
+    queue: &Queue,
+    command: Command,
+    term: Option<u64>,
+) -> Result<OutcomeReceiver, ProposeError> {
+    let (sender, outcome) = oneshot::channel();
+    queue.push(command, sender, Instant::now(), term)?;
+    Ok(outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_have_the_errors_of_etcd() {
+        let seconds = Duration::from_secs;
+        let late =
+            |elected, is_connected| classify_timeout(seconds(7), elected, seconds(2), is_connected);
+        assert_eq!(late(None, None), ProposeError::Timeout);
+        assert_eq!(late(None, Some(true)), ProposeError::Timeout);
+        assert_eq!(late(None, Some(false)), ProposeError::ConnectionLost);
+        // A request can only have lost its leader if an election followed soon.
+        assert_eq!(
+            late(Some(seconds(6)), Some(true)),
+            ProposeError::LeaderFailure
+        );
+        assert_eq!(late(Some(seconds(5)), Some(true)), ProposeError::Timeout);
+        assert_eq!(late(Some(seconds(60)), Some(true)), ProposeError::Timeout);
+    }
+}

@@ -1,0 +1,111 @@
+//! Linearizable reads while a slow command is applied.
+//!
+//! A linearizable read needs a state with everything that clients have seen before. Usually it waits until this member has
+//! applied all committed entries. But an entry that deletes millions of keys takes seconds on each member, and no client can
+//! see its effects before the first member has applied it. So the read asks the other members how much their clients can see.
+//! If it is not more than on this member, the read uses the state before the entry.
+//!
+//! Guarantees: a read never misses what a client of any member has seen before it. If a member does not respond, the read
+//! waits for the entry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use metastore_peer::Kind;
+use metastore_proto::peerpb::{self, ReadIndexRequest, ReadIndexResponse};
+use openraft::async_runtime::WatchReceiver;
+
+use crate::apply::visible_state::{ASK_INTERVAL, Comparison};
+use crate::replica::Replica;
+use crate::types::StoredMembership;
+
+/// Time after which a read asks the other members. Most entries are applied earlier.
+const ASK_DELAY: Duration = Duration::from_millis(10);
+
+impl Replica {
+    /// Resolves when the state of this member includes everything that a client of any member has seen before the call.
+    /// `index` is the last entry that was committed then.
+    pub(crate) async fn wait_readable(&self, index: u64) {
+        let since = Instant::now();
+        let mut wait = ASK_DELAY;
+        loop {
+            let applied = self.shared.wait_applied(index);
+            if tokio::time::timeout(wait, applied).await.is_ok() {
+                return;
+            }
+            // This is rare, and each stream of renewals has memory for this future.
+            let is_readable = Box::pin(async {
+                tokio::select! {
+                    () = self.shared.wait_applied(index) => true,
+                    is_newest = self.has_newest_visible_state(index, since) => is_newest,
+                }
+            });
+            if is_readable.await {
+                return;
+            }
+            wait = ASK_INTERVAL;
+        }
+    }
+
+    /// Returns whether no client of another member can see more than those of this one, as of some time after `since`.
+    async fn has_newest_visible_state(&self, index: u64, since: Instant) -> bool {
+        let mut comparison = self.visible.comparison.lock().await;
+        if let Some(last) = comparison.filter(|last| last.is_valid_for(index, since)) {
+            return last.is_newest;
+        }
+        let started = Instant::now();
+        let (last_log, membership) = self.last_log_and_membership();
+        // Without the whole log up to `index`, this member may not know of all members.
+        let is_newest = last_log >= Some(index) && self.compare_visible_states(&membership).await;
+        *comparison = Some(Comparison {
+            started,
+            last_log,
+            is_newest,
+        });
+        is_newest
+    }
+
+    /// Returns the index of the last entry in the log, and the membership as of that entry.
+    fn last_log_and_membership(&self) -> (Option<u64>, Arc<StoredMembership>) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.last_log_index, metrics.membership_config.clone())
+    }
+
+    /// Returns whether this member is applying a slow entry, and no client of another member can see more than its own.
+    async fn compare_visible_states(&self, membership: &StoredMembership) -> bool {
+        // Before its last start this member may have shown more to its clients.
+        let (Some(slow_entry), Some(_)) = (self.visible.slow_entry(), self.visible.describe())
+        else {
+            return false;
+        };
+        // Members that were removed later may have applied the entry.
+        if membership
+            .log_id()
+            .is_some_and(|changed| changed.index >= slow_entry)
+        {
+            return false;
+        }
+        let mut peers: BTreeSet<u64> = membership.membership().nodes().map(|(id, _)| *id).collect();
+        peers.extend(self.shared.members().iter().map(|member| member.id));
+        peers.remove(&self.shared.member_id);
+        let visible = join_all(peers.into_iter().map(|id| self.visible_state_of(id))).await;
+        let revision = self.visible.store.revision();
+        visible.into_iter().all(|state| {
+            state.is_some_and(|state| state.index <= slow_entry && state.revision <= revision)
+        })
+    }
+
+    /// Returns what the clients of another member can see; none if it does not report it.
+    async fn visible_state_of(&self, id: u64) -> Option<peerpb::VisibleState> {
+        let control = self.links(id)?.control;
+        let request = ReadIndexRequest { visible: true };
+        let response = control.call(Kind::ReadIndex, &request);
+        let limit = ASK_INTERVAL + self.peers.longest_round_trip() * 2;
+        let response = tokio::time::timeout(limit, response).await.ok()?;
+        let response: ReadIndexResponse = response.ok()?;
+        response.visible
+    }
+}

@@ -1,0 +1,88 @@
+//! Queries of raft's membership: voters, quorums and removed members.
+
+use std::sync::Arc;
+
+use openraft::async_runtime::WatchReceiver;
+
+use super::Replica;
+use crate::types::StoredMembership;
+
+impl Replica {
+    /// Returns raft's membership as of the last entry that changed it.
+    pub(crate) fn membership(&self) -> Arc<StoredMembership> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.clone()
+    }
+
+    /// Returns whether this member leads, and raft's membership contains no other one. Then there are no heartbeats, and
+    /// no other member can take over.
+    pub(crate) fn is_sole_leader(&self) -> bool {
+        // openraft publishes these metrics last, and `refresh_leadership` reads them.
+        let is_published = self.raft.metrics().borrow_watched().state.is_leader();
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let mut nodes = metrics.membership_config.membership().nodes();
+        is_published
+            && metrics.state.is_leader()
+            && nodes.all(|(id, _)| *id == self.shared.member_id)
+    }
+
+    /// Returns the index after the entry with raft's membership, if it contains no other member.
+    pub(crate) fn sole_membership_end(&self) -> Option<u64> {
+        let membership = self.membership();
+        let mut nodes = membership.membership().nodes();
+        let is_sole = nodes.all(|(id, _)| *id == self.shared.member_id);
+        is_sole.then(|| membership.log_id().map_or(0, |changed| changed.index + 1))
+    }
+
+    /// Returns whether a former member no longer takes part in raft. A removed leader still does until it has
+    /// transferred its leadership.
+    pub(crate) fn is_removed(&self, id: u64) -> bool {
+        let is_removed = self.shared.members().is_removed(id);
+        is_removed && self.membership().membership().get_node(&id).is_none()
+    }
+
+    /// Returns whether a member's vote counts, or may count again: an uncommitted change may be undone.
+    pub(crate) fn may_vote(&self, id: u64) -> bool {
+        let now = self.membership();
+        let changed_at = now.log_id().map(|changed| changed.index);
+        changed_at > self.committed() || now.membership().voter_ids().any(|voter| voter == id)
+    }
+
+    /// Returns whether no other member has a vote, so that none can be elected. Unlike `SharedState::voters`, this does not
+    /// lag behind raft.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        let membership = self.membership();
+        let mut configs = membership.membership().get_joint_config().iter();
+        configs.all(|voters| voters.iter().all(|id| *id == self.shared.member_id))
+    }
+
+    /// Returns whether the members for which `agrees` returns true are a quorum, in both halves of a membership change
+    /// in progress.
+    pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
+        let membership = self.membership();
+        let mut configs = membership.membership().get_joint_config().iter();
+        configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)
+    }
+
+    /// Returns all voters except for this member.
+    pub(crate) fn other_voters(&self) -> Vec<u64> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = metrics.membership_config.membership().voter_ids();
+        voters.filter(|id| *id != self.shared.member_id).collect()
+    }
+
+    /// Returns the voter with the longest log, of those for which `is_candidate` returns true and without this member.
+    /// Only a leader knows it.
+    pub(crate) fn most_up_to_date_voter(&self, is_candidate: impl Fn(u64) -> bool) -> Option<u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let replication = metrics.replication.as_ref()?;
+        let voters = metrics.membership_config.membership().voter_ids();
+        voters
+            .filter(|id| *id != self.shared.member_id && is_candidate(*id))
+            .max_by_key(|id| replication.get(id).and_then(|matched| *matched))
+    }
+}

@@ -1,0 +1,30 @@
+//! The timeouts of a replica.
+
+use std::time::Duration;
+
+/// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timeouts {
+    /// Interval between heartbeats.
+    pub(crate) heartbeat: Duration,
+    /// How long a request may wait for the log (etcd: 5 s plus two election timeouts).
+    pub(crate) request_timeout: Duration,
+    /// Time without contact after which a follower considers its leader lost.
+    pub(crate) election_timeout: Duration,
+    /// Usual maximum duration of an election or a leadership transfer.
+    pub(crate) max_election_time: Duration,
+    /// Timeout for a request that another member answers without its disk.
+    pub(crate) call_timeout: Duration,
+}
+
+impl Timeouts {
+    pub(crate) fn new(heartbeat: Duration, election_timeout: Duration) -> Self {
+        Self {
+            heartbeat,
+            request_timeout: Duration::from_secs(5) + election_timeout * 2,
+            election_timeout,
+            max_election_time: election_timeout * 2,
+            call_timeout: (election_timeout * 2).max(Duration::from_secs(1)),
+        }
+    }
+}

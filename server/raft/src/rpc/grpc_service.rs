@@ -1,0 +1,218 @@
+//! The gRPC service for other members. It handles the rare and the long calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metastore_mvcc::Store;
+use metastore_peer::SENDER_KEY;
+use metastore_proto::peerpb;
+use metastore_proto::peerpb::peer_server::Peer;
+use openraft::raft::{TransferLeaderRequest, VoteResponse};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::replica::Replica;
+use crate::replica::origin::OTHER_HISTORY_MESSAGE;
+use crate::rpc::prober::PeerProber;
+use crate::rpc::query;
+use crate::rpc::request_handler::{MEMBER_REMOVED_MESSAGE, NO_SPACE_MESSAGE};
+use crate::rpc::snapshot_receiver::SnapshotReceiver;
+use crate::wire;
+
+/// Maximum time for which a joining member waits until this one has the latest list of members; half of its timeout.
+const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(5);
+
+/// Information about this member for its peers.
+pub trait LocalMemberInfo: Send + Sync + 'static {
+    /// Returns the engine's name, `rocksdb` or `memory`.
+    fn engine(&self) -> &str;
+    fn version(&self) -> &str;
+    /// Returns whether the member has already been part of the running cluster, which means that it has published its
+    /// client URLs (etcd: isMemberBootstrapped of server/etcdserver/cluster_util.go).
+    fn has_published(&self, member_id: u64) -> bool;
+}
+
+/// The service on the peer port.
+pub(crate) struct PeerService {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) identity: Arc<dyn LocalMemberInfo>,
+    pub(crate) receiver: Arc<SnapshotReceiver>,
+    pub(crate) store: Store,
+    pub(crate) prober: Arc<PeerProber>,
+}
+
+impl PeerService {
+    fn is_removed(&self, member: u64) -> bool {
+        self.replica.shared.members().is_removed(member)
+    }
+}
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    async fn hello(
+        &self,
+        request: Request<peerpb::HelloRequest>,
+    ) -> Result<Response<peerpb::HelloResponse>, Status> {
+        let request = request.into_inner();
+        let peer_id = request.member_id;
+        self.prober.peer_contacted(&request);
+        // openraft is not asked, because it waits while a vote is synced.
+        let last = self.replica.log.last();
+        let initialized = last.is_some() || self.replica.log.vote().is_some();
+        Ok(Response::new(peerpb::HelloResponse {
+            cluster_id: self.replica.peers.cluster_id(),
+            member_id: self.replica.shared.member_id,
+            initialized,
+            engine: self.identity.engine().to_owned(),
+            version: self.identity.version().to_owned(),
+            asker_known: self.identity.has_published(peer_id),
+            knows_leader: !self.replica.is_without_leader(),
+            has_room: !self.replica.disk_space.is_full(),
+            asker_removed: self.is_removed(peer_id),
+            asker_votes: self.replica.may_vote(peer_id),
+            last: last.map(wire::log_id),
+            origin: self.replica.origin(),
+            can_count_revisions: true,
+            counts_revisions: self.prober.index_agreement.is_agreed(),
+        }))
+    }
+
+    async fn vote(
+        &self,
+        request: Request<peerpb::VoteRequest>,
+    ) -> Result<Response<peerpb::VoteResponse>, Status> {
+        let request = request.into_inner();
+        let (replica, pre_vote, origin) = (&self.replica, request.pre_vote, request.origin);
+        let mut request = wire::from_vote_request(request)?;
+        let candidate = request.vote.leader_id.voted_for;
+        // A removed member whose vote still counts may be the only one that can lead.
+        if replica.is_removed(candidate) {
+            return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
+        }
+        if !replica.clear(candidate).await || !replica.has_same_origin(origin) {
+            return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
+        }
+        let is_free = request.leadership_transfer || replica.is_without_leader();
+        // Only earlier versions send a pre-vote.
+        let response = if pre_vote || !is_free {
+            let (vote, last) = (replica.vote(), replica.log.last());
+            let is_granted = is_free && request.last_log_id >= last && request.vote >= vote;
+            VoteResponse::new(vote, last, is_granted)
+        } else {
+            // This makes openraft ignore its own lease for the leader, which is far longer than an election timeout.
+            request.leadership_transfer = true;
+            let response = replica.raft.vote(request).await;
+            response.map_err(|error| Status::unavailable(error.to_string()))?
+        };
+        Ok(Response::new(wire::vote_response(&response)))
+    }
+
+    async fn hash_kv(
+        &self,
+        request: Request<peerpb::HashKvRequest>,
+    ) -> Result<Response<peerpb::HashKvResponse>, Status> {
+        let revision = request.into_inner().revision;
+        let response = query::hash_kv_response(self.store.clone(), revision).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<peerpb::TransferLeaderRequest>,
+    ) -> Result<Response<peerpb::TransferLeaderResponse>, Status> {
+        let request = request.into_inner();
+        let last = request.last.map(wire::from_log_id);
+        let from = wire::from_vote(request.from)?;
+        if request.to == self.replica.shared.member_id {
+            let limit = self.replica.timeouts.max_election_time;
+            let _ = tokio::time::timeout(limit, self.replica.wait_for_log(last)).await;
+        }
+        let message = TransferLeaderRequest::new(from, request.to, last);
+        let result = self.replica.raft.handle_transfer_leader(message).await;
+        let result = result.map_err(|error| Status::unavailable(error.to_string()))?;
+        let reason = result
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        Ok(Response::new(peerpb::TransferLeaderResponse {
+            accepted: result.is_ok(),
+            reason,
+        }))
+    }
+
+    async fn snapshot(
+        &self,
+        request: Request<Streaming<peerpb::SnapshotChunk>>,
+    ) -> Result<Response<peerpb::SnapshotResponse>, Status> {
+        if self.replica.disk_space.is_full() {
+            return Err(no_space_status());
+        }
+        let sender = request
+            .metadata()
+            .get(SENDER_KEY)
+            .and_then(|id| id.to_str().ok());
+        let sender = sender.and_then(|id| id.parse().ok());
+        if let Some(sender) = sender
+            && !self.replica.clear(sender).await
+        {
+            return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
+        }
+        let peer_metrics = sender.and_then(|id| self.replica.peers.metrics(id));
+        let transfer = peer_metrics
+            .as_ref()
+            .map(|peer_metrics| peer_metrics.states_received.begin());
+        let vote = self
+            .receiver
+            .receive(&self.replica, request.into_inner())
+            .await?;
+        if let Some(transfer) = transfer {
+            transfer.succeed();
+        }
+        Ok(Response::new(peerpb::SnapshotResponse {
+            vote: Some(wire::vote(&vote)),
+        }))
+    }
+
+    async fn snapshot_progress(
+        &self,
+        request: Request<peerpb::SnapshotProgressRequest>,
+    ) -> Result<Response<peerpb::SnapshotProgressResponse>, Status> {
+        let chunks = self.receiver.progress(request.into_inner().snapshot_id);
+        Ok(Response::new(peerpb::SnapshotProgressResponse { chunks }))
+    }
+
+    async fn members(
+        &self,
+        _request: Request<peerpb::MembersRequest>,
+    ) -> Result<Response<peerpb::MembersResponse>, Status> {
+        // The leader knows a newly added member first.
+        let replica = &self.replica;
+        let limit = replica.timeouts.call_timeout / 2 + replica.peers.longest_round_trip() * 4;
+        let caught_up =
+            tokio::time::timeout(limit.min(MAX_CATCH_UP_TIME), replica.run_read_index()).await;
+        let members = self.replica.shared.members();
+        Ok(Response::new(peerpb::MembersResponse {
+            cluster_id: replica.peers.cluster_id(),
+            members: members.iter().cloned().collect(),
+            cluster_version: members.cluster_version().unwrap_or_default().to_owned(),
+            newest: matches!(caught_up, Ok(Ok(_))),
+        }))
+    }
+
+    async fn log_progress(
+        &self,
+        request: Request<peerpb::LogProgressRequest>,
+    ) -> Result<Response<peerpb::LogProgressResponse>, Status> {
+        let member = request.into_inner().member_id;
+        let progress = self.replica.confirmed_progress(member).await;
+        Ok(Response::new(peerpb::LogProgressResponse {
+            leader: progress.is_some(),
+            has: progress.map_or(0, |progress| progress.replicated),
+            all: progress.map_or(0, |progress| progress.total),
+        }))
+    }
+}
+
+fn no_space_status() -> Status {
+    Status::resource_exhausted(NO_SPACE_MESSAGE)
+}

@@ -1,0 +1,287 @@
+//! openraft's outgoing messages: one [`PeerNetwork`] per target and purpose, which uses the links of the peer.
+//!
+//! The log has its own connection, on which many requests are in flight and responses arrive in order. Heartbeats must
+//! not wait behind a long append, so they use the connection for short requests.
+
+use std::future::{Future, ready};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
+use metastore_peer::{CallError, Malformed, PeerLinks, Peers};
+use metastore_proto::peerpb::{self, refusal::Reason};
+use openraft::anyerror::AnyError;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{
+    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
+};
+use openraft::raft::{
+    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::{OptionalSend, RaftNetworkFactory};
+use parking_lot::Mutex;
+
+use crate::leadership::heartbeat::HeartbeatSender;
+use crate::replica::Timeouts;
+use crate::rpc::known_entries::omit_known;
+use crate::rpc::sent_appends::SentAppends;
+use crate::shared_state::SharedState;
+use crate::snapshot::{self, SnapshotData};
+use crate::types::{PeerNode, TypeConfig};
+use crate::wire;
+
+type C = TypeConfig;
+
+/// Pause after the log could not be sent to a member. It is short, so that a restarted member is found within one
+/// election timeout. openraft only pauses when it polls the first request of a session, which it does not without a
+/// connection.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// Creates the networks that openraft requests.
+pub(crate) struct NetworkFactory {
+    peers: Arc<Peers>,
+    shared: Arc<SharedState>,
+    timeouts: Timeouts,
+}
+
+impl NetworkFactory {
+    pub(crate) fn new(peers: Arc<Peers>, shared: Arc<SharedState>, timeouts: Timeouts) -> Self {
+        Self {
+            peers,
+            shared,
+            timeouts,
+        }
+    }
+
+    fn network(&self, target: u64, node: &PeerNode) -> PeerNetwork {
+        let links = self.peers.links(target, &node.peer_urls);
+        PeerNetwork {
+            target,
+            links,
+            peers: self.peers.clone(),
+            shared: self.shared.clone(),
+            heartbeat_interval: self.timeouts.heartbeat,
+            heartbeats: None,
+        }
+    }
+}
+
+impl RaftNetworkFactory<C> for NetworkFactory {
+    type Network = PeerNetwork;
+
+    async fn new_client(&mut self, target: u64, node: &PeerNode) -> PeerNetwork {
+        self.network(target, node)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> PeerNetwork {
+        let network = self.network(target, node);
+        let (control, shared) = (network.links.control.clone(), self.shared.clone());
+        PeerNetwork {
+            heartbeats: Some(HeartbeatSender::new(target, control, shared, self.timeouts)),
+            ..network
+        }
+    }
+}
+
+pub(crate) struct PeerNetwork {
+    target: u64,
+    heartbeat_interval: Duration,
+    /// Set only on the network that sends heartbeats.
+    heartbeats: Option<HeartbeatSender>,
+    links: PeerLinks,
+    peers: Arc<Peers>,
+    shared: Arc<SharedState>,
+}
+
+impl PeerNetwork {
+    fn failed(&self, status: &tonic::Status) -> RPCError<C> {
+        let error = AnyError::error(format!("member {:x}: {}", self.target, status.message()));
+        match status.code() {
+            tonic::Code::Unavailable
+            | tonic::Code::FailedPrecondition
+            | tonic::Code::ResourceExhausted => RPCError::Unreachable(Unreachable::new(&error)),
+            _ => RPCError::Network(NetworkError::new(&error)),
+        }
+    }
+
+    fn call_error(&self, error: &CallError) -> RPCError<C> {
+        let source = AnyError::error(format!("member {:x}: {error}", self.target));
+        match error {
+            CallError::NotSent(_) | CallError::Lost => {
+                RPCError::Unreachable(Unreachable::new(&source))
+            }
+            CallError::Rejected(refusal) if refusal.reason() != Reason::Malformed => {
+                RPCError::Unreachable(Unreachable::new(&source))
+            }
+            CallError::Rejected(_) | CallError::Malformed(_) => {
+                RPCError::Network(NetworkError::new(&source))
+            }
+        }
+    }
+
+    /// Sends one heartbeat and returns its response.
+    async fn send_heartbeat<S>(
+        &mut self,
+        mut input: S,
+    ) -> Result<BoxStream<'_, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>
+    where
+        S: Stream<Item = AppendEntriesRequest<C>> + Unpin,
+    {
+        let (Some(heartbeats), Some(request)) = (&mut self.heartbeats, input.next().await) else {
+            return Ok(futures::stream::empty().boxed());
+        };
+        let request = wire::append_request(&request, self.shared.origin());
+        let response = heartbeats.send(request).await;
+        let response = self.append_result(response);
+        Ok(futures::stream::iter([response]).boxed())
+    }
+
+    fn append_result(
+        &self,
+        response: Result<peerpb::AppendResponse, CallError>,
+    ) -> Result<StreamAppendResult<C>, RPCError<C>> {
+        let response = response.map_err(|error| self.call_error(&error))?;
+        wire::from_append_response(response).map_err(|error| malformed(&error))
+    }
+}
+
+fn malformed(error: &Malformed) -> RPCError<C> {
+    RPCError::Network(NetworkError::new(error))
+}
+
+fn timed_out(operation: &str) -> RPCError<C> {
+    RPCError::Network(NetworkError::new(&AnyError::error(format!(
+        "{operation} timed out"
+    ))))
+}
+
+impl NetStreamAppend<C> for PeerNetwork {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<C>> + OptionalSend + Unpin + 'static,
+    {
+        if self.heartbeats.is_some() {
+            return Box::pin(self.send_heartbeat(input));
+        }
+        Box::pin(async move {
+            let sent = Arc::new(Mutex::new(SentAppends::default()));
+            let (sending, origin) = (sent.clone(), self.shared.origin());
+            let requests = input.map(move |request| {
+                let last = request.entries.last().map(|entry| entry.log_id);
+                let last = last.or(request.prev_log_id);
+                sending.lock().add(last, Instant::now());
+                wire::append_request(&request, origin)
+            });
+            let requests = omit_known(requests, self.links.control.clone());
+            let session = match self.links.log.session(requests).await {
+                Ok(session) => session,
+                Err(error) => {
+                    tokio::time::sleep(BACKOFF).await;
+                    return Err(self.call_error(&error));
+                }
+            };
+            let this = &*self;
+            let results = session.filter_map(move |response| {
+                let has_reads = this.shared.has_pending_reads();
+                let max_duration = (!has_reads).then_some(this.heartbeat_interval);
+                let is_ambiguous = sent
+                    .lock()
+                    .is_response_ambiguous(Instant::now(), max_duration);
+                let result = this.append_result(response);
+                // The next response replaces an ambiguous one.
+                ready((!is_ambiguous || !matches!(result, Ok(Ok(_)))).then_some(result))
+            });
+            Ok(results.boxed())
+        })
+    }
+}
+
+impl NetVote<C> for PeerNetwork {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<C>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<C>, RPCError<C>> {
+        let request = wire::vote_request(&rpc, self.shared.origin());
+        match tokio::time::timeout(option.hard_ttl(), self.links.calls.vote(request)).await {
+            Ok(Ok(response)) => {
+                wire::from_vote_response(response.into_inner()).map_err(|error| malformed(&error))
+            }
+            Ok(Err(status)) => Err(self.failed(&status)),
+            Err(_) => Err(timed_out("vote")),
+        }
+    }
+}
+
+impl NetSnapshot<C> for PeerNetwork {
+    type SnapshotData = SnapshotData;
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<C>,
+        snapshot: SnapshotOf<C, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
+        let peer_metrics = self.peers.metrics(self.target);
+        let transfer = peer_metrics
+            .as_ref()
+            .map(|peer_metrics| peer_metrics.states_sent.begin());
+        let since = Instant::now();
+        let remote_peer_id = format!("{:x}", self.target);
+        let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index + 1);
+        let sending = snapshot::send(self.links.bulk.clone(), self.target, vote, snapshot);
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = sending => match sent {
+                Ok(vote) => {
+                    self.shared.group_metrics.state_sending.observe_duration(since.elapsed());
+                    if let Some(transfer) = transfer {
+                        transfer.succeed();
+                    }
+                    tracing::info!(snapshot_index, remote_peer_id, "sent database snapshot");
+                    Ok(SnapshotResponse::new(vote))
+                }
+                Err(error) => {
+                    tracing::warn!(snapshot_index, remote_peer_id, error = %error, "failed to send database snapshot");
+                    Err(StreamingError::Unreachable(Unreachable::new(&AnyError::error(error))))
+                }
+            },
+        }
+    }
+}
+
+impl NetTransferLeader<C> for PeerNetwork {
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<C>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<C>, RPCError<C>> {
+        let message = peerpb::TransferLeaderRequest {
+            from: Some(wire::vote(request.from_leader())),
+            to: *request.to_node_id(),
+            last: request.last_log_id().copied().map(wire::log_id),
+        };
+        match tokio::time::timeout(option.hard_ttl(), self.links.calls.transfer_leader(message))
+            .await
+        {
+            Ok(Ok(_)) => Ok(Ok(())),
+            Ok(Err(status)) => Err(self.failed(&status)),
+            Err(_) => Err(timed_out("leader transfer")),
+        }
+    }
+}
+
+impl NetBackoff<C> for PeerNetwork {
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
+    }
+}

@@ -1,0 +1,224 @@
+//! Regularly calls every other member, to find out whether it responds, its round-trip time, and whether it belongs to
+//! this cluster.
+//!
+//! Followers rarely send messages to each other, so without this a member would not know which others are reachable
+//! (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use metastore_peer::hello_request;
+use metastore_proto::peerpb::{HelloRequest, HelloResponse};
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::replica::Replica;
+use crate::rpc::grpc_service::LocalMemberInfo;
+use crate::rpc::index_agreement::IndexAgreement;
+
+/// Interval between two calls of a member.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The first calls are more frequent, because the members start one after another.
+const INITIAL_INTERVAL: Duration = Duration::from_millis(500);
+const INITIAL_CALLS: u32 = 10;
+
+/// Calls the other members.
+pub(crate) struct PeerProber {
+    replica: Arc<Replica>,
+    identity: Arc<dyn LocalMemberInfo>,
+    pub(crate) index_agreement: IndexAgreement,
+    /// The last error that was logged for each member that does not belong to this cluster, so that each is logged
+    /// once.
+    logged_errors: Mutex<HashMap<u64, String>>,
+    /// Notified when a member has called that did not respond before.
+    appeared: Notify,
+    /// Whether each member responded to its last call. Only changes are logged.
+    active: Mutex<HashMap<u64, bool>>,
+    start: Instant,
+}
+
+impl PeerProber {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        identity: Arc<dyn LocalMemberInfo>,
+        index_agreement: IndexAgreement,
+    ) -> Self {
+        Self {
+            replica,
+            identity,
+            index_agreement,
+            logged_errors: Mutex::default(),
+            appeared: Notify::new(),
+            active: Mutex::default(),
+            start: Instant::now(),
+        }
+    }
+
+    /// Records a call from another member. If that one did not respond before, it is called back immediately, so that
+    /// both members become active at the same time.
+    pub(crate) fn peer_contacted(&self, request: &HelloRequest) {
+        let id = request.member_id;
+        let is_member = self.other_members().any(|other| other == id);
+        // A removed member continues to call for a while.
+        if !is_member || request.cluster_id != self.replica.peers.cluster_id() {
+            return;
+        }
+        self.index_agreement.record(id, request.can_count_revisions);
+        self.update_index_agreement(false);
+        if self.replica.peers.active_for(id).is_none() {
+            self.appeared.notify_one();
+        }
+    }
+
+    /// Decides again whether all members can count revisions; see [`IndexAgreement::update`].
+    pub(crate) fn update_index_agreement(&self, is_agreed_elsewhere: bool) {
+        // An empty member does not know the others yet.
+        if self.replica.membership().log_id().is_some() {
+            let others: Vec<u64> = self.other_members().collect();
+            self.index_agreement.update(&others, is_agreed_elsewhere);
+        }
+    }
+
+    /// Calls every other member once.
+    pub(crate) async fn call_all(&self) {
+        join_all(self.other_members().map(|id| self.call(id))).await;
+        self.update_index_agreement(false);
+    }
+
+    /// Runs until the group is stopped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut calls = 0;
+        while !self.replica.shared.is_stopped() {
+            self.call_all().await;
+            calls += 1;
+            let pause = if calls < INITIAL_CALLS {
+                INITIAL_INTERVAL
+            } else {
+                INTERVAL
+            };
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = self.appeared.notified() => {}
+                () = self.replica.peers.on_lost.notified() => {}
+            }
+        }
+    }
+
+    fn other_members(&self) -> impl Iterator<Item = u64> + use<> {
+        let metrics = self.replica.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership().nodes();
+        let local_id = self.replica.shared.member_id;
+        let ids: Vec<u64> = members.map(|(id, _)| *id).collect();
+        ids.into_iter().filter(move |id| *id != local_id)
+    }
+
+    async fn call(&self, id: u64) {
+        let Some(mut links) = self.replica.links(id) else {
+            return;
+        };
+        let Some(peer_metrics) = self.replica.peers.metrics(id) else {
+            return;
+        };
+        let request = hello_request(
+            self.replica.peers.cluster_id(),
+            self.replica.shared.member_id,
+        );
+        let (since, limit) = (Instant::now(), self.replica.timeouts.call_timeout);
+        match tokio::time::timeout(limit, links.calls.hello(request)).await {
+            Ok(Ok(response)) => {
+                peer_metrics.record_round_trip(since.elapsed());
+                self.log_active(id);
+                let response = response.into_inner();
+                if response.asker_removed {
+                    self.replica.shared.set_removed();
+                }
+                self.replica.check_restore(id, &response);
+                self.check_fit(id, &response);
+                self.index_agreement
+                    .record(id, response.can_count_revisions);
+                self.update_index_agreement(response.counts_revisions);
+            }
+            // The failure has already been counted by the client.
+            Ok(Err(status)) => match links.control.rejection_reason().await {
+                Some(reason) => self.log_once(
+                    id,
+                    format!("what answers at its peer URLs is not it: {reason}"),
+                ),
+                None => self.log_inactive(id, &root_cause(&status)),
+            },
+            Err(_) => {
+                peer_metrics.mark_inactive();
+                self.log_inactive(id, "no answer");
+            }
+        }
+    }
+
+    /// Logs that a member responds, if it did not before (etcd: server/etcdserver/api/rafthttp/peer_status.go).
+    fn log_active(&self, id: u64) {
+        if self.active.lock().insert(id, true) != Some(true) {
+            tracing::info!(peer_id = format!("{id:x}"), "peer became active");
+        }
+    }
+
+    /// Logs that a member does not respond, if it did before. After this member's start, the others get time to start
+    /// as well.
+    fn log_inactive(&self, id: u64, error: &str) {
+        let mut active = self.active.lock();
+        if !active.contains_key(&id) && self.start.elapsed() < INITIAL_INTERVAL * INITIAL_CALLS {
+            return;
+        }
+        if active.insert(id, false) != Some(false) {
+            tracing::warn!(
+                peer_id = format!("{id:x}"),
+                error,
+                "peer became inactive (message send to peer failed)"
+            );
+        }
+    }
+
+    /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
+    fn check_fit(&self, id: u64, response: &HelloResponse) {
+        let (local_engine, peer_engine) = (self.identity.engine(), &response.engine);
+        if peer_engine != local_engine {
+            let reason = format!(
+                "it has --storage-engine={peer_engine} and this member --storage-engine={local_engine}: neither can bring the other \
+                 up to date with a snapshot"
+            );
+            self.log_once(id, reason);
+        } else if !self.replica.has_same_origin(response.origin) {
+            let reason = "it has other data than this member: restore all members from the same snapshot with the same program";
+            self.log_once(id, reason.to_owned());
+        } else {
+            self.logged_errors.lock().remove(&id);
+        }
+    }
+
+    fn log_once(&self, id: u64, reason: String) {
+        let mut logged_errors = self.logged_errors.lock();
+        if logged_errors.get(&id) != Some(&reason) {
+            tracing::error!(
+                member = format!("{id:x}"),
+                error = reason,
+                "a member does not belong to this cluster"
+            );
+            logged_errors.insert(id, reason);
+        }
+    }
+}
+
+/// Returns the innermost error, which describes what the operating system or the other side has rejected.
+fn root_cause(status: &tonic::Status) -> String {
+    let mut error: &dyn std::error::Error = status;
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    if error.is::<tonic::Status>() {
+        status.message().to_owned()
+    } else {
+        error.to_string()
+    }
+}

@@ -1,0 +1,146 @@
+//! Requests the versions and hashes of other members, for comparison. A member can do this before it takes part in
+//! raft.
+//!
+//! These requests are rare, so each uses its own connection and delays no other message.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures::future::join_all;
+use metastore_mvcc::{Error, HashKv, Store};
+use metastore_peer::{Connect, PeerHeaders, channel, hello_request};
+use metastore_proto::etcdserverpb::Member;
+use metastore_proto::peerpb::peer_client::PeerClient;
+use metastore_proto::peerpb::{HashKvRequest, HashKvResponse};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+type Client = PeerClient<InterceptedService<Channel, PeerHeaders>>;
+
+/// Sends requests to other members.
+#[derive(Clone)]
+pub struct PeerQuery {
+    /// Opens connections to them.
+    pub connect: Connect,
+    /// The cluster of both members.
+    pub cluster_id: u64,
+    /// The requesting member.
+    pub member_id: u64,
+    /// How long a connection may receive nothing before it is closed.
+    pub idle_timeout: Duration,
+    /// Timeout for a new connection and a Hello request.
+    pub hello_timeout: Duration,
+    pub hash_timeout: Duration,
+}
+
+/// Why another member has returned no hash.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HashError {
+    /// The member has compacted the revision.
+    #[error("required revision has been compacted")]
+    Compacted,
+    /// The member has not reached the revision yet.
+    #[error("required revision is a future revision")]
+    FutureRevision,
+    /// The member has not responded, or the request failed.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl PeerQuery {
+    /// Returns the version of each of `members` except for the requesting one; none for a member that does not respond.
+    pub async fn versions(
+        &self,
+        members: impl Iterator<Item = &Member>,
+    ) -> Vec<(u64, Option<String>)> {
+        join_all(self.other_members(members).map(async |member| {
+            let version = self.hello(&mut self.client(member)).await;
+            (member.id, version)
+        }))
+        .await
+    }
+
+    /// Returns etcd's hash at a revision for each of `members` except for the requesting one.
+    pub async fn hashes(
+        &self,
+        members: impl Iterator<Item = &Member>,
+        revision: i64,
+    ) -> Vec<(u64, Result<HashKv, HashError>)> {
+        join_all(self.other_members(members).map(async |member| {
+            let mut client = self.client(member);
+            // Hashing takes long, so unreachable members are detected first.
+            if self.hello(&mut client).await.is_none() {
+                return (member.id, Err(HashError::Unknown("no answer".to_owned())));
+            }
+            let request = client.hash_kv(HashKvRequest { revision });
+            let response = match tokio::time::timeout(self.hash_timeout, request).await {
+                Ok(response) => response.map(|response| hash(&response.into_inner())),
+                Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+            };
+            (member.id, response.map_err(HashError::from))
+        }))
+        .await
+    }
+
+    /// Returns the version of a member; none if it does not respond.
+    async fn hello(&self, client: &mut Client) -> Option<String> {
+        let request = hello_request(self.cluster_id, self.member_id);
+        let response = tokio::time::timeout(self.hello_timeout, client.hello(request)).await;
+        Some(response.ok()?.ok()?.into_inner().version)
+    }
+
+    fn other_members<'m>(
+        &self,
+        members: impl Iterator<Item = &'m Member>,
+    ) -> impl Iterator<Item = &'m Member> {
+        members.filter(|member| member.id != self.member_id)
+    }
+
+    fn client(&self, member: &Member) -> Client {
+        let urls = Arc::new(ArcSwap::from_pointee(member.peer_urls.clone()));
+        let identity = PeerHeaders::new(self.cluster_id, self.member_id, member.id);
+        let channel = channel(self.connect.clone(), urls, self.idle_timeout);
+        PeerClient::with_interceptor(channel, identity)
+    }
+}
+
+impl From<Status> for HashError {
+    fn from(status: Status) -> Self {
+        match status.code() {
+            Code::NotFound => Self::Compacted,
+            Code::OutOfRange => Self::FutureRevision,
+            _ => Self::Unknown(status.message().to_owned()),
+        }
+    }
+}
+
+fn hash(response: &HashKvResponse) -> HashKv {
+    HashKv {
+        hash: response.hash,
+        compact_revision: response.compact_revision,
+        hash_revision: response.hash_revision,
+        current_revision: response.current_revision,
+    }
+}
+
+/// Returns this member's hash at a revision.
+pub(crate) async fn hash_kv_response(
+    store: Store,
+    revision: i64,
+) -> Result<HashKvResponse, Status> {
+    let hashed = metastore_blocking::spawn_blocking(move || store.hash_kv(revision)).await;
+    let hashed = hashed.map_err(|error| Status::internal(error.to_string()))?;
+    let hash = hashed.map_err(|error| match error {
+        Error::Compacted { .. } => Status::not_found(error.to_string()),
+        Error::FutureRevision { .. } => Status::out_of_range(error.to_string()),
+        error => Status::internal(error.to_string()),
+    })?;
+    Ok(HashKvResponse {
+        hash: hash.hash,
+        compact_revision: hash.compact_revision,
+        hash_revision: hash.hash_revision,
+        current_revision: hash.current_revision,
+    })
+}

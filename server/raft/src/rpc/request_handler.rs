@@ -1,0 +1,238 @@
+//! Handles the requests that arrive over connections with other members.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use metastore_peer::{AppendFuture, AppendReply, Kind, RequestHandler, ResponseFuture};
+use metastore_proto::peerpb::{self, Refusal, propose_response, refusal::Reason};
+use openraft::EntryPayload;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use prost::Message;
+
+use crate::lease_requests::{Leases, PrimaryLessor};
+use crate::proposal::append::{AppendOutcome, append};
+use crate::replica::Replica;
+use crate::replica::origin::OTHER_HISTORY_MESSAGE;
+use crate::types::{Entry, Proposal, TypeConfig};
+use crate::wire;
+
+pub(crate) struct PeerRequestHandler {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) leases: Leases,
+}
+
+impl PeerRequestHandler {
+    pub(crate) fn new(replica: &Arc<Replica>, leases: &Arc<dyn PrimaryLessor>) -> Self {
+        Self {
+            replica: replica.clone(),
+            leases: Leases::new(leases.clone()),
+        }
+    }
+
+    async fn dispatch(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, Refusal> {
+        Ok(match kind {
+            Kind::Heartbeat => {
+                let reply = self.append_entries(body, true).await?;
+                reply.response.encode_to_vec()
+            }
+            Kind::Propose => self.propose(decode_request(body)?).await?.encode_to_vec(),
+            Kind::ReadIndex => self.read_index(decode_request(body)?).await.encode_to_vec(),
+            Kind::LeaseRenew => self
+                .renew_lease(decode_request(body)?)
+                .await
+                .encode_to_vec(),
+            Kind::LeaseRemaining => self
+                .lease_remaining(decode_request(body)?)
+                .await
+                .encode_to_vec(),
+            Kind::Ping => Vec::new(),
+            Kind::Append | Kind::Response | Kind::Error => {
+                return Err(rejection(Reason::Malformed, "this is not a question"));
+            }
+        })
+    }
+
+    /// Appends the entries of a leader. The first poll passes the request to openraft, unless tokio makes a task wait
+    /// that has used up its budget. The connection's `OrderedStart` prevents that, and so keeps the order of the
+    /// requests.
+    fn append_entries(
+        &self,
+        body: Bytes,
+        is_heartbeat: bool,
+    ) -> impl Future<Output = Result<AppendReply, Refusal>> + Send + use<> {
+        let replica = self.replica.clone();
+        async move {
+            let request: peerpb::AppendRequest = decode_request(body)?;
+            let (origin, is_question) = (request.origin, request.is_question);
+            let request = wire::from_append_request(request).map_err(|error| {
+                tracing::warn!(error = %error, "rejected a malformed append request");
+                rejection(Reason::Malformed, error)
+            })?;
+            // A removed member may have a higher term, and its log would replace entries that were committed without
+            // it.
+            let leader = request.vote.leader_id.voted_for;
+            if replica.is_removed(leader) {
+                return Err(rejection(Reason::Unavailable, MEMBER_REMOVED_MESSAGE));
+            }
+            if replica.needs_hello(leader) {
+                // The request has lost its place in the order meanwhile, so the leader must send it again.
+                Box::pin(replica.call_hello(leader)).await;
+                return Err(rejection(
+                    Reason::Unavailable,
+                    "the member was just restored",
+                ));
+            }
+            if !replica.has_same_origin(origin) {
+                Box::pin(replica.reject_leader(leader)).await;
+                return Err(rejection(Reason::Unavailable, OTHER_HISTORY_MESSAGE));
+            }
+            if is_heartbeat && !is_question && !replica.check_acknowledged(&request) {
+                return Err(rejection(
+                    Reason::Unavailable,
+                    "the member has lost entries",
+                ));
+            }
+            // A leader that was replaced may not know it yet.
+            if request.vote >= replica.vote() {
+                replica.shared.record_leader_contact();
+            }
+            if must_reject_for_space(&replica, &request) {
+                return Err(rejection(Reason::NoRoom, NO_SPACE_MESSAGE));
+            }
+            let prev = request.prev_log_id;
+            let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+            let response = if is_heartbeat && replica.accept_heartbeat(&request) {
+                Ok(AppendEntriesResponse::Success)
+            } else {
+                replica.raft.append_entries(request).await
+            };
+            let response = response.map_err(|fatal| rejection(Reason::Unavailable, fatal))?;
+            let result = response.into_stream_result(prev, last);
+            Ok(AppendReply {
+                continues: result.is_ok(),
+                response: wire::append_response(result),
+            })
+        }
+    }
+
+    async fn propose(
+        &self,
+        request: peerpb::ProposeRequest,
+    ) -> Result<peerpb::ProposeResponse, Refusal> {
+        use propose_response::Result as Answer;
+        // An invalid proposal in the log would stop every member that applies it.
+        let proposal = Proposal::decode_checked(request.entry);
+        let proposal = proposal.map_err(|error| rejection(Reason::Malformed, error))?;
+        let (result, id) = if self.replica.disk_space.rejects_proposal(&proposal) {
+            (Answer::Full, None)
+        } else if !self.replica.is_leader() {
+            // openraft would append entries long after it has lost its quorum.
+            (Answer::NotLeader, None)
+        } else {
+            // Members of earlier versions send no term.
+            let term = match request.term {
+                0 => self.replica.shared.leadership().term,
+                term => term,
+            };
+            match append(&self.replica.raft, proposal, term).await {
+                AppendOutcome::Committed(id) => (Answer::Committed, Some(wire::log_id(id))),
+                AppendOutcome::Rejected => (Answer::NotLeader, None),
+                AppendOutcome::Unknown | AppendOutcome::Stopped => (Answer::OutcomeUnknown, None),
+            }
+        };
+        Ok(peerpb::ProposeResponse {
+            result: result as i32,
+            id,
+            checks_term: true,
+        })
+    }
+
+    async fn read_index(&self, request: peerpb::ReadIndexRequest) -> peerpb::ReadIndexResponse {
+        if request.visible {
+            return peerpb::ReadIndexResponse {
+                visible: self.replica.visible.describe(),
+                ..Default::default()
+            };
+        }
+        let index = self.replica.read_index().await;
+        let id = index.map(|index| peerpb::LogId { term: 0, index });
+        peerpb::ReadIndexResponse {
+            leader: id.is_some(),
+            id,
+            visible: None,
+        }
+    }
+
+    async fn renew_lease(&self, request: peerpb::LeaseRenewRequest) -> peerpb::LeaseRenewResponse {
+        match self.leases.renew_locally(&self.replica, request.id).await {
+            None => peerpb::LeaseRenewResponse::default(),
+            Some(renewal) => peerpb::LeaseRenewResponse {
+                leader: true,
+                found: renewal.is_some(),
+                ttl: renewal.map_or(0, |renewal| renewal.ttl),
+                checkpointed: renewal.is_some_and(|renewal| renewal.checkpointed),
+            },
+        }
+    }
+
+    async fn lease_remaining(
+        &self,
+        request: peerpb::LeaseRemainingRequest,
+    ) -> peerpb::LeaseRemainingResponse {
+        match self
+            .leases
+            .remaining_locally(&self.replica, request.id)
+            .await
+        {
+            None => peerpb::LeaseRemainingResponse::default(),
+            Some(remaining) => peerpb::LeaseRemainingResponse {
+                leader: true,
+                found: remaining.is_some(),
+                remaining: remaining.unwrap_or(0),
+            },
+        }
+    }
+}
+
+impl RequestHandler for PeerRequestHandler {
+    fn handle_request(self: Arc<Self>, kind: Kind, number: u64, request: Bytes) -> ResponseFuture {
+        Box::pin(async move { (number, self.dispatch(kind, request).await) })
+    }
+
+    fn handle_append(&self, request: Bytes) -> AppendFuture {
+        Box::pin(self.append_entries(request, false))
+    }
+
+    fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()> {
+        let replica = self.replica.clone();
+        Box::pin(async move { replica.connection_ended(member).await })
+    }
+}
+
+/// Why proposals that need disk space are rejected.
+pub(crate) const NO_SPACE_MESSAGE: &str = "no space left on device";
+/// etcd's response to a removed member (`ErrMemberRemoved` of `server/etcdserver/api/rafthttp/util.go`).
+pub(crate) const MEMBER_REMOVED_MESSAGE: &str =
+    "the member has been permanently removed from the cluster";
+
+/// Returns whether a request contains entries for which there is no disk space. Other entries are accepted, because
+/// without a new leader's first entry no member could serve linearizable reads.
+fn must_reject_for_space(replica: &Replica, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    let is_rejected = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(proposal) => replica.disk_space.rejects_proposal(proposal),
+        _ => false,
+    };
+    replica.disk_space.is_full() && request.entries.iter().any(is_rejected)
+}
+
+fn decode_request<Q: Message + Default>(body: Bytes) -> Result<Q, Refusal> {
+    Q::decode(body).map_err(|error| rejection(Reason::Malformed, error))
+}
+
+fn rejection(reason: Reason, text: impl ToString) -> Refusal {
+    Refusal {
+        reason: reason as i32,
+        text: text.to_string(),
+    }
+}

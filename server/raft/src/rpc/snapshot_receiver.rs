@@ -1,0 +1,370 @@
+//! Receives snapshots from other members.
+//!
+//! Only one transfer is accepted at a time. A new one cancels the previous one, whose connection may be dead.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::{Stream, StreamExt};
+use metastore_engine::Batch;
+use metastore_proto::peerpb::{SnapshotChunk, SnapshotHeader};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::storage::Snapshot;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tonic::Status;
+
+use crate::replica::Replica;
+use crate::rpc::request_handler::MEMBER_REMOVED_MESSAGE;
+use crate::snapshot::{FORMAT, SnapshotData, first_row};
+use crate::state_directory::{StagedEngine, StateDirectory};
+use crate::types::{self, LogId, SnapshotMeta, Vote};
+use crate::wire;
+
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a partially received snapshot is kept so that the transfer can resume.
+const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_secs(600);
+
+/// A partially received snapshot.
+struct PartialSnapshot {
+    snapshot_id: u64,
+    staged: StagedEngine,
+    chunks: u64,
+    last_chunk_at: Instant,
+}
+
+/// Receives snapshots from other members, one at a time.
+pub(crate) struct SnapshotReceiver {
+    directory: Arc<StateDirectory>,
+    partial: Mutex<Option<PartialSnapshot>>,
+    busy: tokio::sync::Mutex<()>,
+    /// The number of the latest transfer. Older ones are cancelled.
+    newest: watch::Sender<u64>,
+}
+
+impl SnapshotReceiver {
+    pub(crate) fn new(directory: Arc<StateDirectory>) -> Self {
+        Self {
+            directory,
+            partial: Mutex::default(),
+            busy: tokio::sync::Mutex::default(),
+            newest: watch::Sender::default(),
+        }
+    }
+
+    /// Returns the number of chunks of this snapshot that have been received.
+    pub(crate) fn progress(&self, snapshot_id: u64) -> u64 {
+        match &*self.partial.lock() {
+            Some(partial) if partial.snapshot_id == snapshot_id => partial.chunks,
+            _ => 0,
+        }
+    }
+
+    /// Returns whether a snapshot is being received or installed.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.busy.try_lock().is_err()
+    }
+
+    /// Returns whether there may be a partial snapshot. Does not block.
+    pub(crate) fn may_have_partial(&self) -> bool {
+        self.partial
+            .try_lock()
+            .is_none_or(|partial| partial.is_some())
+    }
+
+    /// Deletes a partial snapshot whose transfer was interrupted long ago. To be called regularly; may block on the
+    /// disk.
+    pub(crate) fn expire(&self) {
+        // The next transfer uses the same path, so it has to wait until the engine is closed.
+        if let Ok(_guard) = self.busy.try_lock() {
+            let is_old = |partial: &mut PartialSnapshot| {
+                partial.last_chunk_at.elapsed() > PARTIAL_SNAPSHOT_TTL
+            };
+            let expired = self.partial.lock().take_if(is_old);
+            // The raft thread must not wait for `partial` meanwhile.
+            drop(expired);
+        }
+    }
+
+    /// Receives a snapshot and installs it. If the caller is cancelled, an installation that has begun continues. The next
+    /// transfer waits for it, because it would delete the files that are being installed.
+    pub(crate) async fn receive(
+        self: &Arc<Self>,
+        replica: &Arc<Replica>,
+        chunks: impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin + Send + 'static,
+    ) -> Result<Vote, Status> {
+        let (this, replica) = (self.clone(), replica.clone());
+        let transfer = tokio::spawn(async move { this.run_transfer(&replica, chunks).await });
+        let stopped = |_| Status::unavailable("the member is stopping");
+        transfer.await.map_err(stopped)?
+    }
+
+    async fn run_transfer(
+        self: &Arc<Self>,
+        replica: &Replica,
+        mut chunks: impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin,
+    ) -> Result<Vote, Status> {
+        let mut newest = self.newest.subscribe();
+        self.newest.send_modify(|number| *number += 1);
+        let number = *newest.borrow_and_update();
+        let _guard = self.busy.lock().await;
+        if *newest.borrow() != number {
+            return Err(superseded_status());
+        }
+        let since = Instant::now();
+        let first = next_chunk(&mut chunks, &mut newest).await?;
+        let first = first.ok_or_else(|| Status::invalid_argument("empty snapshot"))?;
+        let header = first
+            .header
+            .clone()
+            .ok_or_else(|| Status::invalid_argument("snapshot without header"))?;
+        let vote = wire::from_vote(header.vote)?;
+        if replica.is_removed(vote.leader_id.voted_for) {
+            return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
+        }
+        let remote_snapshot_sender_id = format!("{:x}", vote.leader_id.voted_for);
+        let incoming_snapshot_index = header.last.map_or(0, |id| id.index.saturating_add(1));
+        tracing::info!(
+            remote_snapshot_sender_id,
+            incoming_snapshot_index,
+            "receiving database snapshot"
+        );
+        let (this, header_copy) = (self.clone(), header.clone());
+        blocking(move || this.begin(&header_copy)).await?;
+        let mut next = Some(first);
+        while let Some(chunk) = next {
+            let last = chunk.last;
+            let this = self.clone();
+            blocking(move || this.store(&chunk)).await?;
+            if last {
+                tracing::info!(
+                    remote_snapshot_sender_id,
+                    incoming_snapshot_index,
+                    download_took = ?since.elapsed(),
+                    "received and saved database snapshot"
+                );
+                return self.install(replica, header, since).await;
+            }
+            // A leader that was replaced may not know it yet.
+            if vote >= replica.vote() {
+                replica.shared.record_leader_contact();
+            }
+            next = next_chunk(&mut chunks, &mut newest).await?;
+        }
+        Err(Status::aborted("the snapshot ended before its last chunk"))
+    }
+
+    fn begin(&self, header: &SnapshotHeader) -> Result<(), Status> {
+        if header.format != FORMAT {
+            return Err(Status::failed_precondition(format!(
+                "snapshot format {} is not {FORMAT}",
+                header.format
+            )));
+        }
+        let kind = self.directory.kind().name();
+        if header.engine != kind {
+            return Err(Status::failed_precondition(format!(
+                "snapshot of engine {} is not {kind}",
+                header.engine
+            )));
+        }
+        // The raft thread takes the lock, too, so it is not held while an engine is closed or opened.
+        let previous = self.partial.lock().take();
+        if let Some(same) = previous.filter(|partial| partial.snapshot_id == header.snapshot_id) {
+            *self.partial.lock() = Some(same);
+            return Ok(());
+        }
+        let staged = self
+            .directory
+            .stage()
+            .map_err(|error| Status::internal(error.to_string()))?;
+        *self.partial.lock() = Some(PartialSnapshot {
+            snapshot_id: header.snapshot_id,
+            staged,
+            chunks: 0,
+            last_chunk_at: Instant::now(),
+        });
+        Ok(())
+    }
+
+    fn store(&self, chunk: &SnapshotChunk) -> Result<(), Status> {
+        let mut partial = self.partial.lock();
+        let partial = partial
+            .as_mut()
+            .ok_or_else(|| Status::aborted("no snapshot is arriving"))?;
+        partial.last_chunk_at = Instant::now();
+        if chunk.number < partial.chunks {
+            return Ok(());
+        }
+        if chunk.number > partial.chunks {
+            return Err(Status::data_loss(format!(
+                "chunk {} after {}",
+                chunk.number, partial.chunks
+            )));
+        }
+        if crc32c::crc32c(&chunk.rows) != chunk.checksum {
+            return Err(Status::data_loss(format!(
+                "chunk {} is corrupt",
+                chunk.number
+            )));
+        }
+        let batch = rows_to_batch(&chunk.rows)?;
+        partial
+            .staged
+            .engine
+            .write(&batch)
+            .map_err(|error| not_written(&error))?;
+        partial.chunks += 1;
+        Ok(())
+    }
+
+    async fn install(
+        &self,
+        replica: &Replica,
+        header: SnapshotHeader,
+        since: Instant,
+    ) -> Result<Vote, Status> {
+        let partial = self.partial.lock().take();
+        let PartialSnapshot { staged, .. } =
+            partial.ok_or_else(|| Status::aborted("no snapshot has arrived"))?;
+        let engine = staged.engine.clone();
+        let flush_start = Instant::now();
+        blocking(move || {
+            let flushed = engine.flush();
+            flushed.map_err(|error| not_written(&error))
+        })
+        .await?;
+        let group_metrics = &replica.shared.group_metrics;
+        group_metrics
+            .state_sync
+            .observe_duration(flush_start.elapsed());
+        group_metrics.state_saving.observe_duration(since.elapsed());
+        let _installing = group_metrics.start_install();
+        let membership = types::decode_stored_membership(&header.membership)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let meta = SnapshotMeta {
+            last_log_id: header.last.map(wire::from_log_id),
+            last_membership: membership,
+        };
+        let snapshot = Snapshot {
+            meta,
+            snapshot: SnapshotData::Received(staged),
+        };
+        let vote = wire::from_vote(header.vote)?;
+        let last = snapshot.meta.last_log_id;
+        if let Some(last) = last.filter(|id| replica.log.contains(*id))
+            && let Some(vote) = commit_through(replica, vote, last).await?
+        {
+            return Ok(vote);
+        }
+        let response = replica.raft.install_full_snapshot(vote, snapshot).await;
+        let vote = response.map_err(unavailable)?.vote;
+        // If the entries have arrived meanwhile, openraft discards the snapshot and responds before they are durable.
+        replica
+            .log
+            .wait_until_durable()
+            .await
+            .map_err(unavailable)?;
+        Ok(vote)
+    }
+}
+
+/// Commits the log up to `last` instead of installing a snapshot that ends there. openraft would forget how much of the log
+/// it has after the snapshot. Returns this member's vote; none if the log no longer has the entry.
+async fn commit_through(
+    replica: &Replica,
+    vote: Vote,
+    last: LogId,
+) -> Result<Option<Vote>, Status> {
+    let request = AppendEntriesRequest {
+        vote,
+        prev_log_id: Some(last),
+        entries: Vec::new(),
+        leader_commit: Some(last),
+    };
+    let response = replica.raft.append_entries(request).await;
+    Ok(match response.map_err(unavailable)? {
+        AppendEntriesResponse::Success => Some(vote),
+        AppendEntriesResponse::HigherVote(higher) => Some(higher),
+        _ => None,
+    })
+}
+
+fn unavailable(error: impl ToString) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+/// Returns the next chunk. Fails if it takes too long, or if another transfer has started.
+async fn next_chunk(
+    chunks: &mut (impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin),
+    newest: &mut watch::Receiver<u64>,
+) -> Result<Option<SnapshotChunk>, Status> {
+    tokio::select! {
+        chunk = chunks.next() => chunk.transpose(),
+        _ = newest.changed() => Err(superseded_status()),
+        () = tokio::time::sleep(CHUNK_TIMEOUT) => Err(Status::aborted("the next chunk did not come")),
+    }
+}
+
+/// In both cases the leader sends the snapshot again later.
+fn not_written(error: &metastore_engine::Error) -> Status {
+    if error.is_out_of_space() {
+        Status::resource_exhausted(error.to_string())
+    } else {
+        Status::unavailable(error.to_string())
+    }
+}
+
+fn superseded_status() -> Status {
+    Status::aborted("another transfer has begun")
+}
+
+/// Runs `work` on a thread that may block.
+async fn blocking(
+    work: impl FnOnce() -> Result<(), Status> + Send + 'static,
+) -> Result<(), Status> {
+    metastore_blocking::spawn_blocking(work)
+        .await
+        .map_err(|error| Status::internal(error.to_string()))?
+}
+
+pub(crate) fn rows_to_batch(mut rows: &[u8]) -> Result<Batch, Status> {
+    let mut batch = Batch::with_capacity(rows.len() + rows.len() / 8);
+    while !rows.is_empty() {
+        let (space, key, value, rest) =
+            first_row(rows).ok_or_else(|| Status::data_loss("a row is cut short"))?;
+        batch.put(space, key, value);
+        rows = rest;
+    }
+    Ok(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_truncated_rows() {
+        let mut rows = vec![1];
+        rows.extend_from_slice(&3_u32.to_le_bytes());
+        rows.extend_from_slice(&5_u32.to_le_bytes());
+        rows.extend_from_slice(b"keyvalue");
+        assert_eq!(rows_to_batch(&rows).expect("a whole row").len(), 1);
+        for length in 1..rows.len() {
+            assert!(rows_to_batch(&rows[..length]).is_err(), "cut at {length}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_new_transfer_cancels_the_previous_one() {
+        let newest = watch::Sender::new(1_u64);
+        let mut receiver = newest.subscribe();
+        let mut chunks = futures::stream::pending();
+        let waiting = next_chunk(&mut chunks, &mut receiver);
+        newest.send_modify(|number| *number += 1);
+        assert_eq!(
+            waiting.await.expect_err("ended").code(),
+            tonic::Code::Aborted
+        );
+    }
+}

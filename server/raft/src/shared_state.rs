@@ -1,0 +1,340 @@
+//! The state that the parts of this crate share: the leader, the applied index, the waiting clients.
+
+mod follower_contacts;
+mod sole_member;
+pub(crate) mod waiters;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use metastore_state_machine::Members;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::metrics::GroupMetrics;
+use crate::shared_state::follower_contacts::FollowerContacts;
+use crate::shared_state::sole_member::SoleMember;
+use crate::shared_state::waiters::ProposalWaiters;
+
+/// The leader and the term as far as this member knows them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Leadership {
+    /// The leader; 0 if it is unknown or has lost contact with this member.
+    pub leader: u64,
+    pub term: u64,
+    /// Whether this member has no vote. A member that becomes a voter after catching up already counts as one.
+    pub is_learner: bool,
+}
+
+pub(crate) struct SharedState {
+    pub(crate) member_id: u64,
+    pub(crate) waiters: ProposalWaiters,
+    pub(crate) group_metrics: GroupMetrics,
+    pub(crate) sole_member: SoleMember,
+    pub(crate) follower_contacts: FollowerContacts,
+    /// Each read that waits for a quorum to confirm this leader has a clone.
+    pub(crate) pending_reads: Arc<()>,
+    leadership: watch::Sender<Leadership>,
+    /// When the last leader was lost.
+    leader_lost: Mutex<Option<Instant>>,
+    applied: watch::Sender<u64>,
+    /// The term of the last entry that was applied, and whose clients have their responses.
+    settled: watch::Sender<u64>,
+    members: watch::Sender<Arc<Members>>,
+    /// The origin of `members`, which each append needs.
+    origin: AtomicU64,
+    removed: watch::Sender<bool>,
+    leader_contact: LeaderContact,
+    /// Notifies the task that replaces a lost leader.
+    pub(crate) leader_ended: Notify,
+    voters: AtomicUsize,
+    stopped: watch::Sender<bool>,
+}
+
+impl SharedState {
+    /// With `force_new` this member counts as a member even if the table says that it was removed.
+    pub(crate) fn new(
+        member_id: u64,
+        applied: u64,
+        members: Arc<Members>,
+        force_new: bool,
+    ) -> Self {
+        let removed = members.is_removed(member_id) && !force_new;
+        Self {
+            member_id,
+            waiters: ProposalWaiters::default(),
+            group_metrics: GroupMetrics::default(),
+            sole_member: SoleMember::default(),
+            follower_contacts: FollowerContacts::default(),
+            pending_reads: Arc::default(),
+            leadership: watch::Sender::default(),
+            leader_lost: Mutex::default(),
+            applied: watch::Sender::new(applied),
+            settled: watch::Sender::default(),
+            origin: AtomicU64::new(members.origin()),
+            members: watch::Sender::new(members),
+            removed: watch::Sender::new(removed),
+            leader_contact: LeaderContact::default(),
+            leader_ended: Notify::new(),
+            voters: AtomicUsize::new(0),
+            stopped: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn leadership(&self) -> Leadership {
+        *self.leadership.borrow()
+    }
+
+    pub(crate) fn watch_leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.subscribe()
+    }
+
+    pub(crate) fn set_leadership(&self, leader: u64, term: u64) {
+        self.leadership.send_if_modified(|previous| {
+            let current = Leadership {
+                leader,
+                term,
+                is_learner: self.members.borrow().is_learner(self.member_id),
+            };
+            let changed = *previous != current;
+            if current.leader != 0 && current.leader != previous.leader {
+                self.group_metrics
+                    .leader_changes
+                    .fetch_add(1, Ordering::Relaxed);
+            }
+            if current.leader == 0 && previous.leader != 0 {
+                *self.leader_lost.lock() = Some(Instant::now());
+            }
+            *previous = current;
+            changed
+        });
+    }
+
+    /// Returns whether there was a leader at any time since `since`.
+    pub(crate) fn had_leader_since(&self, since: Instant) -> bool {
+        self.leadership().leader != 0
+            || self
+                .leader_lost
+                .lock()
+                .is_some_and(|lost_at| lost_at >= since)
+    }
+
+    /// Returns the members as of the last applied entry.
+    pub(crate) fn members(&self) -> Arc<Members> {
+        self.members.borrow().clone()
+    }
+
+    /// See [`Members::origin`].
+    pub(crate) fn origin(&self) -> u64 {
+        self.origin.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a read waits for a quorum to confirm this leader.
+    pub(crate) fn has_pending_reads(&self) -> bool {
+        Arc::strong_count(&self.pending_reads) > 1
+    }
+
+    pub(crate) fn watch_members(&self) -> watch::Receiver<Arc<Members>> {
+        self.members.subscribe()
+    }
+
+    /// Publishes the members. Called before clients get their responses, so that a learner or removed member rejects
+    /// requests in time.
+    pub(crate) fn set_members(&self, now: Arc<Members>) {
+        if Arc::ptr_eq(&self.members.borrow(), &now) {
+            return;
+        }
+        let is_learner = now.is_learner(self.member_id);
+        if now.is_removed(self.member_id) {
+            self.set_removed();
+        }
+        self.origin.store(now.origin(), Ordering::Relaxed);
+        self.members.send_replace(now);
+        self.leadership.send_if_modified(|leadership| {
+            let changed = leadership.is_learner != is_learner;
+            leadership.is_learner = is_learner;
+            changed
+        });
+    }
+
+    /// Records that this member has been removed.
+    pub(crate) fn set_removed(&self) {
+        self.removed.send_replace(true);
+    }
+
+    /// Returns whether this member has been removed.
+    pub(crate) fn is_removed(&self) -> bool {
+        *self.removed.borrow()
+    }
+
+    /// Resolves when this member has been removed.
+    pub(crate) async fn wait_removed(&self) {
+        // The sender lives in self, so the wait cannot end early.
+        let _ = self.removed.subscribe().wait_for(|removed| *removed).await;
+    }
+
+    /// Returns the index after the last applied entry; 0 if there is none.
+    pub(crate) fn applied(&self) -> u64 {
+        *self.applied.borrow()
+    }
+
+    pub(crate) fn set_applied(&self, next: u64) {
+        self.applied.send_replace(next);
+    }
+
+    /// Waits until this member has applied the entry at `index`.
+    pub(crate) async fn wait_applied(&self, index: u64) {
+        if self.applied() > index {
+            return;
+        }
+        // The sender lives in self, so the wait cannot end early.
+        let _ = self
+            .applied
+            .subscribe()
+            .wait_for(|next| *next > index)
+            .await;
+    }
+
+    /// Records that an entry of `term` has been applied, and that the clients of all entries up to it have their
+    /// responses.
+    pub(crate) fn set_settled_term(&self, term: u64) {
+        if *self.settled.borrow() < term {
+            self.settled.send_replace(term);
+        }
+    }
+
+    /// Resolves when an entry of a later term than `term` has been applied. After that no other entry of a leader of
+    /// `term` can be applied.
+    pub(crate) async fn wait_settled(&self, term: u64) {
+        // The sender lives in self, so the wait cannot end early.
+        let mut settled = self.settled.subscribe();
+        let _ = settled.wait_for(|settled| *settled > term).await;
+    }
+
+    /// Returns the last known number of voters.
+    pub(crate) fn voters(&self) -> usize {
+        self.voters.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_voters(&self, voters: usize) {
+        self.voters.store(voters, Ordering::Relaxed);
+    }
+
+    pub(crate) fn record_leader_contact(&self) {
+        self.leader_contact.now();
+    }
+
+    /// Records that the leader's process had exited at `time`. This holds until the next append or heartbeat arrives.
+    pub(crate) fn record_leader_exit(&self, time: Instant) {
+        self.leader_contact.end(time);
+        self.leader_ended.notify_one();
+    }
+
+    /// Returns whether the process of the last leader has exited.
+    pub(crate) fn has_leader_exited(&self) -> bool {
+        self.leader_contact.has_ended()
+    }
+
+    /// Returns whether an append or heartbeat of a leader has arrived within `limit`.
+    pub(crate) fn has_recent_leader_contact(&self, limit: Duration) -> bool {
+        self.has_had_leader_contact() && self.leader_contact.elapsed() <= limit
+    }
+
+    /// Returns whether an append or heartbeat of a leader has arrived since the start.
+    pub(crate) fn has_had_leader_contact(&self) -> bool {
+        self.leader_contact.at_ms.load(Ordering::Relaxed) != 0
+    }
+
+    /// Records that the group is being stopped.
+    pub(crate) fn set_stopped(&self) {
+        self.stopped.send_replace(true);
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.stopped.borrow()
+    }
+
+    /// Resolves when the group is being stopped.
+    pub(crate) async fn wait_stopped(&self) {
+        // The sender lives in self, so the wait cannot end early.
+        let _ = self.stopped.subscribe().wait_for(|stopped| *stopped).await;
+    }
+}
+
+/// The time of the last contact with the leader, in milliseconds since the start; 0 if there was none.
+struct LeaderContact {
+    start: Instant,
+    at_ms: AtomicU64,
+    /// When the leader's process was found to have exited; 0 if it was not.
+    ended_ms: AtomicU64,
+}
+
+impl Default for LeaderContact {
+    fn default() -> Self {
+        Self {
+            start: Instant::now(),
+            at_ms: AtomicU64::new(0),
+            ended_ms: AtomicU64::new(0),
+        }
+    }
+}
+
+impl LeaderContact {
+    fn now(&self) {
+        let millis = self.start.elapsed().as_millis() as u64;
+        self.at_ms.store(millis.max(1), Ordering::Relaxed);
+    }
+
+    fn end(&self, time: Instant) {
+        let time = time.saturating_duration_since(self.start).as_millis() as u64;
+        self.ended_ms.store(time.max(1), Ordering::Relaxed);
+    }
+
+    fn has_ended(&self) -> bool {
+        let ended_ms = self.ended_ms.load(Ordering::Relaxed);
+        ended_ms != 0 && ended_ms >= self.at_ms.load(Ordering::Relaxed)
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.start
+            .elapsed()
+            .saturating_sub(Duration::from_millis(self.at_ms.load(Ordering::Relaxed)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn had_leader_since_includes_a_leader_that_was_lost_later() {
+        let shared = SharedState::new(1, 0, Arc::default(), false);
+        let first = Instant::now();
+        assert!(!shared.had_leader_since(first));
+        shared.set_leadership(2, 1);
+        assert!(shared.had_leader_since(first));
+        shared.set_leadership(0, 1);
+        assert!(shared.had_leader_since(first));
+        let later = Instant::now() + Duration::from_millis(1);
+        assert!(!shared.had_leader_since(later));
+        shared.set_leadership(3, 2);
+        assert!(shared.had_leader_since(later));
+    }
+
+    #[test]
+    fn a_heartbeat_after_an_exit_restores_the_leader() {
+        let shared = SharedState::new(1, 0, Arc::default(), false);
+        assert!(!shared.has_leader_exited(), "none has been heard yet");
+        shared.record_leader_contact();
+        assert!(!shared.has_leader_exited());
+        let ended = Instant::now();
+        shared.record_leader_exit(ended);
+        assert!(shared.has_leader_exited());
+        while ended.elapsed() < Duration::from_millis(2) {
+            std::thread::yield_now();
+        }
+        shared.record_leader_contact();
+        assert!(!shared.has_leader_exited());
+    }
+}

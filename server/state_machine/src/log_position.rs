@@ -1,0 +1,8 @@
+//! Positions in the raft log.
+
+/// The position of an entry in the raft log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LogPosition {
+    pub term: u64,
+    pub index: u64,
+}

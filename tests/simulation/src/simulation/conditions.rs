@@ -1,0 +1,185 @@
+//! Conditions that last from the first start of a cluster to its end: distance, slow disks, little bandwidth, few processor
+//! cycles. They are no faults, so the cluster must keep its leader and execute every request meanwhile.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::ValueEnum;
+use metastore_node::Node;
+use parking_lot::Mutex;
+
+use crate::address::{Address, CLIENTS};
+use crate::clients::probe;
+use crate::cluster::Cluster;
+use crate::member::Member;
+use crate::simulation::{Plan, Summary, check_equal_data};
+use crate::trace;
+
+/// Members elect a leader and serve clients within this time.
+const ELECTION_LIMIT: Duration = Duration::from_secs(30);
+/// Interval at which the leader is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A kind of condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    /// A round trip between members takes so many milliseconds longer.
+    RoundTrip,
+    /// Each sync takes so many milliseconds longer.
+    Sync,
+    /// A connection between members carries so many kilobytes in a second.
+    Bandwidth,
+    /// Each member runs only briefly, and then waits so many milliseconds for the processor.
+    Throttle,
+}
+
+/// A condition of all members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Condition {
+    kind: Kind,
+    value: u32,
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = self.kind.to_possible_value();
+        let kind = kind.as_ref().map_or("", |kind| kind.get_name());
+        write!(f, "{kind}:{}", self.value)
+    }
+}
+
+impl Condition {
+    /// Parses what `Display` writes: `round-trip:300`.
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        let parse = || {
+            let (kind, value) = text.split_once(':')?;
+            Some(Self {
+                kind: <Kind as ValueEnum>::from_str(kind, false).ok()?,
+                value: value.parse().ok().filter(|value| *value > 0)?,
+            })
+        };
+        parse().with_context(|| {
+            format!("{text:?} is no condition; one is written as round-trip:300, sync:600, bandwidth:100 or throttle:300")
+        })
+    }
+
+    fn begin(self, cluster: &mut Cluster) {
+        let time = Duration::from_millis(self.value.into());
+        match self.kind {
+            Kind::RoundTrip => cluster.world.network.set_distance(time / 2),
+            Kind::Bandwidth => cluster
+                .world
+                .network
+                .set_bandwidth(self.value.saturating_mul(1_000)),
+            Kind::Throttle => cluster.world.set_throttle(time),
+            Kind::Sync => {
+                for address in cluster.addresses() {
+                    cluster
+                        .world
+                        .change_disk(address, |disk| disk.min_sync_time = time);
+                }
+            }
+        }
+    }
+
+    /// Returns the size of values that make this condition felt.
+    fn value_bytes(self) -> usize {
+        match self.kind {
+            // One value needs half a second.
+            Kind::Bandwidth => (self.value as usize * 500).min(1 << 20),
+            Kind::RoundTrip | Kind::Sync | Kind::Throttle => 0,
+        }
+    }
+}
+
+/// Runs a cluster under the conditions of a plan. Then it loses its leader, and must serve in the same way with the next one.
+pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
+    let mut cluster = Cluster::start(plan.seed, plan.members)?;
+    for condition in plan.conditions {
+        condition.begin(&mut cluster);
+    }
+    cluster.wait_ready(ELECTION_LIMIT)?;
+    let (leader, mut responses) = check_service(&mut cluster, plan)?;
+    if plan.members > 2 {
+        // With an even seed its connections stay open.
+        cluster.kill_member(leader, plan.seed.is_multiple_of(2))?;
+        responses += check_service_after(&mut cluster, plan, leader)?;
+    }
+    Ok(Summary {
+        responses,
+        faults: usize::from(plan.members > 2),
+        revision: check_equal_data(&mut cluster)?,
+        elapsed: cluster.world.elapsed(),
+        trace: trace::hash(),
+    })
+}
+
+fn check_service_after(cluster: &mut Cluster, plan: Plan, lost: Address) -> Result<usize> {
+    let (members, lost) = (cluster.members(), cluster.id(lost));
+    let has_successor = || common_leader(&members).is_some_and(|(leader, _)| Some(leader) != lost);
+    cluster
+        .world
+        .run_until("the others elect a leader", ELECTION_LIMIT, has_successor)?;
+    Ok(check_service(cluster, plan)?.1)
+}
+
+/// Sends requests to each member for half of the plan's time. None may fail, and the leader must stay. Returns the leader and
+/// the number of responses.
+fn check_service(cluster: &mut Cluster, plan: Plan) -> Result<(Address, usize)> {
+    let members = cluster.members();
+    let has_leader = || common_leader(&members).is_some();
+    cluster
+        .world
+        .run_until("all members know the leader", ELECTION_LIMIT, has_leader)?;
+    let first = common_leader(&members).context("no leader")?;
+    let value_bytes = plan
+        .conditions
+        .iter()
+        .map(|condition| condition.value_bytes())
+        .max();
+    let results = Arc::new(Mutex::new(Vec::new()));
+    for member in &members {
+        let (network, address, results) = (
+            cluster.world.network.clone(),
+            member.address,
+            results.clone(),
+        );
+        let requests = probe::repeat(network, address, value_bytes.unwrap_or(0), plan.time / 2);
+        cluster.world.runtime(CLIENTS)?.spawn(async move {
+            let result = requests.await;
+            results.lock().push((address, result));
+        });
+    }
+    let end = cluster.world.elapsed() + plan.time / 2 + ELECTION_LIMIT;
+    while results.lock().len() < members.len() {
+        cluster.world.run(POLL_INTERVAL);
+        cluster.check_no_failure()?;
+        let now = common_leader(&members);
+        ensure!(
+            now == Some(first),
+            "the leader and its term were {first:?}, and are {now:?}"
+        );
+        ensure!(cluster.world.elapsed() < end, "a request has no response");
+    }
+    let mut responses = 0;
+    for (address, result) in results.lock().drain(..) {
+        match result {
+            Ok(count) => responses += count,
+            Err(status) => bail!("a request to member{address} has failed: {status}"),
+        }
+    }
+    let leader = cluster
+        .addresses()
+        .find(|address| cluster.id(*address) == Some(first.0));
+    Ok((leader.context("the leader is no member")?, responses))
+}
+
+/// Returns the leader and its term, if all members know the same.
+fn common_leader(members: &[Member]) -> Option<(u64, u64)> {
+    let leadership = |node: Node| (node.status().leader, node.status().term);
+    let mut known = members.iter().map(|member| member.node().map(leadership));
+    let first = known.next()??;
+    (first.0 != 0 && known.all(|other| other == Some(first))).then_some(first)
+}
