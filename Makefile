@@ -77,9 +77,10 @@ lint:
 documents:
 	@scripts/check-documents.sh
 
-## directions: check the directions of dependencies between crates
+## directions: check the directions of dependencies between crates, and that the modules of a crate form no cycle
 directions:
 	@scripts/check-directions.sh
+	@$(CARGO) run --quiet --locked --package metastore-layout
 
 ## features: check that the tests of one crate need no dependency to be compiled again
 features:
