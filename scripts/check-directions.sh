@@ -39,6 +39,7 @@ must_not metastore-snapshot tokio tonic openraft
 must_not metastore-watch tonic openraft
 must_not metastore-peer openraft metastore-mvcc metastore-state-machine
 must_not metastore-transport metastore openraft metastore-engine metastore-api
+must_not metastore-grpc tonic metastore-engine metastore-node metastore-api
 must_not metastore-mvcc metastore-state-machine metastore-raft
 must_not metastore-state-machine metastore-raft metastore-watch metastore-node
 must_not metastore-raft metastore-node metastore-api

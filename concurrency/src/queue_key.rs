@@ -3,8 +3,8 @@
 //! The key is the prefix and the lease in hexadecimal, as in Go's package, so that clients of both can use the same queue. Guarantees:
 //! a dropped key is deleted, with its lease at the latest; a waiter watches only its own key and the previous one.
 //!
-//! The server's Lock and Election services repeat this recipe in `server/api/src/lock_queue.rs`: they call the member that they
-//! run in, not a client, and this crate must not depend on the server's.
+//! The server's Lock and Election services repeat this recipe in `server/api/src/services/lock_queue.rs`: they call the
+//! member that they run in, not a client, and this crate must not depend on the server's.
 
 use etcd_client::{
     Client, Compare, CompareOp, Error as ClientError, EventType, GetOptions, GetResponse, KeyValue,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use metastore_api::ConnectionLimit;
+use metastore_transport::connection_limit::ConnectionLimit;
 use tokio::sync::Semaphore;
 
 /// etcd does not start with fewer either (`reservedInternalFDNum` in `server/embed/etcd.go`).

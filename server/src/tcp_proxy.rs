@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use metastore_api::{ConnectionLimit, Limited};
+use metastore_transport::connection_limit::{ConnectionLimit, Limited};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Timeout for connecting. A member that exceeds it counts as unreachable.

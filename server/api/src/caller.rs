@@ -7,15 +7,16 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::HeaderValue;
+use metastore_node::Node;
 use metastore_proto::commandpb::Caller;
 use metastore_state_machine::{self as state_machine, StateView};
 
-use crate::client_api::ClientApi;
 use crate::error::{self, RpcError};
-use crate::grpc::Method;
-use crate::token;
+use crate::rpc::Permission;
+use crate::token::{self, TokenProvider};
 
 /// The credentials in a request and its connection.
 #[derive(Clone, Default)]
@@ -39,7 +40,18 @@ impl fmt::Debug for Credentials {
     }
 }
 
-impl ClientApi {
+/// Turns credentials into a user, and rejects users without a permission.
+#[derive(Clone)]
+pub(crate) struct Authorizer {
+    pub(crate) node: Node,
+    pub(crate) tokens: TokenProvider,
+    /// Whether the common name of a client certificate is a user name.
+    pub(crate) users_by_certificate: bool,
+    /// Maximum time to wait for the log entry of a token.
+    pub(crate) request_timeout: Duration,
+}
+
+impl Authorizer {
     /// Returns the user for a command, or None if authentication is disabled or there are no credentials.
     pub(crate) async fn caller(
         &self,
@@ -56,7 +68,7 @@ impl ClientApi {
             });
         }
         let name = credentials.common_name.as_ref();
-        let name = name.filter(|_| self.options.users_by_certificate);
+        let name = name.filter(|_| self.users_by_certificate);
         Ok(name.map(|name| self.caller_for_user(name)))
     }
 
@@ -72,31 +84,22 @@ impl ClientApi {
         credentials: &Credentials,
     ) -> Result<(), RpcError> {
         let caller = self.caller(credentials).await?;
-        match self.node.view().is_auth_enabled() && caller.is_none() {
-            true => Err(error::USER_EMPTY),
-            false => Ok(()),
+        if self.node.view().is_auth_enabled() && caller.is_none() {
+            return Err(error::USER_EMPTY);
         }
+        Ok(())
     }
 
-    /// Checks the permission for a method whose handler does not check it itself.
+    /// Checks the permission in the row of a method.
     pub(crate) async fn authorize(
         &self,
-        method: Method,
+        permission: Permission,
         credentials: &Credentials,
     ) -> Result<(), RpcError> {
-        match method {
-            Method::Compact
-            | Method::MemberAdd
-            | Method::MemberRemove
-            | Method::MemberUpdate
-            | Method::MemberPromote
-            | Method::Defragment
-            | Method::Hash
-            | Method::Snapshot
-            | Method::MoveLeader
-            | Method::Downgrade => self.require_root(credentials).await,
-            Method::Status => self.require_authenticated(credentials).await,
-            _ => Ok(()),
+        match permission {
+            Permission::Root => self.require_root(credentials).await,
+            Permission::AnyUser => self.require_authenticated(credentials).await,
+            Permission::ByHandler | Permission::Public => Ok(()),
         }
     }
 
@@ -125,5 +128,50 @@ impl ClientApi {
             user: name.to_owned(),
             auth_revision: self.node.view().auth().revision(),
         }
+    }
+
+    /// Verifies a token. Returns its user, or None if the token is invalid or has expired.
+    async fn verify_token(&self, token: &HeaderValue) -> Option<Caller> {
+        let token = token::text(token)?;
+        match &self.tokens {
+            TokenProvider::Simple => self.verify_simple_token(token).await,
+            TokenProvider::Signed(tokens) => tokens.verify(token).map(|claims| Caller {
+                user: claims.user,
+                auth_revision: claims.auth_revision,
+            }),
+            TokenProvider::None => None,
+        }
+    }
+
+    /// Returns the user of a token for the log. Does not wait for a token that another member has just issued.
+    pub(crate) fn known_user(&self, token: &HeaderValue) -> Option<Arc<str>> {
+        let token = token::text(token)?;
+        match &self.tokens {
+            TokenProvider::Simple => {
+                let (hash, index) = token::parse(token)?;
+                self.node.simple_tokens().user_for_token(&hash, index)
+            }
+            TokenProvider::Signed(tokens) => Some(tokens.verify(token)?.user.into()),
+            TokenProvider::None => None,
+        }
+    }
+
+    async fn verify_simple_token(&self, token: &str) -> Option<Caller> {
+        let (hash, index) = token::parse(token)?;
+        // Read the revision before the user, so that a deletion in between is detected.
+        let mut caller = self.caller_for_user("");
+        let tokens = self.node.simple_tokens();
+        let mut user = tokens.user_for_token(&hash, index);
+        if user.is_none() {
+            // Another member may have issued the token, and this one may not have applied its log entry yet. This is rare,
+            // and each request has memory for this future.
+            let applied = self.node.wait_applied(index);
+            let applied = Box::pin(tokio::time::timeout(self.request_timeout, applied));
+            applied.await.ok()?;
+            caller = self.caller_for_user("");
+            user = tokens.user_for_token(&hash, index);
+        }
+        caller.user = user?.to_string();
+        Some(caller)
     }
 }

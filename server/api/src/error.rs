@@ -2,39 +2,25 @@
 //! of the lower crates.
 //!
 //! The messages and codes are those of `api/v3rpc/rpctypes/error.go`, which clients compare literally. The mapping
-//! follows `server/etcdserver/api/v3rpc/util.go`. No other module of this crate contains messages of etcd. Does not
-//! depend on: how errors are sent.
+//! follows `server/etcdserver/api/v3rpc/util.go`. No other module of this crate contains messages of etcd.
 
-use std::borrow::Cow;
-
+use metastore_grpc::{Code, Status};
 use metastore_mvcc as mvcc;
 use metastore_node as node;
 use metastore_state_machine as state_machine;
 
-use crate::grpc::Code;
-
-/// An error of a request: a gRPC code and a message for the client.
+/// An error of a request. It is not a plain [`Status`], so that `?` can convert the errors of the lower crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RpcError {
-    code: Code,
-    text: Cow<'static, str>,
-}
+pub struct RpcError(Status);
 
 impl RpcError {
-    /// Creates an error with a constant message.
     pub const fn new(code: Code, text: &'static str) -> Self {
-        Self {
-            code,
-            text: Cow::Borrowed(text),
-        }
+        Self(Status::new(code, text))
     }
 
     /// Creates an error whose message contains details of the request.
     pub fn with_text(code: Code, text: String) -> Self {
-        Self {
-            code,
-            text: Cow::Owned(text),
-        }
+        Self(Status::with_text(code, text))
     }
 
     /// Creates an error without a specific code in etcd: gRPC's `Unknown`, as in `togRPCError`.
@@ -42,22 +28,25 @@ impl RpcError {
         Self::with_text(Code::Unknown, error.to_string())
     }
 
-    /// Creates the error for a method that the server does not implement, with the message of grpc-go.
-    pub fn unimplemented(method: &str) -> Self {
-        Self::with_text(
-            Code::Unimplemented,
-            format!("method {method} not implemented"),
-        )
-    }
-
-    /// Returns the gRPC code.
     pub const fn code(&self) -> Code {
-        self.code
+        self.0.code()
     }
 
     /// Returns the message without the prefix `rpc error: …`, which clients add.
     pub fn text(&self) -> &str {
-        &self.text
+        self.0.text()
+    }
+}
+
+impl From<Status> for RpcError {
+    fn from(status: Status) -> Self {
+        Self(status)
+    }
+}
+
+impl From<RpcError> for Status {
+    fn from(rpc_error: RpcError) -> Self {
+        rpc_error.0
     }
 }
 
@@ -67,8 +56,8 @@ impl std::fmt::Display for RpcError {
         write!(
             f,
             "rpc error: code = {} desc = {}",
-            self.code.name(),
-            self.text
+            self.code().name(),
+            self.text()
         )
     }
 }
@@ -279,6 +268,22 @@ impl From<mvcc::Error> for RpcError {
     }
 }
 
+/// Creates an error that does not occur on a healthy member.
+#[cold]
+pub(crate) fn internal_error(error: impl std::fmt::Display) -> RpcError {
+    RpcError::unknown(format_args!("etcdserver: {error}"))
+}
+
+/// Creates the error for a response of the wrong type, which only a bug can cause.
+#[cold]
+pub(crate) fn unexpected_response_error(response: &dyn std::fmt::Debug) -> RpcError {
+    tracing::error!(
+        answer = ?response,
+        "the response does not belong to the request's command"
+    );
+    RpcError::unknown("etcdserver: unexpected answer")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -288,6 +293,13 @@ mod tests {
         for (index, row) in ALL.iter().enumerate() {
             assert!(!ALL[..index].iter().any(|other| other == row), "{row}");
         }
+    }
+
+    #[test]
+    fn errors_of_the_grpc_layer_are_in_the_table() {
+        assert_eq!(RpcError::from(Status::CANCELED), CONTEXT_CANCELED);
+        assert_eq!(RpcError::from(Status::OVER_BUDGET), TOO_MANY_REQUESTS);
+        assert_eq!(RpcError::from(Status::RECEIVE_TIMEOUT), TIMEOUT);
     }
 
     #[test]

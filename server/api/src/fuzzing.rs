@@ -1,4 +1,4 @@
-//! The decoders of gRPC requests, of JSON requests and of connections, for mutated input.
+//! The decoders of gRPC requests, of JSON requests and of tokens, for mutated input.
 
 use std::io::Write;
 
@@ -6,17 +6,15 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use metastore_fuzzing::Decoder;
+use metastore_grpc::{Encoding, decode, for_each_message};
 use metastore_proto::description::METHODS;
 use metastore_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 use prost::Message;
 
 use crate::error::RpcError;
 use crate::gateway::convert_all;
-use crate::grpc::{Encoding, decode, for_each_message};
-use crate::serve::authority_filter::filter;
-use crate::{check, token};
-
 pub use crate::http::fuzzing::HTTP_REQUEST;
+use crate::{check, token};
 
 /// Decodes the transactions in the body of a gRPC request, which arrives in two chunks.
 pub const GRPC: Decoder = Decoder {
@@ -25,7 +23,10 @@ pub const GRPC: Decoder = Decoder {
     decode: |input| {
         let (first, second) = input.split_at(input.len() / 2);
         let options = (MAX_MESSAGE_BYTES, Encoding::Gzip);
-        for_each_message(&[first, second], options, &mut check_txn).is_ok()
+        for_each_message(&[first, second], options, &mut |message| {
+            Ok(check_txn(message)?)
+        })
+        .is_ok()
     },
     memory_factor: 50,
 };
@@ -42,14 +43,6 @@ pub const GATEWAY: Decoder = Decoder {
         is_valid
     },
     memory_factor: 50,
-};
-
-/// Filters the first frames of an HTTP/2 connection.
-pub const CONNECTION: Decoder = Decoder {
-    name: "http2-connection",
-    generate: || vec![connection()],
-    decode: |input| filter(input).len() >= input.len(),
-    memory_factor: 20,
 };
 
 /// Parses a simple token.
@@ -105,25 +98,6 @@ fn body() -> Vec<u8> {
     framed.concat()
 }
 
-/// Creates a connection whose requests have an invalid authority: `a:1,b:2`, and a compressed one.
-fn connection() -> Vec<u8> {
-    let frame = |kind: u8, payload: &[u8]| {
-        let length = (payload.len() as u32).to_be_bytes();
-        let header = [length[1], length[2], length[3], kind, 4, 0, 0, 0, 1];
-        [&header[..], payload].concat()
-    };
-    let plain = [&[0x83, 0x41, 7][..], b"a:1,b:2"].concat();
-    let compressed = [0x83, 0x41, 0x84, 0x1d, 0xc0, 0xdc, 0x17];
-    [
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
-        frame(4, &[0; 12]),
-        frame(1, &plain),
-        frame(0, &[7; 30]),
-        frame(1, &compressed),
-    ]
-    .concat()
-}
-
 #[cfg(test)]
 mod tests {
     use metastore_fuzzing::CountingAllocator;
@@ -139,11 +113,6 @@ mod tests {
     #[test]
     fn any_json_is_converted_or_rejected() {
         super::GATEWAY.test();
-    }
-
-    #[test]
-    fn any_connection_is_filtered() {
-        super::CONNECTION.test();
     }
 
     #[test]

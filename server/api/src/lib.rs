@@ -3,45 +3,39 @@
 //! Guarantees: the same messages, codes, headers, pages and metric names as in etcd 3.7. This crate validates requests,
 //! calls the member (`metastore-node`) and encodes the responses; it makes no decisions about data. Does not depend on:
 //! openraft, RocksDB.
+//!
+//! ```text
+//! serve ─► gRPC ────────────► interceptor ─► services ─► the member
+//!      └─► http ─► gateway ─► interceptor
+//! ```
+//!
+//! `rpc` has one row for each method.
 
-mod auth;
 mod caller;
 pub mod check;
 mod client_api;
-mod cluster;
-mod election;
-pub mod encoded;
+mod connection;
 pub mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod gateway;
-pub mod grpc;
-mod health;
 mod http;
-mod kv;
-mod leader_monitor;
-mod lease;
-mod lock;
-mod lock_queue;
-mod maintenance;
+mod http_response;
+mod interceptor;
 pub mod metrics;
-mod password;
+mod rpc;
 mod serve;
+mod services;
 mod slow_log;
-mod snapshot;
 mod token;
 mod trace;
-mod watch;
 
-pub use self::http::{
-    AccessControl, PageSet, Profile, Profiler, profile_page, redirect_to_clean_path, version_page,
-};
+pub use self::http::{AccessControl, Profile, Profiler, profile_page, version_page};
 pub use client_api::{ClientApi, Options};
-pub use cluster::ReadPeerUrls;
 pub use metrics::Feature;
 pub use serve::{
-    AuthorityFilter, ClientListener, ConnectionLimit, ConnectionOptions, Limited, Listener,
-    ListenerRole, TlsSource, serve_stream, starts_with_tls,
+    ClientListener, ConnectionOptions, Listener, ListenerRole, TlsSource, serve_stream,
 };
+pub use services::ReadPeerUrls;
 pub use token::{TokenClaims, TokenProvider, TokenSigner};
 pub use trace::RequestTracer;

@@ -2,23 +2,15 @@
 //!
 //! Guarantees: a connection that sends invalid data, stalls or breaks does not affect others. Idle connections cost
 //! only memory. On shutdown no new connections are accepted, requests in progress are finished within a time limit, and
-//! then the port is closed. Does not depend on: methods, pages.
+//! then the port is closed.
 
-pub(crate) mod authority_filter;
 mod connection;
-mod connection_limit;
-mod header_timeout;
-mod io;
-mod own_wakeups;
-mod request_body;
-mod requests;
-mod write_buffer;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use metastore_transport::connection_limit::ConnectionLimit;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -27,13 +19,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::client_api::ClientApi;
-pub use authority_filter::AuthorityFilter;
+use crate::connection::{Socket, UpgradedConnections};
 use connection::ConnectionContext;
-pub use connection_limit::{ConnectionLimit, Limited};
-use io::Socket;
-pub use io::starts_with_tls;
-pub(crate) use request_body::RequestBody;
-pub(crate) use requests::cancel_when;
 
 /// Provides the current TLS configuration. It is called for each connection, so certificates can be replaced at any
 /// time.
@@ -57,11 +44,8 @@ pub trait TlsSource: Send + Sync + 'static {
     }
 }
 
-/// A source of connections.
 pub enum Listener {
-    /// A TCP port.
     Tcp(TcpListener),
-    /// A Unix domain socket.
     Unix(UnixListener),
 }
 
@@ -72,25 +56,20 @@ pub enum ListenerRole {
     Both,
     /// Only gRPC, if `--listen-client-http-urls` defines a separate port for the pages.
     Grpc,
-    /// Only the HTTP pages.
     Http,
     /// Only `/metrics` and the health pages (`--listen-metrics-urls`).
     Metrics,
 }
 
-/// A listener and its configuration.
 pub struct ClientListener {
-    /// The source of connections.
     pub listener: Listener,
     /// The TLS configuration, if TLS is enabled.
     pub tls: Option<Arc<dyn TlsSource>>,
     /// The supported protocols.
     pub traffic: ListenerRole,
-    /// The limit of open connections.
     pub limit: Arc<ConnectionLimit>,
 }
 
-/// Limits of connections.
 #[derive(Debug, Clone)]
 pub struct ConnectionOptions {
     /// Maximum number of concurrent requests and streams on one connection (`--max-concurrent-streams`).
@@ -103,27 +82,6 @@ pub struct ConnectionOptions {
     pub handshake_timeout: Duration,
     /// Maximum time for finishing requests on shutdown.
     pub drain: Duration,
-}
-
-/// Runs connections that were upgraded to another protocol. They outlive the task of the HTTP connection, but not the
-/// port.
-#[derive(Clone)]
-pub(crate) struct UpgradedConnections {
-    tasks: TaskTracker,
-    kill: CancellationToken,
-}
-
-impl UpgradedConnections {
-    /// Runs `connection` until it ends or the port is closed.
-    pub(crate) fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) {
-        let kill = self.kill.clone();
-        self.tasks.spawn(async move {
-            tokio::select! {
-                () = kill.cancelled() => {}
-                () = requests::run_cancellable(connection) => {}
-            }
-        });
-    }
 }
 
 impl Default for ConnectionOptions {
@@ -177,7 +135,7 @@ impl ClientListener {
             drop(tasks.spawn(shared.clone().serve(socket)));
         }
         drop(listener);
-        api.stop_streams();
+        api.interceptor.stop_streams();
         tasks.close();
         if tokio::time::timeout(options.drain, tasks.wait())
             .await

@@ -9,17 +9,16 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use metastore_node::request_text;
+use metastore_grpc::{Code, EncodedMessage, decode};
+use metastore_node::{Node, request_text};
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::caller::Credentials;
+use crate::caller::{Authorizer, Credentials};
 use crate::check;
-use crate::client_api::ClientApi;
-use crate::encoded::EncodedMessage;
 use crate::error::RpcError;
-use crate::grpc::{Code, Method, decode};
+use crate::rpc::Method;
 
 /// Tags of fields in responses.
 const RANGE_KVS: u32 = 2;
@@ -29,9 +28,18 @@ const TXN_SUCCEEDED: u32 = 2;
 const TXN_RESPONSES: u32 = 3;
 const RESPONSE_RANGE: u32 = 1;
 
+#[derive(Clone)]
+pub(crate) struct SlowLog {
+    pub(crate) node: Node,
+    pub(crate) authorizer: Authorizer,
+    /// Zero disables the log of unary requests.
+    pub(crate) slow_request: Duration,
+    pub(crate) slow_read: Duration,
+}
+
 /// Logs a unary request that takes longer than `--warning-unary-request-duration`, also if the client cancels it.
 pub(crate) struct SlowRequestGuard<'a> {
-    api: &'a ClientApi,
+    log: &'a SlowLog,
     credentials: &'a Credentials,
     method: Method,
     since: Instant,
@@ -42,13 +50,13 @@ pub(crate) struct SlowRequestGuard<'a> {
 
 impl<'a> SlowRequestGuard<'a> {
     pub(crate) fn new(
-        api: &'a ClientApi,
+        log: &'a SlowLog,
         credentials: &'a Credentials,
         method: Method,
         since: Instant,
     ) -> Self {
         Self {
-            api,
+            log,
             credentials,
             method,
             since,
@@ -57,7 +65,6 @@ impl<'a> SlowRequestGuard<'a> {
         }
     }
 
-    /// Records the encoded request.
     pub(crate) fn set_request(&mut self, message: &Bytes) {
         use Method::{DeleteRange, Put, Range, Txn};
         if matches!(self.method, Range | Put | DeleteRange | Txn) {
@@ -65,10 +72,9 @@ impl<'a> SlowRequestGuard<'a> {
         }
     }
 
-    /// Records the end of the request.
     pub(crate) fn finish(&mut self, took: Duration, code: Code, response: Option<&EncodedMessage>) {
         self.is_finished = true;
-        let limit = self.api.options.slow_request;
+        let limit = self.log.slow_request;
         if took > limit && !limit.is_zero() {
             self.warn(took, code, response);
         }
@@ -76,9 +82,9 @@ impl<'a> SlowRequestGuard<'a> {
 
     #[cold]
     fn warn(&self, took: Duration, code: Code, response: Option<&EncodedMessage>) {
-        let (api, method) = (self.api, self.method);
+        let (log, method) = (self.log, self.method);
         let message = self.request.as_ref();
-        let request = message.and_then(|message| api.decode_for_log(method, message));
+        let request = message.and_then(|message| log.decode_for_log(method, message));
         let stats = match (&request, message) {
             (Some(request), Some(message)) => request.stats(message.len(), response),
             _ => Stats::UNKNOWN,
@@ -89,7 +95,7 @@ impl<'a> SlowRequestGuard<'a> {
             "start time" = u64::try_from(start.as_micros()).ok(),
             "time spent" = ?took,
             remote = %remote(self.credentials),
-            user = %user(api, self.credentials),
+            user = %user(&log.authorizer, self.credentials),
             "response type" = format_args!("/{}/{}", method.service(), method.name()),
             "request count" = stats.request_count,
             "request size" = stats.request_size,
@@ -110,7 +116,7 @@ impl Drop for SlowRequestGuard<'_> {
     }
 }
 
-impl ClientApi {
+impl SlowLog {
     /// Logs a range or a read-only transaction that took longer than `--warning-apply-duration`, including the time for
     /// waiting for the leader.
     #[cold]
@@ -130,13 +136,13 @@ impl ClientApi {
         });
         tracing::warn!(
             ?took,
-            expected_duration = ?self.options.slow_read,
+            expected_duration = ?self.slow_read,
             prefix = if is_range { "read-only range " } else { "read-only txn " },
             request = %content(self.decode_for_log(method, message).as_ref()),
             %response,
             error = result.as_ref().err().map(RpcError::text),
             remote = %remote(credentials),
-            user = %user(self, credentials),
+            user = %user(&self.authorizer, credentials),
             "apply request took too long"
         );
     }
@@ -239,10 +245,10 @@ fn remote(credentials: &Credentials) -> impl Display {
 }
 
 /// Returns the user of the token, or else the common name of the client's certificate.
-fn user(api: &ClientApi, credentials: &Credentials) -> impl Display {
+fn user(authorizer: &Authorizer, credentials: &Credentials) -> impl Display {
     from_fn(|f| {
         let token = credentials.token.as_ref();
-        let user = token.and_then(|token| api.known_user(token));
+        let user = token.and_then(|token| authorizer.known_user(token));
         let user = user.as_deref().or(credentials.common_name.as_deref());
         f.write_str(user.unwrap_or_default())
     })

@@ -1,8 +1,8 @@
-//! Verifies authentication tokens, and creates simple ones (etcd: `server/auth/simple_token.go`, `jwt.go`).
+//! The kinds of authentication tokens, and the format of simple ones (etcd: `server/auth/simple_token.go`, `jwt.go`).
 //!
 //! A simple token consists of 32 random bytes in Base64, a dot, and the index of the log entry that published it.
 //! Members store only its hash. The index tells another member how much of the log it must have applied before it can
-//! reject the token as unknown. Does not depend on: how JWTs are signed.
+//! reject the token as unknown.
 
 use std::sync::Arc;
 
@@ -10,12 +10,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use http::HeaderValue;
 use metastore_node::TokenHash;
-use metastore_proto::commandpb::Caller;
 use rand::TryRng as _;
 use rand::rngs::{SysError, SysRng};
 use sha2::{Digest, Sha256};
-
-use crate::client_api::ClientApi;
 
 /// The type of the tokens (`--auth-token`).
 #[derive(Clone, Default)]
@@ -29,16 +26,13 @@ pub enum TokenProvider {
     None,
 }
 
-/// The content of a signed token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenClaims {
-    /// The name of the user.
     pub user: String,
     /// The auth revision at which it was issued. The token is invalid after the revision has changed.
     pub auth_revision: u64,
 }
 
-/// Signs and verifies tokens.
 pub trait TokenSigner: Send + Sync + 'static {
     /// Creates a token with these claims.
     ///
@@ -75,53 +69,6 @@ impl SimpleTokenSecret {
     }
 }
 
-impl ClientApi {
-    /// Verifies a token. Returns its user, or None if the token is invalid or has expired.
-    pub(crate) async fn verify_token(&self, token: &HeaderValue) -> Option<Caller> {
-        let token = text(token)?;
-        match &self.options.tokens {
-            TokenProvider::Simple => self.verify_simple_token(token).await,
-            TokenProvider::Signed(tokens) => tokens.verify(token).map(|claims| Caller {
-                user: claims.user,
-                auth_revision: claims.auth_revision,
-            }),
-            TokenProvider::None => None,
-        }
-    }
-
-    /// Returns the user of a token for the log. Does not wait for a token that another member has just issued.
-    pub(crate) fn known_user(&self, token: &HeaderValue) -> Option<Arc<str>> {
-        let token = text(token)?;
-        match &self.options.tokens {
-            TokenProvider::Simple => {
-                let (hash, index) = parse(token)?;
-                self.node.simple_tokens().user_for_token(&hash, index)
-            }
-            TokenProvider::Signed(tokens) => Some(tokens.verify(token)?.user.into()),
-            TokenProvider::None => None,
-        }
-    }
-
-    async fn verify_simple_token(&self, token: &str) -> Option<Caller> {
-        let (hash, index) = parse(token)?;
-        // Read the revision before the user, so that a deletion in between is detected.
-        let mut caller = self.caller_for_user("");
-        let tokens = self.node.simple_tokens();
-        let mut user = tokens.user_for_token(&hash, index);
-        if user.is_none() {
-            // Another member may have issued the token, and this one may not have applied its log entry yet. This is rare,
-            // and each request has memory for this future.
-            let applied = self.node.wait_applied(index);
-            let applied = Box::pin(tokio::time::timeout(self.request_timeout(), applied));
-            applied.await.ok()?;
-            caller = self.caller_for_user("");
-            user = tokens.user_for_token(&hash, index);
-        }
-        caller.user = user?.to_string();
-        Some(caller)
-    }
-}
-
 /// Logs an invalid token by the start of its hash (etcd: `redactToken`).
 #[cold]
 pub(crate) fn warn_invalid(token: &HeaderValue) {
@@ -130,7 +77,7 @@ pub(crate) fn warn_invalid(token: &HeaderValue) {
     tracing::warn!(token_fingerprint = %start, "invalid auth token");
 }
 
-fn text(token: &HeaderValue) -> Option<&str> {
+pub(crate) fn text(token: &HeaderValue) -> Option<&str> {
     let token = token.to_str().ok()?;
     Some(token.strip_prefix("Bearer ").unwrap_or(token))
 }

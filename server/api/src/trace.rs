@@ -2,25 +2,24 @@
 //! `otelgrpc`), in it one for the operation, and in that one for each step that it waited for.
 //!
 //! Guarantees: if tracing is disabled, it costs one check of an `Option`. Spans are children of the client's span in
-//! `traceparent`. They contain keys, truncated to [`operation::KEY_BYTES`], but never values, passwords or tokens. Does
-//! not depend on: the exporter.
+//! `traceparent`. They contain keys, truncated to [`operation::KEY_BYTES`], but never values, passwords or tokens.
 
 mod operation;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::Either;
 use http::HeaderMap;
+use metastore_grpc::Code;
 use opentelemetry::context::{FutureExt, WithContext};
 use opentelemetry::global::BoxedTracer;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
 
-use crate::client_api::ClientApi;
-use crate::grpc::{Code, Method};
-
+use crate::rpc::Method;
 pub(crate) use operation::{Operation, lease_renewal, range_stream, watch};
 
 /// Creates the spans of the API.
@@ -74,7 +73,6 @@ impl RequestTracer {
     }
 }
 
-/// Sets the local address of the connection.
 pub(crate) fn set_local_address(span: &Span, address: &SocketAddr) {
     span.span().set_attributes([
         KeyValue::new("server.address", address.ip().to_string()),
@@ -82,28 +80,42 @@ pub(crate) fn set_local_address(span: &Span, address: &SocketAddr) {
     ]);
 }
 
-impl ClientApi {
+/// The tracer, if tracing is enabled.
+#[derive(Clone)]
+pub(crate) struct Tracing(Option<Arc<RequestTracer>>);
+
+impl Tracing {
+    pub(crate) fn new(tracer: Option<RequestTracer>) -> Self {
+        Self(tracer.map(Arc::new))
+    }
+
+    pub(crate) const fn is_enabled(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(crate) fn tracer(&self) -> Option<&RequestTracer> {
+        self.0.as_deref()
+    }
+
     /// Creates the span for the operation of a unary call, if etcd has one for this method.
     pub(crate) fn unary_span(&self, method: Method, message: &Bytes) -> Option<Span> {
-        let tracing = self.options.tracing.as_ref()?;
-        tracing.child_span(|| operation::of_unary(method, message))
+        self.tracer()?
+            .child_span(|| operation::of_unary(method, message))
     }
 
     /// Creates the span for an operation on a stream.
     pub(crate) fn span(&self, operation: impl FnOnce() -> Operation) -> Option<Span> {
-        let tracing = self.options.tracing.as_ref()?;
-        tracing.child_span(|| Some(operation()))
+        self.tracer()?.child_span(|| Some(operation()))
     }
 
     /// Adds an event to the current span, if there is one.
     pub(crate) fn add_event(&self, step: &'static str) {
-        if self.options.tracing.is_some() {
+        if self.is_enabled() {
             Context::map_current(|context| context.span().add_event(step, Vec::new()));
         }
     }
 }
 
-/// Runs `future` in `span`.
 pub(crate) fn with_span<F: Future>(span: Option<&Span>, future: F) -> Either<F, WithContext<F>> {
     match span {
         None => Either::Left(future),

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_api::{
-    AccessControl, ClientApi, ClientListener, ConnectionLimit, ConnectionOptions, Feature,
-    Listener, ListenerRole, Profiler, TlsSource, TokenProvider,
+    AccessControl, ClientApi, ClientListener, ConnectionOptions, Feature, Listener, ListenerRole,
+    Profiler, TlsSource, TokenProvider,
 };
 use metastore_node::Node;
+use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::listen::{self, BoundListener, BoundSocket, SocketFileGuard};
 use metastore_transport::tls::{self, ServerTls};
 use metastore_transport::url::Url;

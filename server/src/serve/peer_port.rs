@@ -15,11 +15,13 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use metastore_api::{ConnectionLimit, redirect_to_clean_path, starts_with_tls, version_page};
+use metastore_api::version_page;
 use metastore_node::Node;
+use metastore_transport::clean_path::redirect_to_clean_path;
+use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::http2::{FlowControl, ListenerSettings};
 use metastore_transport::listen::BoundListener;
-use metastore_transport::stream::Stream;
+use metastore_transport::stream::{Stream, starts_with_tls};
 use metastore_transport::tls::ServerTls;
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -191,7 +193,7 @@ mod tests {
     use std::task::Poll;
 
     use futures::FutureExt;
-    use metastore_api::Limited;
+    use metastore_transport::connection_limit::Limited;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
     use tokio::time::Instant;
 

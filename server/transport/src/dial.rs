@@ -1,7 +1,6 @@
 //! Opens connections to the peer URLs of other members.
 //!
-//! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local address. Does not
-//! depend on the protocol on the connection.
+//! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local address.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

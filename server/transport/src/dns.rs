@@ -1,8 +1,7 @@
 //! Looks up SRV records and the names of addresses as Go's resolver does for etcd (`net/dnsclient_unix.go`).
 //!
 //! Uses the same order: the name itself and with the search domains of `/etc/resolv.conf`, each sent to every name
-//! server in turn, and over TCP if the response does not fit in a datagram. Does not depend on the purpose of the
-//! records.
+//! server in turn, and over TCP if the response does not fit in a datagram.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -31,7 +30,6 @@ const MAX_NAME_BYTES: usize = 254;
 pub struct Srv {
     /// The host without its trailing dot.
     pub host: String,
-    /// Its port.
     pub port: u16,
     /// Lower values are preferred.
     pub priority: u16,
@@ -67,7 +65,6 @@ impl std::error::Error for Error {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolver {
     servers: Vec<SocketAddr>,
-    /// The search domains.
     search: Vec<String>,
     /// A name with at least this many dots is first looked up as it is.
     dots: usize,

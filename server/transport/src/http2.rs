@@ -1,7 +1,7 @@
 //! The settings of HTTP/2 for all listeners, and for clients of other clusters.
 //!
 //! Guarantees: a busy client is slowed down by flow control before it reaches a limit at which h2 closes the connection,
-//! and the memory for unread data of a connection is limited. Does not depend on: the requests, and who executes them.
+//! and the memory for unread data of a connection is limited.
 //! `docs/decisions/0004-grpc-on-hyper.md` compares each limit with grpc-go's.
 
 use std::time::Duration;
@@ -23,7 +23,6 @@ const MAX_ERROR_RESET_STREAMS: usize = 50_000;
 /// What h2 counts for an unread DATA frame that is smaller than this.
 const FRAME_COST_BYTES: u32 = 256;
 
-/// The flow control of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct FlowControl {
     stream_window: u32,
@@ -66,7 +65,6 @@ pub struct ListenerSettings {
     pub max_concurrent_streams: u32,
     /// Idle time after which a client is pinged; `None` for never.
     pub keepalive_interval: Option<Duration>,
-    /// Timeout for the response to a ping.
     pub keepalive_timeout: Duration,
 }
 

@@ -1,9 +1,12 @@
-//! Connections of a member: URLs, listeners, TLS, settings of HTTP/2, name resolution, and clients of other clusters.
-//! The counterpart of etcd's `client/pkg/transport`.
+//! Connections of a member: URLs, listeners and their limits, TLS, settings of HTTP/2, name resolution, and clients of other
+//! clusters. The counterpart of etcd's `client/pkg/transport`.
 //!
 //! Guarantees that URLs, certificates and addresses are accepted or rejected as in etcd, with its messages. Does not
 //! depend on flags, nor on what is sent over a connection.
 
+pub mod authority_filter;
+pub mod clean_path;
+pub mod connection_limit;
 pub mod dial;
 pub mod dns;
 pub mod go_errors;

@@ -29,7 +29,6 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// An open listener. Options that accepted connections inherit (no delay, keepalive) are set.
 pub enum BoundSocket {
-    /// A TCP port.
     Tcp(TcpListener),
     /// A Unix socket. Its file is deleted with the guard.
     Unix(UnixListener, SocketFileGuard),
@@ -38,14 +37,12 @@ pub enum BoundSocket {
 /// An open listener with its URLs. A URL with TLS and one without may have the same address. Then the port accepts
 /// both, as etcd's client port does.
 pub struct BoundListener {
-    /// The listener.
     pub bound: BoundSocket,
     /// Its URLs, one for each scheme.
     pub urls: Vec<Url>,
 }
 
 impl BoundListener {
-    /// Returns whether the listener accepts TLS.
     pub fn accepts_tls(&self) -> bool {
         self.urls.iter().any(Url::is_secure)
     }

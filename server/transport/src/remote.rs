@@ -1,7 +1,7 @@
 //! A client of another etcd or MetaStore cluster. It uses one member after another, with TLS if the URL requires it,
 //! and authenticates as a user.
 //!
-//! Guarantees that an unreachable member is detected. Does not depend on the purpose of the requests.
+//! Guarantees that an unreachable member is detected.
 
 use std::io;
 use std::time::Duration;
@@ -34,24 +34,19 @@ const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 pub struct ClusterAccess {
     /// Client URLs of its members.
     pub endpoints: Vec<String>,
-    /// TLS options for `https` URLs.
     pub tls: TlsOptions,
     /// Name and password, if authentication is enabled.
     pub user: Option<(String, String)>,
-    /// The client's timeouts.
     pub timeouts: ClientTimeouts,
 }
 
-/// The client's timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientTimeouts {
     /// Timeout for connecting, including the TLS handshake.
     pub connect: Duration,
-    /// Timeout for a response.
     pub request: Duration,
     /// Idle time after which a ping is sent while a response is pending; `None` for never.
     pub keepalive_interval: Option<Duration>,
-    /// Timeout for the response to a ping.
     pub ping: Duration,
 }
 
@@ -89,9 +84,10 @@ impl ClusterClient {
                 .any(|scheme| url.starts_with(scheme))
         };
         let secure = access.endpoints.iter().any(is_secure);
-        let tls = match secure {
-            true => Some(PeerClientTls::open(&access.tls)?),
-            false => None,
+        let tls = if secure {
+            Some(PeerClientTls::open(&access.tls)?)
+        } else {
+            None
         };
         let timeouts = Timeouts {
             connect: access.timeouts.connect,
@@ -123,7 +119,6 @@ impl ClusterClient {
         self.channel = channel(&self.dialer, &endpoints[self.at], *timeouts);
     }
 
-    /// Returns the channel to the current member.
     pub fn channel(&self) -> Channel {
         self.channel.clone()
     }

@@ -10,8 +10,21 @@ use tokio_rustls::client::TlsStream;
 
 use crate::tls;
 
+/// The first byte of a TLS handshake. No HTTP version starts with it.
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
+
+/// Waits for the first byte of a connection and returns whether it starts a TLS handshake. The byte stays in the
+/// stream.
+///
+/// # Errors
+/// Fails if the connection is broken.
+pub async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
+    let mut first = [0];
+    let bytes = stream.peek(&mut first).await?;
+    Ok(bytes == 1 && first == [TLS_HANDSHAKE_BYTE])
+}
+
 /// The stream of a connection. Those that a listener has accepted are without TLS.
-#[allow(missing_docs)]
 pub enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),

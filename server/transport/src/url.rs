@@ -34,7 +34,6 @@ pub enum Error {
     /// Go cannot parse the URL.
     #[error("parse {url:?}: {reason}")]
     Parse {
-        /// The given string.
         url: String,
         /// Go's reason.
         reason: String,
@@ -137,12 +136,10 @@ impl Url {
         }
     }
 
-    /// Returns the URL as a string.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Returns the scheme.
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
@@ -152,7 +149,6 @@ impl Url {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
     }
 
-    /// Returns whether the URL requires TLS.
     pub fn is_secure(&self) -> bool {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
@@ -186,7 +182,6 @@ impl fmt::Display for Url {
 }
 
 impl Scheme {
-    /// Returns the scheme's name.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Http => "http",

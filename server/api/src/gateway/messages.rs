@@ -9,12 +9,12 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use hyper::body::Body as _;
+use metastore_grpc::{self as grpc, Code, ConnectionBudget, PartialRequest};
 use metastore_proto::description::Message;
 
 use super::json::{self, JsonSplitter};
+use crate::connection::RequestBody;
 use crate::error::{self, RpcError};
-use crate::grpc::{self, Code, ConnectionBudget, PartialRequest};
-use crate::serve::RequestBody;
 
 /// Texts up to this size count towards the budget only while the client does not finish them.
 pub(super) const UNMETERED_BYTES: usize = 64 * 1024;
@@ -118,7 +118,7 @@ impl RequestMessages {
         match &mut self.partial_request {
             Some(partial_request) => {
                 let overdue = partial_request.poll_timeout(context);
-                overdue.map(|rpc_error| Some(Err(rpc_error)))
+                overdue.map(|status| Some(Err(status.into())))
             }
             None => Poll::Pending,
         }
@@ -129,10 +129,7 @@ impl RequestMessages {
         // Base64 needs a third more than its content, and names and whitespace need space too.
         let max_pending_bytes = 2 * self.limit;
         if self.values.pending_bytes() > max_pending_bytes {
-            return Err(grpc::too_large(
-                self.values.pending_bytes(),
-                max_pending_bytes,
-            ));
+            return Err(grpc::too_large(self.values.pending_bytes(), max_pending_bytes).into());
         }
         if self.values.pending_bytes() > UNMETERED_BYTES || self.partial_request.is_some() {
             self.reserve_budget()?;
@@ -140,11 +137,10 @@ impl RequestMessages {
         Ok(())
     }
 
-    /// Reserves budget for an incomplete message.
     fn reserve_budget(&mut self) -> Result<(), RpcError> {
         let waiting = self.values.pending_bytes();
         match &mut self.partial_request {
-            Some(partial_request) => partial_request.grow(waiting),
+            Some(partial_request) => Ok(partial_request.grow(waiting)?),
             None => {
                 self.partial_request = Some(PartialRequest::start(
                     &self.text.connection_budget,
@@ -158,7 +154,7 @@ impl RequestMessages {
     fn encode(&self, value: &[u8]) -> Result<Bytes, RpcError> {
         let message = json::to_wire(value, self.descriptor).map_err(invalid)?;
         if message.len() > self.limit {
-            return Err(grpc::too_large(message.len(), self.limit));
+            return Err(grpc::too_large(message.len(), self.limit).into());
         }
         Ok(message.into())
     }
@@ -240,12 +236,12 @@ mod tests {
             .into_first()
             .await
             .expect_err("large");
-        assert_eq!(rpc_error, grpc::too_large(23, 20));
+        assert_eq!(rpc_error, grpc::too_large(23, 20).into());
         let rpc_error = messages(&["{\"ID\":\"-1\"}"], 10)
             .into_first()
             .await
             .expect_err("large");
-        assert_eq!(rpc_error, grpc::too_large(11, 10));
+        assert_eq!(rpc_error, grpc::too_large(11, 10).into());
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,9 +1,9 @@
 //! Converts HTTP headers to gRPC metadata (grpc-gateway's `runtime/context.go`).
 
 use http::header::{AUTHORIZATION, HeaderMap, HeaderName};
+use metastore_grpc::Code;
 
 use crate::error::RpcError;
-use crate::grpc::Code;
 
 /// Headers with this prefix are metadata. The prefix is removed.
 const PREFIX: &str = "grpc-metadata-";

@@ -6,12 +6,11 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};
+use metastore_grpc::{Body, Code, EncodedMessage, StreamBody};
 use metastore_proto::description::Message;
 
 use super::json::{Escape, JsonEncoder};
-use crate::encoded::EncodedMessage;
 use crate::error::RpcError;
-use crate::grpc::{Body, Code, StreamBody};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// The metadata in every response with a message.
@@ -51,7 +50,6 @@ pub(super) async fn unary(
     }
 }
 
-/// Creates a response with an error status.
 pub(super) fn error_response(rpc_error: &RpcError) -> Response<Body> {
     let mut json = JsonEncoder::new(Escape::Plain, 128);
     json.status(rpc_error.code(), rpc_error.text());
@@ -76,7 +74,8 @@ pub(super) async fn streamed(
     let first = match poll_fn(|context| responses.poll_message(context)).await {
         Ok(response) => result(descriptor, &response),
         Err(Ok(())) => return Response::new(Body::pieces(stream::empty())),
-        Err(Err(rpc_error)) => {
+        Err(Err(status)) => {
+            let rpc_error = RpcError::from(status);
             let line = error(&rpc_error);
             let mut response = Response::new(Body::pieces(stream::once(async { line })));
             *response.status_mut() = http_status(rpc_error.code());
@@ -89,7 +88,7 @@ pub(super) async fn streamed(
         match poll_fn(|context| responses.poll_message(context)).await {
             Ok(response) => Some((result(descriptor, &response), Some(responses))),
             Err(Ok(())) => None,
-            Err(Err(rpc_error)) => Some((error(&rpc_error), None)),
+            Err(Err(status)) => Some((error(&status.into()), None)),
         }
     });
     ok_response(Body::pieces(stream::once(async { first }).chain(following)))

@@ -1,69 +1,16 @@
-//! Maps paths to methods (`google.api.http` in etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`).
+//! Maps paths to methods.
 
 use http::Method as Verb;
+use metastore_grpc::Code;
 use metastore_proto::description;
 
 use crate::error::RpcError;
-use crate::grpc::{Code, Method};
+use crate::rpc::Method;
 
 /// The prefix of all paths.
 const PREFIX: &str = "/v3/";
 /// The prefix before etcd 3.4.
 const BETA_PREFIX: &str = "/v3beta/";
-
-const ROUTES: &[(&str, Method)] = &[
-    ("kv/range", Method::Range),
-    ("kv/put", Method::Put),
-    ("kv/deleterange", Method::DeleteRange),
-    ("kv/txn", Method::Txn),
-    ("kv/compaction", Method::Compact),
-    ("watch", Method::Watch),
-    ("lease/grant", Method::LeaseGrant),
-    ("lease/revoke", Method::LeaseRevoke),
-    ("kv/lease/revoke", Method::LeaseRevoke),
-    ("lease/keepalive", Method::LeaseKeepAlive),
-    ("lease/timetolive", Method::LeaseTimeToLive),
-    ("kv/lease/timetolive", Method::LeaseTimeToLive),
-    ("lease/leases", Method::LeaseLeases),
-    ("kv/lease/leases", Method::LeaseLeases),
-    ("cluster/member/add", Method::MemberAdd),
-    ("cluster/member/remove", Method::MemberRemove),
-    ("cluster/member/update", Method::MemberUpdate),
-    ("cluster/member/list", Method::MemberList),
-    ("cluster/member/promote", Method::MemberPromote),
-    ("maintenance/alarm", Method::Alarm),
-    ("maintenance/status", Method::Status),
-    ("maintenance/defragment", Method::Defragment),
-    ("maintenance/hash", Method::Hash),
-    ("maintenance/hashkv", Method::HashKv),
-    ("maintenance/snapshot", Method::Snapshot),
-    ("maintenance/transfer-leadership", Method::MoveLeader),
-    ("maintenance/downgrade", Method::Downgrade),
-    ("auth/enable", Method::AuthEnable),
-    ("auth/disable", Method::AuthDisable),
-    ("auth/status", Method::AuthStatus),
-    ("auth/authenticate", Method::Authenticate),
-    ("auth/user/add", Method::UserAdd),
-    ("auth/user/get", Method::UserGet),
-    ("auth/user/list", Method::UserList),
-    ("auth/user/delete", Method::UserDelete),
-    ("auth/user/changepw", Method::UserChangePassword),
-    ("auth/user/grant", Method::UserGrantRole),
-    ("auth/user/revoke", Method::UserRevokeRole),
-    ("auth/role/add", Method::RoleAdd),
-    ("auth/role/get", Method::RoleGet),
-    ("auth/role/list", Method::RoleList),
-    ("auth/role/delete", Method::RoleDelete),
-    ("auth/role/grant", Method::RoleGrantPermission),
-    ("auth/role/revoke", Method::RoleRevokePermission),
-    ("lock/lock", Method::Lock),
-    ("lock/unlock", Method::Unlock),
-    ("election/campaign", Method::Campaign),
-    ("election/proclaim", Method::Proclaim),
-    ("election/leader", Method::Leader),
-    ("election/observe", Method::Observe),
-    ("election/resign", Method::Resign),
-];
 
 const NOT_FOUND: RpcError = RpcError::new(Code::NotFound, "Not Found");
 const NOT_POST: RpcError = RpcError::new(Code::Unimplemented, "Method Not Allowed");
@@ -90,8 +37,9 @@ impl Route {
         let rest = path
             .strip_prefix(PREFIX)
             .or_else(|| path.strip_prefix(BETA_PREFIX));
-        let route = ROUTES.iter().find(|(path, _)| Some(*path) == rest);
-        let method = route.ok_or(NOT_FOUND)?.1;
+        let rest = rest.ok_or(NOT_FOUND)?;
+        let has_path = |method: &&Method| method.json_paths().contains(&rest);
+        let method = *Method::ALL.iter().find(has_path).ok_or(NOT_FOUND)?;
         if verb != Verb::POST {
             return Err(NOT_POST);
         }
@@ -111,8 +59,12 @@ mod tests {
 
     #[test]
     fn finds_the_method_of_every_path() {
-        for (path, method) in ROUTES {
-            for prefix in [PREFIX, BETA_PREFIX] {
+        for method in Method::ALL {
+            for (path, prefix) in method
+                .json_paths()
+                .iter()
+                .flat_map(|path| [(path, PREFIX), (path, BETA_PREFIX)])
+            {
                 let route =
                     Route::find(&Verb::POST, &format!("{prefix}{path}")).expect("described");
                 assert_eq!(route.method, *method);
@@ -125,7 +77,7 @@ mod tests {
         // etcd has no path for RangeStream, and no health service.
         let without_path = Method::ALL
             .iter()
-            .filter(|method| !ROUTES.iter().any(|(_, routed)| routed == *method));
+            .filter(|method| method.json_paths().is_empty());
         let without_path: Vec<_> = without_path.map(|method| method.name()).collect();
         assert_eq!(without_path, ["RangeStream", "Check", "List", "Watch"]);
     }

@@ -23,15 +23,15 @@ use http::header::{
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
 use hyper_util::rt::TokioIo;
+use metastore_grpc::Body;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
 use super::messages::BodyText;
-use crate::client_api::ClientApi;
-use crate::grpc::Body;
-use crate::http::{ConnectionInfo, error_page};
-use crate::serve::RequestBody;
+use crate::connection::{ConnectionInfo, RequestBody};
+use crate::http_response::error_page;
+use crate::interceptor::Interceptor;
 use partial::{MeteredStream, PartialMessage};
 
 /// Maximum time to wait for the client to close the connection after the last response.
@@ -52,7 +52,7 @@ pub(super) fn is_websocket_request(headers: &HeaderMap) -> bool {
 
 /// Accepts a WebSocket and handles its messages in a separate task until either side closes it.
 pub(super) fn accept(
-    api: &Arc<ClientApi>,
+    interceptor: &Arc<Interceptor>,
     mut request: Request<RequestBody>,
     connection_info: ConnectionInfo<'_>,
 ) -> Response<Body> {
@@ -71,12 +71,12 @@ pub(super) fn accept(
         headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
     }
     let upgraded = hyper::upgrade::on(&mut request);
-    let api = api.clone();
+    let interceptor = interceptor.clone();
     let (remote, connection_budget) = (connection_info.remote, connection_info.connection_budget);
     connection_info.upgrades.spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         // Longer messages cannot be valid requests.
-        let longest = Some(2 * api.message_limit);
+        let longest = Some(2 * interceptor.message_limit);
         let config = WebSocketConfig::default()
             .max_message_size(longest)
             .max_frame_size(longest);
@@ -85,7 +85,7 @@ pub(super) fn accept(
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
         let path = request.uri().path().to_owned();
         let headers = forwarded(request.headers());
-        run_socket(&api, &path, &headers, remote, &partial, socket).await;
+        run_socket(&interceptor, &path, &headers, remote, &partial, socket).await;
     });
     response
 }
@@ -127,7 +127,7 @@ type Failure = tokio_tungstenite::tungstenite::Error;
 
 /// Transfers text in both directions until the client closes the connection or the response ends.
 async fn run_socket<S>(
-    api: &Arc<ClientApi>,
+    interceptor: &Arc<Interceptor>,
     path: &str,
     headers: &HeaderMap,
     remote: Option<SocketAddr>,
@@ -158,7 +158,7 @@ async fn run_socket<S>(
     };
     let writing = async {
         let text = BodyText::new(pieces.map(Ok).boxed(), partial.share().clone());
-        let mut body = super::respond(api, &Method::POST, path, headers, remote, text)
+        let mut body = super::respond(interceptor, &Method::POST, path, headers, remote, text)
             .await
             .into_body();
         while let Some(Ok(frame)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await

@@ -8,14 +8,13 @@ use http::header::{
     HeaderMap, HeaderValue, ORIGIN,
 };
 use http::{Request, Response, StatusCode};
+use metastore_grpc::Body;
 
-use super::response::error_page;
-use crate::grpc::Body;
+use crate::http_response::error_page;
 
 /// Stands for any host or origin.
 const WILDCARD: &str = "*";
 
-/// The allowed hosts and origins.
 #[derive(Debug, Clone)]
 pub struct AccessControl {
     /// Allowed host names of requests without TLS; `*` for any.
@@ -84,7 +83,6 @@ pub(super) fn allow(headers: &mut HeaderMap, origin: HeaderValue) {
     );
 }
 
-/// Returns the host without its port.
 fn host_name(host: &str) -> &str {
     if let Some((address, _)) = host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return address;

@@ -2,10 +2,11 @@
 
 use http::Request;
 use metastore_fuzzing::Decoder;
+use metastore_transport::clean_path::redirect_to_clean_path;
 
-use super::{AccessControl, gzip, query, redirect_to_clean_path};
+use super::{AccessControl, gzip, query};
 use crate::gateway;
-use crate::grpc::Metadata;
+use crate::interceptor::Metadata;
 
 /// Reads the path, the query and the headers of a request. The first line of the input is the URI, each other one a header.
 pub const HTTP_REQUEST: Decoder = Decoder {

@@ -1,18 +1,15 @@
 //! `/health`, `/livez` and `/readyz` (`server/etcdserver/api/etcdhttp/health.go`).
 
-use std::sync::Arc;
-
 use http::{Response, StatusCode};
+use metastore_grpc::Body;
 use metastore_mvcc::Query;
 use metastore_proto::etcdserverpb::AlarmType;
 
+use super::Pages;
 use super::query;
-use super::response::{PLAIN, document, error_page, plain};
-use crate::client_api::ClientApi;
 use crate::error::{self, RpcError};
-use crate::grpc::Body;
+use crate::http_response::{PLAIN, document, error_page, plain};
 
-/// A single health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
     /// The alarm CORRUPT is not active.
@@ -44,7 +41,6 @@ const READYZ: &[Check] = &[
     Check::NonLearner,
 ];
 
-/// The checks of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Checks {
     kind: &'static str,
@@ -74,7 +70,7 @@ pub(super) fn checks_at(path: &str) -> Option<Checks> {
 }
 
 /// Runs the checks and returns `ok`, or the failures.
-pub(super) async fn run(api: &Arc<ClientApi>, checks: Checks, query: &str) -> Response<Body> {
+pub(super) async fn run(pages: &Pages, checks: Checks, query: &str) -> Response<Body> {
     let excluded: Vec<_> = if checks.single {
         Vec::new()
     } else {
@@ -88,13 +84,13 @@ pub(super) async fn run(api: &Arc<ClientApi>, checks: Checks, query: &str) -> Re
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
         }
-        let result = run_check(api, *check).await;
+        let result = run_check(pages, *check).await;
         match &result {
             Ok(()) => report.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => report.push_str(&format!("[-]{name} failed: {reason}\n")),
         }
         failed |= result.is_err();
-        record_result(api, checks.kind, name, result.is_ok());
+        record_result(pages, checks.kind, name, result.is_ok());
     }
     if failed {
         tracing::error!(path = checks.kind, reason = report, "Health check error");
@@ -107,26 +103,28 @@ pub(super) async fn run(api: &Arc<ClientApi>, checks: Checks, query: &str) -> Re
     plain(report)
 }
 
-async fn run_check(api: &Arc<ClientApi>, check: Check) -> Result<(), String> {
+async fn run_check(pages: &Pages, check: Check) -> Result<(), String> {
     match check {
-        Check::DataCorruption if api.node.view().has_alarm(AlarmType::Corrupt) => {
+        Check::DataCorruption if pages.node.view().has_alarm(AlarmType::Corrupt) => {
             Err("alarm activated: CORRUPT".to_owned())
         }
-        Check::NonLearner if api.is_learner() => Err("not supported for learner".to_owned()),
+        Check::NonLearner if pages.status.borrow().is_learner => {
+            Err("not supported for learner".to_owned())
+        }
         Check::DataCorruption | Check::NonLearner => Ok(()),
-        Check::SerializableRead => read(api, true)
+        Check::SerializableRead => read(pages, true)
             .await
             .map_err(|rpc_error| rpc_error.text().to_owned()),
-        Check::LinearizableRead => read(api, false)
+        Check::LinearizableRead => read(pages, false)
             .await
             .map_err(|rpc_error| rpc_error.text().to_owned()),
     }
 }
 
 /// Executes a read like a client, and ignores its result.
-async fn read(api: &Arc<ClientApi>, serializable: bool) -> Result<(), RpcError> {
+async fn read(pages: &Pages, serializable: bool) -> Result<(), RpcError> {
     if !serializable {
-        let barrier = tokio::time::timeout(api.request_timeout(), api.node.read_barrier());
+        let barrier = tokio::time::timeout(pages.request_timeout, pages.node.read_barrier());
         barrier.await.map_err(|_| error::TIMEOUT)??;
     }
     let query = Query {
@@ -134,13 +132,13 @@ async fn read(api: &Arc<ClientApi>, serializable: bool) -> Result<(), RpcError> 
         keys_only: true,
         ..Query::default()
     };
-    api.node.store().range(&query)?;
+    pages.node.store().range(&query)?;
     Ok(())
 }
 
-fn record_result(api: &ClientApi, kind: &str, name: &str, success: bool) {
+fn record_result(pages: &Pages, kind: &str, name: &str, success: bool) {
     let result = if success { "success" } else { "error" };
-    let metrics = &api.metrics;
+    let metrics = &pages.metrics;
     metrics
         .check_result
         .with_label_values(&[kind, name])
@@ -166,18 +164,18 @@ fn query_values(query: &str, name: &str) -> Vec<String> {
 }
 
 /// `/health`: checks alarms, leader and a read. This is the older page, which fails if any alarm is active.
-pub(super) async fn health(api: &Arc<ClientApi>, query: &str) -> Response<Body> {
+pub(super) async fn health(pages: &Pages, query: &str) -> Response<Body> {
     let excluded = query_values(query, "exclude");
     let serializable = query::values(query, "serializable")
         .next()
         .is_some_and(|value| value == "true");
-    match first_failure(api, &excluded, serializable).await {
+    match first_failure(pages, &excluded, serializable).await {
         None => {
-            api.metrics.health_success.inc();
+            pages.metrics.health_success.inc();
             document(PLAIN, r#"{"health":"true","reason":""}"#.to_owned())
         }
         Some(reason) => {
-            api.metrics.health_failures.inc();
+            pages.metrics.health_failures.inc();
             let output = format!(
                 r#"{{"health":"false","reason":{}}}"#,
                 serde_json::Value::from(reason)
@@ -188,12 +186,8 @@ pub(super) async fn health(api: &Arc<ClientApi>, query: &str) -> Response<Body> 
     }
 }
 
-async fn first_failure(
-    api: &Arc<ClientApi>,
-    excluded: &[String],
-    serializable: bool,
-) -> Option<String> {
-    for alarm in api.node.view().alarms(AlarmType::None) {
+async fn first_failure(pages: &Pages, excluded: &[String], serializable: bool) -> Option<String> {
+    for alarm in pages.node.view().alarms(AlarmType::None) {
         let name = alarm.alarm().as_str_name();
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
@@ -207,11 +201,11 @@ async fn first_failure(
             _ => format!("ALARM {name}"),
         });
     }
-    if !serializable && !api.has_leader() {
+    if !serializable && !pages.status.borrow().has_leader() {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
-    let error = read(api, serializable).await.err()?;
+    let error = read(pages, serializable).await.err()?;
     tracing::warn!(error = error.text(), "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{}", error.text()))
 }

@@ -1,7 +1,6 @@
 //! `/debug/pprof/`: profiles of the process for `go tool pprof`, with the URLs of Go's `net/http/pprof`.
 //!
 //! Guarantees: CPU and memory profiles have pprof's format. Pages that only apply to Go's runtime say so in plain text.
-//! Does not depend on: the profiler.
 
 use std::fs;
 use std::future::Future;
@@ -10,11 +9,11 @@ use std::time::Duration;
 
 use http::header::{CONTENT_DISPOSITION, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Response, StatusCode};
+use metastore_grpc::Body;
 
+use super::Pages;
 use super::query;
-use super::response::{document, error_page, plain};
-use crate::client_api::ClientApi;
-use crate::grpc::Body;
+use crate::http_response::{document, error_page, plain};
 
 /// The path of the pages.
 pub(super) const PATH: &str = "/debug/pprof";
@@ -44,14 +43,13 @@ pub trait Profiler: Send + Sync {
     /// Returns a CPU profile of the next `time`. Dropping the future stops it.
     fn cpu_profile(&self, time: Duration) -> Profile;
 
-    /// Returns a profile of the allocated memory.
     fn heap_profile(&self) -> Profile;
 }
 
 /// Returns the page at `path`, if it exists and profiles are enabled.
-pub(super) async fn page(api: &ClientApi, path: &str, query: &str) -> Option<Response<Body>> {
-    let profiler = api.options.profiles.as_ref()?;
-    profile_page(profiler.as_ref(), &api.options.command_line, path, query).await
+pub(super) async fn page(pages: &Pages, path: &str, query: &str) -> Option<Response<Body>> {
+    let profiler = pages.profiles.as_ref()?;
+    profile_page(profiler.as_ref(), &pages.command_line, path, query).await
 }
 
 /// Returns the page at `path` for any process, if it exists.

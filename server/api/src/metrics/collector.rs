@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use metastore_grpc::{Code, DURATION_BUCKETS, MethodCounters};
 use prometheus::Registry;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Bucket, Counter, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 
+use super::Metrics;
 use super::family::label;
-use super::method::DURATION_BUCKETS;
-use super::{MethodCounters, Metrics};
-use crate::grpc::{Code, Method};
+use crate::rpc::Method;
 
 /// Like etcd, shows all other services from the start, but these only after their first use.
 const SERVICES_SHOWN_WHEN_USED: [&str; 2] = ["v3lockpb.Lock", "v3electionpb.Election"];

@@ -1,7 +1,6 @@
 //! The metrics of the API, with etcd's names.
 //!
-//! Counting costs a few relaxed additions. The metric families are created when they are requested. Does not depend on:
-//! the content of requests.
+//! Counting costs a few relaxed additions. The metric families are created when they are requested.
 
 mod collector;
 mod family;
@@ -14,17 +13,17 @@ mod versions;
 
 use std::sync::Arc;
 
+use metastore_grpc::{Code, MethodCounters, Status};
 use prometheus::{
     Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
+use crate::error::RpcError;
+use crate::rpc::{Kind, Method};
 pub use member::Feature;
 pub(crate) use member::{history_bytes, register_member, required_memory};
-pub use method::{MethodCounters, RequestMetricsGuard};
+pub use method::RequestMetricsGuard;
 pub use timing::{RequestDurations, RequestKind};
-
-use crate::error::RpcError;
-use crate::grpc::{Code, Kind, Method};
 use versions::ClientVersions;
 
 /// All metrics of the API.
@@ -39,7 +38,7 @@ pub struct Metrics {
     pub watch_per_event: Histogram,
     /// Time until the connection has taken the response to a watch request.
     pub watch_control: Histogram,
-    /// Time until the connection has taken a progress notice.
+    /// Time until the connection has taken a progress notification.
     pub watch_progress: Histogram,
     /// Number of open connections of clients.
     pub connections: IntGauge,
@@ -127,12 +126,12 @@ impl Metrics {
     }
 
     /// Returns the counters of a method.
-    pub fn method(&self, method: Method) -> &Arc<MethodCounters> {
+    pub(crate) fn method(&self, method: Method) -> &Arc<MethodCounters> {
         &self.methods[method as usize]
     }
 
     /// Counts a request from a client with this version (`etcd_server_client_requests_total`).
-    pub fn client_request(&self, kind: Kind, version: &str) {
+    pub(crate) fn client_request(&self, kind: Kind, version: &str) {
         self.versions.count(kind == Kind::Unary, version);
     }
 }
@@ -145,8 +144,8 @@ impl Metrics {
     }
 
     /// Counts an invalid message on a stream of `api`. A disconnected client is not a failure (etcd: `isClientCtxErr`).
-    pub(crate) fn stream_failed(&self, api: &str, rpc_error: &RpcError) {
-        if !matches!(rpc_error.code(), Code::Canceled | Code::DeadlineExceeded) {
+    pub(crate) fn stream_failed(&self, api: &str, status: &Status) {
+        if !matches!(status.code(), Code::Canceled | Code::DeadlineExceeded) {
             let labels = [api, "receive"];
             self.stream_failures.with_label_values(&labels).inc();
         }

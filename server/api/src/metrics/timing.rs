@@ -7,7 +7,6 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
 
 /// The type of a request (the label `type` of `etcd_server_request_duration_seconds`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs)]
 #[repr(u8)]
 pub enum RequestKind {
     Range,

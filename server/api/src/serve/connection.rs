@@ -11,6 +11,9 @@ use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
+use metastore_grpc::{self as grpc, Body, ConnectionBudget};
+use metastore_transport::authority_filter::AuthorityFilter;
+use metastore_transport::connection_limit::Limited;
 use metastore_transport::http2::{FlowControl, ListenerSettings};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -19,16 +22,13 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
-use super::authority_filter::AuthorityFilter;
-use super::header_timeout::{HEADER_READ_TIMEOUT, HeaderTimer};
-use super::io::Socket;
-use super::request_body::RequestBody;
-use super::requests::{ConnectionEvent, RequestExecutor};
-use super::write_buffer::buffer_writes;
-use super::{ConnectionOptions, Limited, ListenerRole, TlsSource, UpgradedConnections};
+use super::{ConnectionOptions, ListenerRole, TlsSource};
 use crate::client_api::ClientApi;
-use crate::grpc::{self, Body, ConnectionBudget};
-use crate::http::{self as pages, ConnectionInfo, PageSet};
+use crate::connection::{
+    ConnectionEvent, ConnectionInfo, HEADER_READ_TIMEOUT, HeaderTimer, RequestBody,
+    RequestExecutor, Socket, UpgradedConnections, buffer_writes,
+};
+use crate::http::PageSet;
 
 /// Maximum number of headers of an HTTP/1.1 request. Go limits only their size.
 const MAX_HEADERS: usize = 1_000;
@@ -46,7 +46,6 @@ pub(super) struct ConnectionContext {
     pub(super) upgrades: UpgradedConnections,
 }
 
-/// The client of a connection.
 #[derive(Clone)]
 struct ClientIdentity {
     /// Whether it uses TLS.
@@ -59,11 +58,11 @@ impl ConnectionContext {
     /// Serves the connection until it is closed. Each step has a separate future, so that an open connection does not need
     /// the memory of a handshake, and one without TLS not that of one with it.
     pub(super) async fn serve(self: Arc<Self>, socket: Limited<Socket>) {
-        let _open = self.api.metrics.open_connection();
+        let _open = self.api.interceptor.metrics.open_connection();
         let remote = socket.get_ref().remote();
         // Only spans use the address.
-        let tracing = self.api.options.tracing.as_ref();
-        let local = tracing.and_then(|_| socket.get_ref().local());
+        let is_traced = self.api.interceptor.tracing.is_enabled();
+        let local = is_traced.then(|| socket.get_ref().local()).flatten();
         let first = tokio::select! {
             () = self.stop.cancelled() => return,
             first = timeout(self.options.handshake_timeout, self.is_secure(socket.get_ref())) => first,
@@ -203,10 +202,10 @@ impl ConnectionContext {
     ) -> Response<Body> {
         let pages = match self.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
-                let name = client.name.as_ref();
-                return match self.api.accept(request, name, remote, connection_budget) {
-                    Ok((call, request_stream)) => self.api.respond(call, request_stream).await,
-                    Err(rpc_error) => grpc::status_response(&rpc_error),
+                let (interceptor, name) = (&self.api.interceptor, client.name.as_ref());
+                return match interceptor.accept(request, name, remote, connection_budget) {
+                    Ok((call, request_stream)) => interceptor.respond(call, request_stream).await,
+                    Err(rpc_error) => grpc::status_response(&rpc_error.into()),
                 };
             }
             ListenerRole::Grpc => {
@@ -219,8 +218,7 @@ impl ConnectionContext {
             ListenerRole::Both | ListenerRole::Http => PageSet::All,
             ListenerRole::Metrics => PageSet::Metrics,
         };
-        Box::pin(pages::handle_request(
-            &self.api,
+        Box::pin(self.api.pages.handle_request(
             RequestBody::wrap(request),
             pages,
             ConnectionInfo {

@@ -11,12 +11,11 @@ use metastore_state_machine::is_read_only;
 use opentelemetry::KeyValue;
 use prost::Message;
 
-use crate::grpc::Method;
+use crate::rpc::Method;
 
 /// Maximum number of bytes of a key in a span. etcd adds the whole key, which can exceed a megabyte.
 pub(super) const KEY_BYTES: usize = 1024;
 
-/// Name and attributes of a span.
 pub(crate) struct Operation {
     pub(super) name: &'static str,
     pub(super) attributes: Vec<KeyValue>,
@@ -153,12 +152,10 @@ fn lease_grant(request: &LeaseGrantRequest) -> Operation {
     operation("lease_grant", attributes)
 }
 
-/// A renewal on a stream.
 pub(crate) fn lease_renewal(id: i64) -> Operation {
     operation("lease_renew", [KeyValue::new("id", id)])
 }
 
-/// The creation of a watch.
 pub(crate) fn watch(request: &WatchCreateRequest) -> Operation {
     let attributes = [
         key("key", &request.key),

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_api::{
-    AccessControl, ClientApi, ClientListener, ConnectionLimit, ConnectionOptions, Listener,
-    ListenerRole, Options, TlsSource, TokenProvider,
+    AccessControl, ClientApi, ClientListener, ConnectionOptions, Listener, ListenerRole, Options,
+    TlsSource, TokenProvider,
 };
 use metastore_engine::Kind;
 use metastore_node::{
     ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Versions, plain_tcp,
 };
+use metastore_transport::connection_limit::ConnectionLimit;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use metastore_api::ConnectionLimit;
 use metastore_node::SENDER_HEADER;
+use metastore_transport::connection_limit::ConnectionLimit;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// Timeout for the first request. A member sends it immediately.

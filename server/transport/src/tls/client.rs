@@ -29,7 +29,6 @@ pub struct PeerClientTls {
     server_name: Option<String>,
 }
 
-/// The result of reading the files.
 struct Loaded {
     /// Offers `h2`.
     config: ClientConfig,

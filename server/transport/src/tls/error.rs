@@ -47,19 +47,13 @@ pub enum Error {
     File {
         /// `open`, `write`, `mkdir`.
         operation: &'static str,
-        /// The file.
         path: PathBuf,
         /// The operating system's error.
         error: io::Error,
     },
     /// The content of a file is invalid.
     #[error("{}: {reason}", .path.display())]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// The error.
-        reason: String,
-    },
+    Content { path: PathBuf, reason: String },
     /// The versions and suites cannot be combined.
     #[error("{0}")]
     Rustls(#[from] rustls::Error),

@@ -242,7 +242,6 @@ fn strip_leading_zeros(serial: &[u8]) -> &[u8] {
     &serial[zeros..]
 }
 
-/// Parses a certificate.
 pub(super) fn parse<'a>(
     certificate: &'a CertificateDer<'_>,
 ) -> Result<X509Certificate<'a>, CertificateRejection> {

@@ -8,7 +8,6 @@ use super::error::{CertificateRejection, Error};
 use super::options::TlsOptions;
 use super::{files, hostname};
 
-/// The allowed names of a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AllowedNames {
     Any,

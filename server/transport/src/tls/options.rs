@@ -33,20 +33,15 @@ pub struct TlsOptions {
     pub auto: bool,
     /// Its validity in years.
     pub auto_validity_years: u64,
-    /// The lowest TLS version.
     pub min_version: Option<Version>,
-    /// The highest TLS version.
     pub max_version: Option<Version>,
     /// The suites of TLS 1.2 by their names in Go; all if empty.
     pub cipher_suites: Vec<String>,
 }
 
-/// A version of TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
-    /// TLS 1.2.
     Tls12,
-    /// TLS 1.3.
     Tls13,
 }
 
@@ -67,7 +62,6 @@ impl TlsOptions {
         self.cert_file.is_some() || self.key_file.is_some()
     }
 
-    /// Returns whether clients must present a certificate.
     pub fn requires_client_certificates(&self) -> bool {
         self.client_cert_auth || self.trusted_ca_file.is_some()
     }

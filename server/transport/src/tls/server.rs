@@ -240,13 +240,11 @@ fn server_config(
             trusted: trusted.certificates,
             algorithms: provider.signature_verification_algorithms,
         };
-        let chain = match trusted.anchors.is_empty() {
-            true => None,
-            false => {
-                let builder =
-                    WebPkiClientVerifier::builder_with_provider(trusted.anchors, provider);
-                Some(builder.build()?)
-            }
+        let chain = if trusted.anchors.is_empty() {
+            None
+        } else {
+            let builder = WebPkiClientVerifier::builder_with_provider(trusted.anchors, provider);
+            Some(builder.build()?)
         };
         builder.with_client_cert_verifier(Arc::new(ClientVerifier {
             chain,

@@ -47,7 +47,6 @@ enum TokenKind<'a> {
     Number,
     Bool(bool),
     Null,
-    /// A bracket.
     Bracket(u8),
 }
 

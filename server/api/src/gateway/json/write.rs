@@ -4,10 +4,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use metastore_grpc::Code;
 use metastore_proto::description::{Field, Kind, Message};
 use prost::encoding::{WireType, decode_key, decode_varint};
-
-use crate::grpc::Code;
 
 /// The characters to escape in addition to the required ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +30,6 @@ impl JsonEncoder {
         Self { json, escape }
     }
 
-    /// Returns the text.
     pub(in crate::gateway) fn finish(self) -> Vec<u8> {
         self.json
     }

@@ -5,12 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use metastore_grpc::{ConnectionBudget, PartialRequest, Status};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::super::messages::UNMETERED_BYTES;
-use crate::error::RpcError;
-use crate::grpc::{ConnectionBudget, PartialRequest};
 
 /// The bytes since the last complete message. Clones belong to the same socket.
 #[derive(Clone)]
@@ -38,12 +37,11 @@ impl PartialMessage {
         &self.connection_budget
     }
 
-    /// Called when a message is complete.
     pub(super) fn message_complete(&self) {
         *self.received.lock() = ReceivedPart::default();
     }
 
-    fn add(&self, bytes: usize) -> Result<(), RpcError> {
+    fn add(&self, bytes: usize) -> Result<(), Status> {
         let mut received = self.received.lock();
         received.bytes += bytes;
         let bytes = received.bytes;
@@ -58,7 +56,7 @@ impl PartialMessage {
         Ok(())
     }
 
-    fn poll_timeout(&self, context: &mut Context<'_>) -> Poll<RpcError> {
+    fn poll_timeout(&self, context: &mut Context<'_>) -> Poll<Status> {
         match &mut self.received.lock().partial_request {
             Some(partial_request) => partial_request.poll_timeout(context),
             None => Poll::Pending,
@@ -78,8 +76,8 @@ impl<S> MeteredStream<S> {
     }
 }
 
-fn failure(rpc_error: RpcError) -> io::Error {
-    io::Error::other(rpc_error.text().to_owned())
+fn failure(status: Status) -> io::Error {
+    io::Error::other(status.text().to_owned())
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {

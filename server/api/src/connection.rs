@@ -1,0 +1,56 @@
+//! What a connection needs around hyper, whatever its requests mean: the socket, its buffers and timeouts, and the
+//! executor of its requests.
+
+mod header_timeout;
+mod own_wakeups;
+mod request_body;
+mod requests;
+mod socket;
+mod write_buffer;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use metastore_grpc::ConnectionBudget;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub(crate) use header_timeout::{HEADER_READ_TIMEOUT, HeaderTimer};
+pub(crate) use request_body::RequestBody;
+pub(crate) use requests::{ConnectionEvent, RequestExecutor, cancel_when};
+pub(crate) use socket::Socket;
+pub(crate) use write_buffer::buffer_writes;
+
+pub(crate) struct ConnectionInfo<'a> {
+    /// Whether it uses TLS.
+    pub(crate) secure: bool,
+    /// The common name of the verified client certificate.
+    pub(crate) client: Option<&'a Arc<str>>,
+    /// The address of the client, if it uses TCP.
+    pub(crate) remote: Option<SocketAddr>,
+    /// The budget for its incomplete requests.
+    pub(crate) connection_budget: ConnectionBudget,
+    /// Runs the connection after it has been upgraded to another protocol.
+    pub(crate) upgrades: &'a UpgradedConnections,
+}
+
+/// Runs connections that were upgraded to another protocol. They outlive the task of the HTTP connection, but not the
+/// port.
+#[derive(Clone)]
+pub(crate) struct UpgradedConnections {
+    pub(crate) tasks: TaskTracker,
+    pub(crate) kill: CancellationToken,
+}
+
+impl UpgradedConnections {
+    /// Runs `connection` until it ends or the port is closed.
+    pub(crate) fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) {
+        let kill = self.kill.clone();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                () = kill.cancelled() => {}
+                () = requests::run_cancellable(connection) => {}
+            }
+        });
+    }
+}

@@ -1,0 +1,87 @@
+//! The body of a request for a page or for the JSON gateway.
+//!
+//! Many clients send a whole request before they read. If the connection were closed after an early response, they would
+//! get a broken pipe instead of this response. Guarantees: the unread rest of a body is received and discarded, for a
+//! limited time.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http::header::EXPECT;
+use hyper::body::{Body, Frame, Incoming};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+/// Maximum time for discarding the rest of a body.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum pause of the client during this time.
+const DISCARD_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A body whose rest is discarded when it is dropped.
+pub(crate) struct RequestBody {
+    /// `None` after its end.
+    body: Option<Incoming>,
+    /// False while the client waits for `100 Continue`, which the first read sends.
+    is_sending: bool,
+}
+
+impl RequestBody {
+    /// Returns the request with such a body.
+    pub(crate) fn wrap(request: Request<Incoming>) -> Request<Self> {
+        let is_sending = !request.headers().contains_key(EXPECT);
+        request.map(|body| Self {
+            body: Some(body),
+            is_sending,
+        })
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        self.is_sending = true;
+        let Some(body) = &mut self.body else {
+            return Poll::Ready(None);
+        };
+        let frame = ready!(Pin::new(body).poll_frame(context));
+        if !matches!(frame, Some(Ok(_))) {
+            self.body = None;
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Incoming::is_end_stream)
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        if self.is_sending
+            && !self.is_end_stream()
+            && let Some(body) = self.body.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(timeout(DISCARD_TIMEOUT, discard(body)));
+        }
+    }
+}
+
+/// Reads a body until it ends, fails or pauses.
+async fn discard(mut body: Incoming) {
+    loop {
+        let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context));
+        if !matches!(timeout(DISCARD_IDLE_TIMEOUT, frame).await, Ok(Some(Ok(_)))) {
+            return;
+        }
+    }
+}

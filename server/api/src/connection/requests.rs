@@ -1,0 +1,242 @@
+//! Executes the requests of a connection in the connection's own task.
+//!
+//! Guarantees: a batch of responses needs one wake-up and one write; long responses are written one by one. When the
+//! client disconnects, its requests are cancelled. A request can also be cancelled while its client prevents it from
+//! being polled. Work that takes long must be done elsewhere, because it would block the connection.
+
+use std::cell::Cell;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use hyper::rt::Executor;
+use parking_lot::Mutex;
+
+use super::own_wakeups::handle_own_wakeups;
+
+/// Responses with this total size are written before the next request is polled. They are still in the processor's
+/// cache then, and a hundred long responses do not need memory at the same time.
+const BATCH_BYTES: usize = 64 << 10;
+
+type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+type Cancellation = BoxedFuture<()>;
+
+tokio::task_local! {
+    /// The cancellation that the currently polled future has set.
+    static CANCELLATION: Cell<Option<Cancellation>>;
+}
+
+/// Cancels the calling request when `cancellation` resolves. A client that does not read the response can prevent the request
+/// from being polled, but not this: over HTTP/2 the stream is reset, otherwise the connection is closed.
+pub(crate) fn cancel_when(cancellation: impl Future<Output = ()> + Send + 'static) {
+    // In tests there may be no executor.
+    let _ = CANCELLATION.try_with(|cell| cell.set(Some(Box::pin(cancellation))));
+}
+
+/// Runs a request until it ends or is cancelled.
+pub(super) fn run_cancellable(
+    request: impl Future<Output = ()> + Send + 'static,
+) -> CancellableRequest {
+    CancellableRequest {
+        request: Box::pin(request),
+        cancellation: None,
+    }
+}
+
+/// The future of [`run_cancellable`]. An async function would contain the request twice.
+pub(super) struct CancellableRequest {
+    request: BoxedFuture<()>,
+    cancellation: Option<Cancellation>,
+}
+
+impl Future for CancellableRequest {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Self {
+            request,
+            cancellation,
+        } = &mut *self;
+        let polled = poll_until(cancellation, context, |context| {
+            request.as_mut().poll(context)
+        });
+        polled.map(|_| ())
+    }
+}
+
+/// Polls a future and the cancellation that it has set. Returns None if it is cancelled.
+fn poll_until<T>(
+    cancellation: &mut Option<Cancellation>,
+    context: &mut Context<'_>,
+    poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+) -> Poll<Option<T>> {
+    let (polled, registered) = CANCELLATION.sync_scope(Cell::default(), || {
+        let polled = poll(context);
+        (polled, CANCELLATION.with(Cell::take))
+    });
+    if registered.is_some() {
+        *cancellation = registered;
+    }
+    match (polled, cancellation) {
+        (Poll::Ready(output), _) => Poll::Ready(Some(output)),
+        (Poll::Pending, Some(cancellation)) => cancellation.as_mut().poll(context).map(|()| None),
+        (Poll::Pending, None) => Poll::Pending,
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConnectionEvent {
+    /// A request was finished.
+    Answered,
+    /// No new requests must be accepted.
+    Stop,
+    /// The connection must be closed immediately.
+    Kill,
+}
+
+enum ConnectionFuture {
+    Request(CancellableRequest),
+    Event(BoxedFuture<ConnectionEvent>),
+}
+
+impl Future for ConnectionFuture {
+    type Output = ConnectionEvent;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ConnectionEvent> {
+        match &mut *self {
+            Self::Request(request) => Pin::new(request)
+                .poll(context)
+                .map(|()| ConnectionEvent::Answered),
+            Self::Event(event) => event.as_mut().poll(context),
+        }
+    }
+}
+
+/// Collects the futures that hyper spawns for the connection's task.
+#[derive(Clone, Default)]
+pub(crate) struct RequestExecutor {
+    new: Arc<Mutex<Vec<ConnectionFuture>>>,
+    /// Size of the responses since the last write of the connection.
+    answered: Arc<AtomicUsize>,
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestExecutor {
+    fn execute(&self, request: F) {
+        let request = run_cancellable(request);
+        self.new.lock().push(ConnectionFuture::Request(request));
+    }
+}
+
+impl RequestExecutor {
+    pub(crate) fn add(&self, event: impl Future<Output = ConnectionEvent> + Send + 'static) {
+        self.new
+            .lock()
+            .push(ConnectionFuture::Event(Box::pin(event)));
+    }
+
+    /// Adds a response of `bytes` that the connection has not written yet.
+    pub(crate) fn answered(&self, bytes: usize) {
+        self.answered.fetch_add(bytes, Relaxed);
+    }
+
+    /// Runs `connection`, which spawns its requests on this executor, together with these requests. Calls `stop` at
+    /// [`ConnectionEvent::Stop`], and `send` each time the connection may have written. Returns None if the
+    /// connection was killed or cancelled.
+    pub(crate) async fn run<C: Future>(
+        self,
+        mut connection: Pin<&mut C>,
+        stop: impl Fn(Pin<&mut C>),
+        send: impl Fn(&mut Context<'_>),
+    ) -> Option<C::Output> {
+        let mut running = FuturesUnordered::new();
+        // Over HTTP/1.1 the connection polls its only request itself.
+        let mut cancellation = None;
+        let combined = poll_fn(move |context| {
+            let polled = poll_until(&mut cancellation, context, |context| {
+                connection.as_mut().poll(context)
+            });
+            send(context);
+            if polled.is_ready() {
+                return polled;
+            }
+            running.extend(self.new.lock().drain(..));
+            self.answered.store(0, Relaxed);
+            let mut has_event = false;
+            while self.answered.load(Relaxed) < BATCH_BYTES
+                && let Poll::Ready(Some(event)) = running.poll_next_unpin(context)
+            {
+                has_event = true;
+                match event {
+                    ConnectionEvent::Answered => {}
+                    ConnectionEvent::Stop => stop(connection.as_mut()),
+                    ConnectionEvent::Kill => return Poll::Ready(None),
+                }
+            }
+            if has_event {
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
+        });
+        // A batch of responses exceeds the budget that tokio gives a task per poll.
+        tokio::task::unconstrained(handle_own_wakeups(pin!(combined))).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how often the connection was polled until there were `count` responses of `bytes`.
+    async fn count_polls(count: usize, bytes: usize) -> usize {
+        let requests = RequestExecutor::default();
+        let completed = Arc::new(AtomicUsize::new(0));
+        for _ in 0..count {
+            let (executor, completed) = (requests.clone(), completed.clone());
+            requests.execute(async move {
+                executor.answered(bytes);
+                completed.fetch_add(1, Relaxed);
+            });
+        }
+        let mut polls = 0;
+        let connection = pin!(poll_fn(|_| {
+            polls += 1;
+            if completed.load(Relaxed) == count {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        }));
+        let result = requests.run(connection, |_| (), |_| ()).await;
+        assert!(result.is_some());
+        polls
+    }
+
+    #[tokio::test]
+    async fn batches_only_short_responses() {
+        assert_eq!(count_polls(100, 100).await, 2);
+        assert_eq!(count_polls(100, BATCH_BYTES).await, 101);
+        assert_eq!(count_polls(100, BATCH_BYTES / 2).await, 51);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn cancels_requests_when_their_condition_resolves() {
+        let since = tokio::time::Instant::now();
+        run_cancellable(async {
+            cancel_when(tokio::time::sleep(std::time::Duration::from_secs(7)));
+            std::future::pending().await
+        })
+        .await;
+        assert_eq!(since.elapsed().as_secs(), 7);
+        // A request that ends before its cancellation is not delayed, and the next one is not affected.
+        run_cancellable(async { cancel_when(std::future::pending()) }).await;
+        run_cancellable(async { tokio::time::sleep(std::time::Duration::from_secs(9)).await })
+            .await;
+        assert_eq!(since.elapsed().as_secs(), 16);
+    }
+}

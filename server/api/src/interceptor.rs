@@ -1,0 +1,283 @@
+//! The steps around the handler of every call, over gRPC or JSON: decides whether to accept it (learners, `hasleader`),
+//! and applies timeouts, metrics, spans and the log of slow requests. Follows etcd's `v3rpc/interceptor.go`.
+
+mod leader_monitor;
+mod metadata;
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::TryFutureExt;
+use http::{HeaderMap, Request, Response};
+use hyper::body::Incoming;
+use metastore_grpc::{
+    self as grpc, Body, Code, ConnectionBudget, Encoding, RequestStream, ResponseSink,
+};
+use metastore_node::Status;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::caller::Credentials;
+use crate::error::{self, RpcError};
+use crate::metrics::{Metrics, RequestMetricsGuard};
+use crate::rpc::{Kind, Method, OnLearner};
+use crate::services::{Reply, Services};
+use crate::slow_log::{SlowLog, SlowRequestGuard};
+use crate::trace::{self, Tracing};
+pub(crate) use leader_monitor::monitor_leader;
+pub(crate) use metadata::Metadata;
+
+pub(crate) struct Interceptor {
+    pub(crate) services: Services,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tracing: Tracing,
+    pub(crate) slow_log: SlowLog,
+    pub(crate) status: watch::Receiver<Status>,
+    /// Changes each time streams that require a leader must be cancelled.
+    pub(crate) leader_lost: watch::Receiver<u64>,
+    /// Cancels all streams when the server stops.
+    pub(crate) stopping: CancellationToken,
+    pub(crate) message_limit: usize,
+}
+
+/// A request that was accepted and can be executed.
+pub(crate) struct AcceptedCall {
+    method: Method,
+    call_metadata: CallMetadata,
+    request_metrics: RequestMetricsGuard,
+}
+
+/// The options of a call from its metadata.
+struct CallMetadata {
+    timeout: Option<Duration>,
+    requires_leader: bool,
+    credentials: Credentials,
+    encoding: Encoding,
+}
+
+impl Interceptor {
+    /// Cancels all streams with etcd's error `server stopped`. Unary requests in progress are finished.
+    pub(crate) fn stop_streams(&self) {
+        self.stopping.cancel();
+    }
+
+    /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate,
+    /// `remote` the client's address, and `connection_budget` the budget of its connection.
+    pub(crate) fn accept(
+        &self,
+        request: Request<Incoming>,
+        client: Option<&Arc<str>>,
+        remote: Option<SocketAddr>,
+        connection_budget: ConnectionBudget,
+    ) -> Result<(AcceptedCall, RequestStream), RpcError> {
+        let method = Method::find(request.uri().path())?;
+        let call = self.intercept(method, request.headers(), client, remote)?;
+        if let Some(span) = call.request_metrics.span()
+            && let Some(address) = request.extensions().get()
+        {
+            trace::set_local_address(span, address);
+        }
+        let request_stream = RequestStream::new(
+            request.into_body(),
+            self.message_limit,
+            call.call_metadata.encoding,
+            connection_budget,
+        );
+        Ok((call, request_stream))
+    }
+
+    /// Executes an accepted gRPC request.
+    ///
+    /// The future contains all those that it awaits, and each request moves it to the heap. So the large futures of rare
+    /// requests are boxed, and the others are pinned where they are created instead of being moved into each other.
+    pub(crate) async fn respond(
+        self: &Arc<Self>,
+        call: AcceptedCall,
+        request_stream: RequestStream,
+    ) -> Response<Body> {
+        let encoding = call.call_metadata.encoding;
+        match call.method.kind() {
+            Kind::Unary => {
+                let message = pin!(request_stream.into_single_message());
+                match self.run_unary(call, message).await {
+                    Ok(response) => grpc::unary(response, encoding).await,
+                    Err(rpc_error) => grpc::status_response(&rpc_error.into()),
+                }
+            }
+            Kind::ServerStream | Kind::BidiStream => {
+                let counters = self.metrics.method(call.method).clone();
+                let request_stream = request_stream.with_metrics(counters.clone());
+                let interceptor = self.clone();
+                let response = grpc::streamed(counters, encoding, move |sink| {
+                    interceptor
+                        .run_stream(call, request_stream, sink)
+                        .err_into()
+                });
+                Box::pin(response).await
+            }
+        }
+    }
+
+    /// Starts a call, or rejects it. `metadata` are the headers of the gRPC request.
+    pub(crate) fn intercept(
+        &self,
+        method: Method,
+        metadata: &HeaderMap,
+        client: Option<&Arc<str>>,
+        remote: Option<SocketAddr>,
+    ) -> Result<AcceptedCall, RpcError> {
+        let mut request_metrics = RequestMetricsGuard::start(self.metrics.method(method));
+        if let Some(tracer) = self.tracing.tracer() {
+            request_metrics.trace(tracer.call_span(method, metadata));
+        }
+        match self.read_call_metadata(method, metadata, client, remote) {
+            Ok(call_metadata) => Ok(AcceptedCall {
+                method,
+                call_metadata,
+                request_metrics,
+            }),
+            Err(rpc_error) => {
+                request_metrics.finish(rpc_error.code());
+                Err(rpc_error)
+            }
+        }
+    }
+
+    fn read_call_metadata(
+        &self,
+        method: Method,
+        metadata: &HeaderMap,
+        client: Option<&Arc<str>>,
+        remote: Option<SocketAddr>,
+    ) -> Result<CallMetadata, RpcError> {
+        let status = self.status.borrow();
+        if status.is_learner && method.on_learner() == OnLearner::Rejected {
+            return Err(error::NOT_SUPPORTED_FOR_LEARNER);
+        }
+        let metadata = Metadata::read(metadata)?;
+        self.metrics
+            .client_request(method.kind(), metadata.client_version);
+        if metadata.requires_leader && !status.has_leader() {
+            return Err(error::NO_LEADER);
+        }
+        Ok(CallMetadata {
+            timeout: metadata.timeout,
+            requires_leader: metadata.requires_leader,
+            credentials: Credentials {
+                token: metadata.token.cloned(),
+                common_name: client.filter(|_| !metadata.from_gateway).cloned(),
+                remote,
+            },
+            encoding: metadata.encoding,
+        })
+    }
+
+    /// Handles a unary request. Its message may not be fully received yet.
+    pub(crate) async fn run_unary(
+        &self,
+        call: AcceptedCall,
+        message: impl Future<Output = Result<Bytes, grpc::Status>>,
+    ) -> Reply {
+        let AcceptedCall {
+            method,
+            call_metadata,
+            mut request_metrics,
+        } = call;
+        let credentials = &call_metadata.credentials;
+        let mut slow_log =
+            SlowRequestGuard::new(&self.slow_log, credentials, method, request_metrics.since());
+        let result = {
+            let handle = pin!(self.handle(method, credentials, message, &mut slow_log));
+            let handle = trace::with_span(request_metrics.span(), handle);
+            match call_metadata.timeout {
+                None => handle.await,
+                // A future that is immediately ready would not check the timeout.
+                Some(timeout) if request_metrics.since().elapsed() >= timeout => {
+                    Err(error::CONTEXT_DEADLINE_EXCEEDED)
+                }
+                Some(timeout) => match tokio::time::timeout(timeout, handle).await {
+                    Ok(result) => result,
+                    Err(_) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
+                },
+            }
+        };
+        let code = result.as_ref().map_or_else(RpcError::code, |_| Code::Ok);
+        slow_log.finish(request_metrics.finish(code), code, result.as_ref().ok());
+        result
+    }
+
+    async fn handle(
+        &self,
+        method: Method,
+        credentials: &Credentials,
+        message: impl Future<Output = Result<Bytes, grpc::Status>>,
+        slow_log: &mut SlowRequestGuard<'_>,
+    ) -> Reply {
+        let message = message.await?;
+        slow_log.set_request(&message);
+        let counters = self.metrics.method(method);
+        counters.received(message.len());
+        let span = self.tracing.unary_span(method, &message);
+        let response = pin!(self.services.call(method, credentials, message));
+        let response = trace::with_span(span.as_ref(), response).await?;
+        counters.sent(response.len());
+        Ok(response)
+    }
+
+    /// Runs a streaming method until it ends or is cancelled.
+    pub(crate) async fn run_stream(
+        self: Arc<Self>,
+        call: AcceptedCall,
+        request_stream: RequestStream,
+        sink: ResponseSink,
+    ) -> Result<(), RpcError> {
+        let AcceptedCall {
+            method,
+            call_metadata,
+            mut request_metrics,
+        } = call;
+        let stream = self
+            .services
+            .stream(method, &call_metadata.credentials, request_stream, sink);
+        let stream = trace::with_span(request_metrics.span(), stream);
+        let result = tokio::select! {
+            biased;
+            () = self.stopping.cancelled() => Err(error::STOPPED),
+            () = leader_monitor::wait_leader_lost(self.leader_lost.clone()), if call_metadata.requires_leader => Err(error::NO_LEADER),
+            () = wait_timeout(call_metadata.timeout, request_metrics.since()) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
+            result = stream => result,
+        };
+        request_metrics.finish(result.as_ref().map_or_else(RpcError::code, |()| Code::Ok));
+        result
+    }
+}
+
+/// Waits until `timeout` after `since`; forever if there is no timeout.
+async fn wait_timeout(timeout: Option<Duration>, since: Instant) {
+    match timeout {
+        Some(timeout) => tokio::time::sleep_until((since + timeout).into()).await,
+        None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the size of the future that `start` creates.
+    fn future_bytes<A, F: Future>(_start: impl Fn(A) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn the_future_of_a_request_is_small() {
+        type Started = (&'static Arc<Interceptor>, AcceptedCall, RequestStream);
+        let bytes =
+            future_bytes(|(interceptor, call, stream): Started| interceptor.respond(call, stream));
+        assert!(bytes <= 4096, "{bytes} bytes");
+    }
+}

@@ -1,0 +1,238 @@
+//! etcd's services, one module each, and the dispatch of a call to the handler in its row of [`crate::rpc`].
+//!
+//! All handlers of a kind have the same parameters after `&self` and `&Credentials`:
+//!
+//! | kind | parameters | result |
+//! |---|---|---|
+//! | `Unary` | `Bytes` | [`Reply`] |
+//! | `ServerStream` | `Bytes`, `&mut ResponseSink` | `Result<(), RpcError>` |
+//! | `BidiStream` | `&mut RequestStream`, `&mut ResponseSink` | `Result<(), RpcError>` |
+
+mod auth;
+mod cluster;
+mod election;
+mod health;
+mod kv;
+mod lease;
+mod lock;
+mod lock_queue;
+mod maintenance;
+mod proposer;
+mod response_writer;
+mod watch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use metastore_grpc::{Code, EncodedMessage, RequestStream, ResponseSink};
+use metastore_node::Node;
+use metastore_proto::etcdserverpb::ResponseHeader;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::caller::{Authorizer, Credentials};
+use crate::error::RpcError;
+use crate::metrics::Metrics;
+use crate::rpc::{Method, with_rpcs};
+use crate::slow_log::SlowLog;
+use crate::trace::Tracing;
+pub use cluster::ReadPeerUrls;
+
+/// The result of a unary method.
+pub(crate) type Reply = Result<EncodedMessage, RpcError>;
+
+/// What single services need. [`crate::Options`] describes the settings.
+pub(crate) struct Options {
+    pub(crate) watch_progress_interval: Duration,
+    pub(crate) snapshot_read_timeout: Duration,
+    pub(crate) read_peer_urls: ReadPeerUrls,
+    pub(crate) bcrypt_cost: u32,
+    /// Is cancelled when the server stops.
+    pub(crate) stopping: CancellationToken,
+}
+
+pub(crate) struct Services {
+    authorizer: Authorizer,
+    kv: kv::KvService,
+    watch: watch::WatchService,
+    lease: lease::LeaseService,
+    cluster: cluster::ClusterService,
+    maintenance: maintenance::MaintenanceService,
+    auth: auth::AuthService,
+    health: health::HealthService,
+    lock: lock::LockService,
+    election: election::ElectionService,
+}
+
+impl Services {
+    pub(crate) fn new(
+        node: &Node,
+        authorizer: &Authorizer,
+        metrics: &Arc<Metrics>,
+        tracing: &Tracing,
+        slow_log: &SlowLog,
+        options: Options,
+    ) -> Self {
+        let proposer = proposer::Proposer {
+            node: node.clone(),
+            authorizer: authorizer.clone(),
+            metrics: metrics.clone(),
+            tracing: tracing.clone(),
+        };
+        let kv = kv::KvService {
+            node: node.clone(),
+            authorizer: authorizer.clone(),
+            proposer: proposer.clone(),
+            metrics: metrics.clone(),
+            tracing: tracing.clone(),
+            slow_log: slow_log.clone(),
+            status: node.watch_status(),
+        };
+        let lease = lease::LeaseService {
+            node: node.clone(),
+            authorizer: authorizer.clone(),
+            proposer: proposer.clone(),
+            metrics: metrics.clone(),
+            tracing: tracing.clone(),
+            renewals: Arc::new(Semaphore::new(lease::MAX_CONCURRENT_RENEWALS)),
+        };
+        let queues = Arc::new(lock_queue::Queues {
+            node: node.clone(),
+            authorizer: authorizer.clone(),
+            kv: kv.clone(),
+            lease: lease.clone(),
+            stopping: options.stopping,
+        });
+        Self {
+            authorizer: authorizer.clone(),
+            kv,
+            watch: watch::WatchService {
+                node: node.clone(),
+                authorizer: authorizer.clone(),
+                metrics: metrics.clone(),
+                tracing: tracing.clone(),
+                progress_interval: options.watch_progress_interval,
+            },
+            lease,
+            cluster: cluster::ClusterService {
+                node: node.clone(),
+                authorizer: authorizer.clone(),
+                metrics: metrics.clone(),
+                read_peer_urls: options.read_peer_urls,
+            },
+            maintenance: maintenance::MaintenanceService {
+                node: node.clone(),
+                authorizer: authorizer.clone(),
+                proposer: proposer.clone(),
+                metrics: metrics.clone(),
+                snapshots: Arc::new(Semaphore::new(maintenance::MAX_CONCURRENT_SNAPSHOTS)),
+                snapshot_read_timeout: options.snapshot_read_timeout,
+            },
+            auth: auth::AuthService {
+                node: node.clone(),
+                authorizer: authorizer.clone(),
+                proposer,
+                metrics: metrics.clone(),
+                password_hasher: auth::PasswordHasher::new(options.bcrypt_cost),
+            },
+            health: health::HealthService,
+            lock: lock::LockService(queues.clone()),
+            election: election::ElectionService {
+                node: node.clone(),
+                authorizer: authorizer.clone(),
+                queues,
+            },
+        }
+    }
+
+    /// Checks the permission of a unary method, then runs its handler. Is not inlined, so that frequent calls need no
+    /// stack for the futures of rare ones.
+    #[inline(never)]
+    fn boxed<'a, F: Future<Output = Reply> + Send>(
+        &'a self,
+        method: Method,
+        credentials: &'a Credentials,
+        handler: impl FnOnce() -> F + Send + 'a,
+    ) -> BoxFuture<'a, Reply> {
+        Box::pin(async move {
+            self.authorizer
+                .authorize(method.permission(), credentials)
+                .await?;
+            handler().await
+        })
+    }
+}
+
+/// The arm of a row in [`Services::call`]. An `inline` method with another permission matches no rule.
+macro_rules! unary_arm {
+    (Unary inline ByHandler, $boxed:expr, $handler:expr) => {
+        return $handler.await
+    };
+    (Unary $permission:ident, $boxed:expr, $handler:expr) => {
+        $boxed
+    };
+    ($stream:ident $permission:ident, $boxed:expr, $handler:expr) => {
+        return Err(WRONG_KIND)
+    };
+}
+
+/// The arm of a row in [`Services::stream`]. A stream can stay open for long, and must not need the memory of the largest
+/// method.
+macro_rules! stream_arm {
+    (Unary, $($unused:tt)*) => {
+        Err(WRONG_KIND)
+    };
+    (ServerStream, $service:expr, $handler:ident($credentials:ident, $requests:ident, $sink:ident)) => {{
+        let message = Box::pin($requests.into_single_message()).await?;
+        Box::pin($service.$handler($credentials, message, &mut $sink)).await
+    }};
+    (BidiStream, $service:expr, $handler:ident($credentials:ident, $requests:ident, $sink:ident)) => {
+        Box::pin($service.$handler($credentials, &mut $requests, &mut $sink)).await
+    };
+}
+
+/// Only a bug can cause this: callers select the function by [`Method::kind`].
+const WRONG_KIND: RpcError = RpcError::new(Code::Internal, "the method is of another kind");
+
+macro_rules! dispatch {
+    ($($service_name:literal $service:ident {
+        $($variant:ident $name:literal $kind:ident $handler:ident $(($inline:ident))? $permission:ident $on_learner:ident $paths:tt;)*
+    })*) => {
+        impl Services {
+            /// Calls a unary method with an encoded request.
+            pub(crate) async fn call(&self, method: Method, credentials: &Credentials, message: Bytes) -> Reply {
+                let boxed = match method {
+                    $($(Method::$variant => unary_arm!(
+                        $kind $($inline)? $permission,
+                        self.boxed(method, credentials, move || self.$service.$handler(credentials, message)),
+                        self.$service.$handler(credentials, message)
+                    ),)*)*
+                };
+                boxed.await
+            }
+
+            pub(crate) async fn stream(
+                &self,
+                method: Method,
+                credentials: &Credentials,
+                mut requests: RequestStream,
+                mut sink: ResponseSink,
+            ) -> Result<(), RpcError> {
+                // Boxed, because an open stream must not need the memory of this check.
+                Box::pin(self.authorizer.authorize(method.permission(), credentials)).await?;
+                match method {
+                    $($(Method::$variant => stream_arm!($kind, self.$service, $handler(credentials, requests, sink)),)*)*
+                }
+            }
+        }
+    };
+}
+
+with_rpcs!(dispatch);
+
+/// Creates a header with the current revision of the store.
+fn current_header(node: &Node) -> ResponseHeader {
+    node.header(node.store().revision())
+}

@@ -1,0 +1,393 @@
+//! The Auth service (`server/etcdserver/api/v3rpc/auth.go`, `server/etcdserver/v3_server.go`).
+//!
+//! Guarantees: a change is one log entry. The log contains only hashes of passwords and tokens.
+
+mod password;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use metastore_grpc::{EncodedMessage, decode};
+use metastore_node::{Node, SimpleTokens};
+use metastore_proto::authpb::{Permission, User, permission::Type};
+use metastore_proto::commandpb::command::Request;
+use metastore_proto::commandpb::{Caller, UserAdd, UserPassword};
+use metastore_proto::description::Described;
+use metastore_proto::etcdserverpb::{
+    AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
+    AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGetRequest, AuthUserGetResponse,
+    AuthUserListResponse, AuthenticateRequest, AuthenticateResponse,
+};
+use metastore_state_machine::{Auth, ROOT_ROLE, Response};
+use prost::Message;
+
+use super::proposer::Proposer;
+use super::response_writer::ResponseWriter;
+use super::{Reply, current_header};
+use crate::caller::{Authorizer, Credentials};
+use crate::error::{self, RpcError, unexpected_response_error};
+use crate::metrics::{Metrics, RequestKind as Kind};
+use crate::token::{SimpleTokenSecret, TokenClaims, TokenProvider};
+use password::cost_of;
+
+pub(super) use password::PasswordHasher;
+
+/// Maximum number of times that a password check is repeated, because users or roles have changed meanwhile.
+const MAX_AUTH_RETRIES: usize = 16;
+
+pub(super) struct AuthService {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) proposer: Proposer,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) password_hasher: PasswordHasher,
+}
+
+impl AuthService {
+    pub(super) async fn enable(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthEnable, Request::AuthEnable);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn disable(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthDisable, Request::AuthDisable);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn user_add(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let request = Request::UserAdd(self.new_user(credentials, decode(message)?).await?);
+        self.commit(credentials, Kind::AuthUserAdd, request, size)
+            .await
+    }
+
+    pub(super) async fn change_password(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let password = self.new_password(credentials, decode(message)?).await?;
+        let request = Request::UserPassword(password);
+        self.commit(credentials, Kind::AuthUserChangePassword, request, size)
+            .await
+    }
+
+    pub(super) async fn user_delete(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthUserDelete, Request::UserDelete);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn user_grant(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthUserGrantRole, Request::UserGrantRole);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn user_revoke(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthUserRevokeRole, Request::UserRevokeRole);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn role_add(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthRoleAdd, Request::RoleAdd);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn role_delete(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthRoleDelete, Request::RoleDelete);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn role_grant(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (Kind::AuthRoleGrantPermission, Request::RoleGrantPermission);
+        self.change(credentials, kind, request, message).await
+    }
+
+    pub(super) async fn role_revoke(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let (kind, request) = (
+            Kind::AuthRoleRevokePermission,
+            Request::RoleRevokePermission,
+        );
+        self.change(credentials, kind, request, message).await
+    }
+
+    /// Commits a change whose command is the client's message.
+    async fn change<T: Message + Default + Described>(
+        &self,
+        credentials: &Credentials,
+        kind: Kind,
+        request: fn(T) -> Request,
+        message: Bytes,
+    ) -> Reply {
+        let size = message.len();
+        let request = request(decode(message)?);
+        self.commit(credentials, kind, request, size).await
+    }
+
+    /// Commits a change of users or roles. The response has only a header.
+    async fn commit(
+        &self,
+        credentials: &Credentials,
+        kind: Kind,
+        request: Request,
+        size: usize,
+    ) -> Reply {
+        let applied = self
+            .proposer
+            .propose(credentials, kind, request, size)
+            .await?;
+        Ok(ResponseWriter::new(&self.node.header(applied.revision)).finish())
+    }
+
+    async fn new_user(
+        &self,
+        credentials: &Credentials,
+        request: AuthUserAddRequest,
+    ) -> Result<UserAdd, RpcError> {
+        let has_none = request.options.is_some_and(|options| options.no_password);
+        let password = if has_none { "" } else { &request.password };
+        self.authorize_password_hashing(credentials, password)
+            .await?;
+        let password_hash = if has_none {
+            Bytes::new()
+        } else {
+            self.password_hasher.hash(request.password).await?
+        };
+        Ok(UserAdd {
+            name: request.name,
+            password_hash,
+            options: request.options,
+        })
+    }
+
+    async fn new_password(
+        &self,
+        credentials: &Credentials,
+        request: AuthUserChangePasswordRequest,
+    ) -> Result<UserPassword, RpcError> {
+        let auth = self
+            .authorize_password_hashing(credentials, &request.password)
+            .await?;
+        let password_hash = if request.password.is_empty() {
+            let user = auth.user(&request.name).ok_or(error::USER_NOT_FOUND)?;
+            validate_client_hash(user, &request.hashed_password)?
+        } else {
+            self.password_hasher.hash(request.password).await?
+        };
+        Ok(UserPassword {
+            name: request.name,
+            password_hash,
+        })
+    }
+
+    /// Allows only root to cause the work of hashing a password; applying the command checks this again. As in etcd,
+    /// invalid passwords are rejected before that check.
+    async fn authorize_password_hashing(
+        &self,
+        credentials: &Credentials,
+        password: &str,
+    ) -> Result<Arc<Auth>, RpcError> {
+        password::check_length(password)?;
+        let (auth, caller) = self.auth_state_and_caller(credentials).await?;
+        auth.check_root(caller.as_ref())?;
+        Ok(auth)
+    }
+
+    /// Returns users and roles after a linearizable read, and the caller.
+    async fn auth_state_and_caller(
+        &self,
+        credentials: &Credentials,
+    ) -> Result<(Arc<Auth>, Option<Caller>), RpcError> {
+        self.node.read_barrier().await?;
+        let caller = self.authorizer.caller(credentials).await?;
+        Ok((self.node.view().auth(), caller))
+    }
+
+    async fn handle_auth_query(
+        &self,
+        credentials: &Credentials,
+        kind: Kind,
+        respond: impl FnOnce(&Auth, Option<&Caller>) -> Reply,
+    ) -> Reply {
+        let since = Instant::now();
+        let permissions = self.auth_state_and_caller(credentials).await;
+        let result = permissions.and_then(|(auth, caller)| respond(&auth, caller.as_ref()));
+        self.metrics.timing.request(kind, result.is_ok(), since);
+        result
+    }
+
+    pub(super) async fn status(&self, credentials: &Credentials, _: Bytes) -> Reply {
+        let respond = |auth: &Auth, _: Option<&Caller>| {
+            Ok(EncodedMessage::encode(&AuthStatusResponse {
+                header: Some(current_header(&self.node)),
+                enabled: auth.is_enabled(),
+                auth_revision: auth.revision(),
+            }))
+        };
+        self.handle_auth_query(credentials, Kind::AuthStatus, respond)
+            .await
+    }
+
+    /// Every user can query itself.
+    pub(super) async fn user_get(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let request: AuthUserGetRequest = decode(message)?;
+        let respond = |auth: &Auth, caller: Option<&Caller>| {
+            if name_of(caller) != request.name {
+                auth.check_root(caller)?;
+            }
+            let user = auth.user(&request.name).ok_or(error::USER_NOT_FOUND)?;
+            Ok(EncodedMessage::encode(&AuthUserGetResponse {
+                header: Some(current_header(&self.node)),
+                roles: user.roles.clone(),
+            }))
+        };
+        self.handle_auth_query(credentials, Kind::AuthUserGet, respond)
+            .await
+    }
+
+    pub(super) async fn user_list(&self, credentials: &Credentials, _: Bytes) -> Reply {
+        let respond = |auth: &Auth, caller: Option<&Caller>| {
+            auth.check_root(caller)?;
+            Ok(EncodedMessage::encode(&AuthUserListResponse {
+                header: Some(current_header(&self.node)),
+                users: auth.users().map(|(name, _)| name.to_owned()).collect(),
+            }))
+        };
+        self.handle_auth_query(credentials, Kind::AuthUserList, respond)
+            .await
+    }
+
+    /// Every user can query its own roles. The role root has all permissions, whatever was granted to it.
+    pub(super) async fn role_get(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let request: AuthRoleGetRequest = decode(message)?;
+        let respond = |auth: &Auth, caller: Option<&Caller>| {
+            let user = auth.user(name_of(caller));
+            if !user.is_some_and(|user| user.roles.contains(&request.role)) {
+                auth.check_root(caller)?;
+            }
+            let role = auth.role(&request.role).ok_or(error::ROLE_NOT_FOUND)?;
+            let perm = if request.role == ROOT_ROLE {
+                vec![root_permission()]
+            } else {
+                role.key_permission.clone()
+            };
+            Ok(EncodedMessage::encode(&AuthRoleGetResponse {
+                header: Some(current_header(&self.node)),
+                perm,
+            }))
+        };
+        self.handle_auth_query(credentials, Kind::AuthRoleGet, respond)
+            .await
+    }
+
+    pub(super) async fn role_list(&self, credentials: &Credentials, _: Bytes) -> Reply {
+        let respond = |auth: &Auth, caller: Option<&Caller>| {
+            auth.check_root(caller)?;
+            Ok(EncodedMessage::encode(&AuthRoleListResponse {
+                header: Some(current_header(&self.node)),
+                roles: auth.roles().map(|(name, _)| name.to_owned()).collect(),
+            }))
+        };
+        self.handle_auth_query(credentials, Kind::AuthRoleList, respond)
+            .await
+    }
+
+    /// Issues a token for a password. An unknown user gets the same error as a wrong password, after
+    /// the same time.
+    pub(super) async fn authenticate(&self, _: &Credentials, message: Bytes) -> Reply {
+        let AuthenticateRequest { name, password } = decode(message)?;
+        self.node.read_barrier().await?;
+        for _ in 0..MAX_AUTH_RETRIES {
+            let auth = self.node.view().auth();
+            if !auth.is_enabled() {
+                return Err(error::AUTH_NOT_ENABLED);
+            }
+            let hash = auth.user(&name).and_then(hash_of);
+            let users = auth.clone();
+            let highest_cost = move || {
+                let hashes = users.users().map(|(_, user)| &user.password);
+                hashes.filter_map(|hash| cost_of(hash)).max()
+            };
+            let matches = self
+                .password_hasher
+                .verify(password.clone(), hash, highest_cost);
+            if !matches.await? {
+                if auth.user(&name).is_some() {
+                    tracing::info!(user_name = name, "invalid password");
+                }
+                tracing::warn!(
+                    user = name,
+                    error = "auth: authentication failed, invalid user ID or password",
+                    "invalid authentication was requested"
+                );
+                return Err(error::AUTH_FAILED);
+            }
+            match self.token(&name, auth.revision()).await {
+                Err(rpc_error) if rpc_error == error::AUTH_OLD_REVISION => {}
+                token => {
+                    return Ok(EncodedMessage::encode(&AuthenticateResponse {
+                        token: token?,
+                        header: Some(current_header(&self.node)),
+                    }));
+                }
+            }
+        }
+        Err(error::AUTH_OLD_REVISION)
+    }
+
+    /// Issues a token to a user whose password was correct at this auth revision.
+    async fn token(&self, user: &str, auth_revision: u64) -> Result<String, RpcError> {
+        let user = user.to_owned();
+        let secret = match &self.authorizer.tokens {
+            TokenProvider::Simple => SimpleTokenSecret::new().map_err(RpcError::unknown)?,
+            TokenProvider::Signed(tokens) => {
+                let claims = TokenClaims {
+                    user,
+                    auth_revision,
+                };
+                return tokens.sign(&claims).map_err(RpcError::unknown);
+            }
+            TokenProvider::None => return Err(error::AUTH_FAILED),
+        };
+        let request = SimpleTokens::new_authentication(user, &secret.hash(), auth_revision);
+        let request = Request::Authentication(request);
+        let anonymous = Credentials::default();
+        let applied = self
+            .proposer
+            .propose(&anonymous, Kind::Authenticate, request, 0)
+            .await?;
+        match applied.response {
+            Response::Authentication { index } => Ok(secret.into_token(index)),
+            other => Err(unexpected_response_error(&other)),
+        }
+    }
+}
+
+fn name_of(caller: Option<&Caller>) -> &str {
+    caller.map_or("", |caller| &caller.user)
+}
+
+/// Validates a hash that a client sends instead of a password (etcd: `selectPassword`). A user without a password stays
+/// without one.
+fn validate_client_hash(user: &User, hash: &str) -> Result<Bytes, RpcError> {
+    if hash_of(user).is_none() {
+        return Ok(Bytes::new());
+    }
+    // Go's decoder ignores line breaks.
+    let hash = BASE64.decode(hash.replace(['\r', '\n'], ""));
+    let hash = hash.map_err(|_| error::NO_PASSWORD_USER)?;
+    Ok(hash.into())
+}
+
+/// Returns the hash of a user's password, or None if it can authenticate only with a certificate.
+fn hash_of(user: &User) -> Option<Bytes> {
+    let has_none = user.options.is_some_and(|options| options.no_password);
+    (!has_none).then(|| user.password.clone())
+}
+
+fn root_permission() -> Permission {
+    Permission {
+        perm_type: Type::Readwrite.into(),
+        key: Bytes::new(),
+        range_end: Bytes::from_static(&[0]),
+    }
+}

@@ -1,0 +1,102 @@
+//! The Cluster service (`server/etcdserver/api/v3rpc/member.go`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use metastore_grpc::{EncodedMessage, decode};
+use metastore_node::Node;
+use metastore_proto::etcdserverpb::{
+    Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
+    MemberUpdateRequest, MemberUpdateResponse,
+};
+use metastore_state_machine::Members;
+
+use super::Reply;
+use crate::caller::{Authorizer, Credentials};
+use crate::error::{self, RpcError};
+use crate::metrics::Metrics;
+
+/// Parses the peer URLs of a member like etcd. Returns None if there are none, or one is invalid.
+pub type ReadPeerUrls = fn(&[String]) -> Option<Vec<String>>;
+
+pub(super) struct ClusterService {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) read_peer_urls: ReadPeerUrls,
+}
+
+impl ClusterService {
+    /// As in etcd, the header has no revision.
+    pub(super) async fn member_list(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let request: MemberListRequest = decode(message)?;
+        if request.linearizable {
+            self.node.read_barrier().await?;
+        }
+        self.authorizer.require_authenticated(credentials).await?;
+        Ok(EncodedMessage::encode(&MemberListResponse {
+            header: Some(self.node.header(0)),
+            members: encode_members(&self.node.view().members()),
+        }))
+    }
+
+    pub(super) async fn member_add(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: MemberAddRequest = decode(message)?;
+        let peer_urls = self.peer_urls(&request.peer_urls)?;
+        let (id, members) = self.node.add_member(peer_urls, request.is_learner).await?;
+        Ok(EncodedMessage::encode(&MemberAddResponse {
+            header: Some(self.node.header(0)),
+            member: members.get(id).cloned(),
+            members: encode_members(&members),
+        }))
+    }
+
+    pub(super) async fn member_remove(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: MemberRemoveRequest = decode(message)?;
+        let members = self.node.remove_member(request.id).await?;
+        Ok(EncodedMessage::encode(&MemberRemoveResponse {
+            header: Some(self.node.header(0)),
+            members: encode_members(&members),
+        }))
+    }
+
+    /// Etcd's server does not check the URLs, only its clients do.
+    pub(super) async fn member_update(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: MemberUpdateRequest = decode(message)?;
+        let peer_urls = match self.peer_urls(&request.peer_urls) {
+            // As in etcd, an unknown member is reported first.
+            Err(_) if self.node.view().members().get(request.id).is_none() => {
+                return Err(error::MEMBER_NOT_FOUND);
+            }
+            peer_urls => peer_urls?,
+        };
+        let members = self.node.update_member(request.id, peer_urls).await?;
+        Ok(EncodedMessage::encode(&MemberUpdateResponse {
+            header: Some(self.node.header(0)),
+            members: encode_members(&members),
+        }))
+    }
+
+    pub(super) async fn member_promote(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: MemberPromoteRequest = decode(message)?;
+        let result = self.node.promote_member(request.id).await;
+        let members = result.map_err(|error| {
+            let rpc_error = RpcError::from(error);
+            self.metrics.promotion_failed(&rpc_error);
+            rpc_error
+        })?;
+        Ok(EncodedMessage::encode(&MemberPromoteResponse {
+            header: Some(self.node.header(0)),
+            members: encode_members(&members),
+        }))
+    }
+
+    fn peer_urls(&self, urls: &[String]) -> Result<Vec<String>, RpcError> {
+        (self.read_peer_urls)(urls).ok_or(error::MEMBER_BAD_URLS)
+    }
+}
+
+fn encode_members(members: &Members) -> Vec<Member> {
+    members.iter().cloned().collect()
+}

@@ -1,0 +1,143 @@
+//! The KV service (`server/etcdserver/api/v3rpc/key.go`, `server/etcdserver/v3_server.go`).
+//!
+//! Guarantees: a put or a range of one key costs one decoding, one call of the member and one buffer for the response.
+
+mod range;
+mod txn;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use metastore_grpc::decode;
+use metastore_node::{Node, Status};
+use metastore_proto::commandpb::command::Request;
+use metastore_state_machine::Response;
+use tokio::sync::watch;
+
+use super::Reply;
+use super::proposer::Proposer;
+use super::response_writer::ResponseWriter;
+use crate::caller::{Authorizer, Credentials};
+use crate::check;
+use crate::error::{self, RpcError, unexpected_response_error};
+use crate::metrics::{Metrics, RequestKind};
+use crate::rpc::Method;
+use crate::slow_log::SlowLog;
+use crate::trace::Tracing;
+
+/// Tags of `PutResponse` and `DeleteRangeResponse`, except the header.
+const PUT_PREV: u32 = 2;
+const DELETED: u32 = 2;
+
+#[derive(Clone)]
+pub(super) struct KvService {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) proposer: Proposer,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) tracing: Tracing,
+    pub(super) slow_log: SlowLog,
+    pub(super) status: watch::Receiver<Status>,
+}
+
+impl KvService {
+    pub(super) async fn put(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let request = Request::Put(decode(message)?);
+        self.node.check_quota(&request).await?;
+        if let Request::Put(put) = &request {
+            check::put(put)?;
+        }
+        let applied = self
+            .proposer
+            .propose(credentials, RequestKind::Put, request, size)
+            .await?;
+        let header = self.node.header(applied.revision);
+        match applied.response {
+            Response::Put { prev } => Ok(ResponseWriter::new(&header)
+                .embedded(PUT_PREV, prev.as_deref())
+                .finish()),
+            other => Err(unexpected_response_error(&other)),
+        }
+    }
+
+    pub(super) async fn delete_range(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let request = decode(message)?;
+        check::delete_range(&request)?;
+        let request = Request::DeleteRange(request);
+        let applied = self
+            .proposer
+            .propose(credentials, RequestKind::DeleteRange, request, size)
+            .await?;
+        let header = self.node.header(applied.revision);
+        match applied.response {
+            Response::DeleteRange { deleted, prev_kvs } => Ok(ResponseWriter::new(&header)
+                .int(DELETED, deleted)
+                .finish_with_pieces(prev_kvs.into_iter().map(Bytes::from).collect())),
+            other => Err(unexpected_response_error(&other)),
+        }
+    }
+
+    /// With `physical`, the response is sent when the disk space is released.
+    pub(super) async fn compact(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let request: metastore_proto::etcdserverpb::CompactionRequest = decode(message)?;
+        let physical = request.physical;
+        let applied = self
+            .proposer
+            .propose(
+                credentials,
+                RequestKind::Compaction,
+                Request::Compaction(request),
+                size,
+            )
+            .await?;
+        let Response::Compaction { done } = applied.response else {
+            return Err(unexpected_response_error(&applied.response));
+        };
+        if physical {
+            let (sender, finished) = tokio::sync::oneshot::channel();
+            done.on_done(Box::new(move || {
+                // The client may have disconnected.
+                let _ = sender.send(());
+            }));
+            finished.await.map_err(|_| error::STOPPED)?;
+        }
+        Ok(ResponseWriter::new(&self.node.header(self.node.store().revision())).finish())
+    }
+
+    /// Waits until this member has applied everything that any member had responded to before.
+    async fn read_barrier(&self) -> Result<(), RpcError> {
+        if !self.node.has_newest_state() {
+            self.node.read_barrier().await?;
+        }
+        self.tracing
+            .add_event("agreement among raft nodes before linearized reading");
+        Ok(())
+    }
+
+    /// Records the duration of a range or a read-only transaction that started at `since`. A slow one is logged with its
+    /// encoded request, `message`.
+    fn record_read(
+        &self,
+        credentials: &Credentials,
+        method: Method,
+        message: &Bytes,
+        result: &Reply,
+        since: Instant,
+    ) {
+        let kind = if method == Method::Range {
+            RequestKind::Range
+        } else {
+            RequestKind::ReadonlyTxn
+        };
+        let took = self.metrics.timing.request(kind, result.is_ok(), since);
+        if took > self.slow_log.slow_read {
+            self.node.metrics().count_slow_read();
+            self.slow_log
+                .warn_slow_read(credentials, method, message, result, took);
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! The Lease service (`server/etcdserver/api/v3rpc/lease.go`).
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures::future::{join_all, try_join};
+use metastore_grpc::{
+    EncodedMessage, RequestStream, ResponseSink, Status, decode, decode_streamed,
+};
+use metastore_node::{Error as NodeError, Node};
+use metastore_proto::commandpb::command::Request;
+use metastore_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
+use metastore_state_machine::Response;
+use tokio::sync::Semaphore;
+
+use super::proposer::Proposer;
+use super::{Reply, current_header};
+use crate::caller::{Authorizer, Credentials};
+use crate::error::{RpcError, unexpected_response_error};
+use crate::metrics::{Metrics, RequestKind};
+use crate::trace::{self, Tracing};
+
+/// The TTL in responses for a lease that does not exist.
+const LEASE_NOT_FOUND_TTL: i64 = -1;
+
+/// Maximum number of renewals of one stream that wait for the leader together with its first one.
+const MAX_BATCHED_RENEWALS: usize = 512;
+
+/// The same for all streams of a member. A leader handles this number of requests of a follower at the same time.
+pub(super) const MAX_CONCURRENT_RENEWALS: usize = 1024;
+
+#[derive(Clone)]
+pub(super) struct LeaseService {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) proposer: Proposer,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) tracing: Tracing,
+    /// Limits the renewals that are executed in batches.
+    pub(super) renewals: Arc<Semaphore>,
+}
+
+impl LeaseService {
+    /// Chooses an id if the request has none. This member's minimum TTL applies.
+    pub(super) async fn grant(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let mut request: LeaseGrantRequest = decode(message)?;
+        while request.id == 0 {
+            request.id = self.node.new_lease_id();
+        }
+        request.ttl = request.ttl.max(self.node.min_lease_ttl());
+        let request = Request::LeaseGrant(request);
+        self.node.check_quota(&request).await?;
+        self.authorizer.require_authenticated(credentials).await?;
+        let applied = self
+            .proposer
+            .propose(credentials, RequestKind::LeaseGrant, request, size)
+            .await?;
+        let Response::LeaseGrant { id, ttl } = applied.response else {
+            return Err(unexpected_response_error(&applied.response));
+        };
+        Ok(EncodedMessage::encode(&LeaseGrantResponse {
+            header: Some(self.node.header(applied.revision)),
+            id,
+            ttl,
+            error: String::new(),
+        }))
+    }
+
+    pub(super) async fn revoke(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let request: LeaseRevokeRequest = decode(message)?;
+        self.authorizer.require_authenticated(credentials).await?;
+        let request = Request::LeaseRevoke(request);
+        let applied = self
+            .proposer
+            .propose(credentials, RequestKind::LeaseRevoke, request, size)
+            .await?;
+        Ok(EncodedMessage::encode(&LeaseRevokeResponse {
+            header: Some(self.node.header(applied.revision)),
+        }))
+    }
+
+    /// Responds in the order of the requests.
+    pub(super) async fn keep_alive(
+        &self,
+        credentials: &Credentials,
+        request_stream: &mut RequestStream,
+        sink: &mut ResponseSink,
+    ) -> Result<(), RpcError> {
+        while let Some(message) = request_stream.next().await.transpose() {
+            let mut renewal = pin!(self.renew(credentials, message));
+            let response = if let Poll::Ready(response) = futures::poll!(renewal.as_mut()) {
+                response?
+            } else {
+                let received = request_stream.take_received(MAX_BATCHED_RENEWALS);
+                if !received.is_empty() {
+                    Box::pin(self.renew_batch(credentials, renewal, received, sink)).await?;
+                    continue;
+                }
+                renewal.await?
+            };
+            sink.send(EncodedMessage::encode(&response)).await;
+        }
+        Ok(())
+    }
+
+    /// Executes the `received` requests while the `first` one waits, so that they share its round trips to the leader and
+    /// to the quorum. Responds only afterwards: a client that does not read must not keep the permits.
+    async fn renew_batch(
+        &self,
+        credentials: &Credentials,
+        first: impl Future<Output = Result<LeaseKeepAliveResponse, RpcError>>,
+        received: Vec<Result<Bytes, Status>>,
+        sink: &mut ResponseSink,
+    ) -> Result<(), RpcError> {
+        let first = async { Ok::<_, RpcError>((first.await?, Instant::now())) };
+        let others = async {
+            // The semaphore is never closed.
+            let _permits = self.renewals.acquire_many(received.len() as u32).await;
+            let renew =
+                async |message| Ok((self.renew(credentials, message).await?, Instant::now()));
+            Ok(join_all(received.into_iter().map(renew)).await)
+        };
+        let (first, others) = try_join(first, others).await?;
+        for result in std::iter::once(Ok::<_, RpcError>(first)).chain(others) {
+            let (mut response, renewed) = result?;
+            // The client counts the TTL from the response, which may have waited for a slow renewal.
+            let waited = renewed.elapsed().as_secs() as i64;
+            response.ttl = (response.ttl - waited).max(response.ttl.min(1));
+            sink.feed(|| EncodedMessage::encode(&response)).await;
+        }
+        sink.flush().await;
+        Ok(())
+    }
+
+    /// Executes one request of a stream of renewals. The TTL of a lease that no longer exists is 0.
+    async fn renew(
+        &self,
+        credentials: &Credentials,
+        message: Result<Bytes, Status>,
+    ) -> Result<LeaseKeepAliveResponse, RpcError> {
+        let LeaseKeepAliveRequest { id } = message
+            .and_then(decode_streamed)
+            .inspect_err(|status| self.metrics.stream_failed("lease-keepalive", status))?;
+        // Read the header first, so that the response never shows a lease as existing at a revision at which it was
+        // revoked.
+        let header = current_header(&self.node);
+        self.authorize_renewal(credentials, id).await?;
+        let span = self.tracing.span(|| trace::lease_renewal(id));
+        let ttl = match trace::with_span(span.as_ref(), self.node.lease_renew(id)).await {
+            Ok(ttl) => ttl,
+            Err(NodeError::LeaseNotFound) => 0,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(LeaseKeepAliveResponse {
+            header: Some(header),
+            id,
+            ttl,
+        })
+    }
+
+    /// Requires write permission for all keys of a lease to renew it (etcd: `checkLeaseRenew`).
+    async fn authorize_renewal(&self, credentials: &Credentials, id: i64) -> Result<(), RpcError> {
+        self.authorizer.require_authenticated(credentials).await?;
+        let caller = self.authorizer.caller(credentials).await?;
+        Ok(self.node.view().check_lease_write(caller.as_ref(), id)?)
+    }
+
+    /// Returns a TTL of -1 for a lease that does not exist.
+    pub(super) async fn time_to_live(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let request: LeaseTimeToLiveRequest = decode(message)?;
+        self.authorizer.require_authenticated(credentials).await?;
+        let mut response = LeaseTimeToLiveResponse {
+            id: request.id,
+            ttl: LEASE_NOT_FOUND_TTL,
+            ..Default::default()
+        };
+        if request.keys {
+            // A deletion detaches its keys from their leases one after another. The response must contain all or none.
+            self.node.wait_all_applied().await?;
+        }
+        match self.node.lease_remaining(request.id).await {
+            Ok(seconds) => {
+                let view = self.node.view();
+                response.ttl = seconds;
+                response.granted_ttl = view.lease(request.id).map_or(0, |lease| lease.ttl);
+                if request.keys {
+                    response.keys = self.readable_keys(credentials, request.id).await?;
+                }
+            }
+            Err(NodeError::LeaseNotFound) => {}
+            Err(error) => return Err(error.into()),
+        }
+        response.header = Some(current_header(&self.node));
+        Ok(EncodedMessage::encode(&response))
+    }
+
+    /// Returns all keys of a lease, if the caller is allowed to read each of them.
+    async fn readable_keys(
+        &self,
+        credentials: &Credentials,
+        id: i64,
+    ) -> Result<Vec<Bytes>, RpcError> {
+        let caller = self.authorizer.caller(credentials).await?;
+        let view = self.node.view();
+        let keys = view.lease_keys(id).unwrap_or_default();
+        let auth = view.auth();
+        // Check exactly these keys, because others may have been attached to the lease since.
+        if auth.check_root(caller.as_ref()).is_err() {
+            let allowed = |key: &[u8]| auth.check_read(caller.as_ref(), key, &[]);
+            keys.iter().try_for_each(|key| allowed(key))?;
+        }
+        Ok(keys.into_iter().map(Bytes::from).collect())
+    }
+
+    /// The caller must be allowed to read all keys of all leases.
+    pub(super) async fn leases(&self, credentials: &Credentials, _: Bytes) -> Reply {
+        self.authorizer.require_authenticated(credentials).await?;
+        let caller = self.authorizer.caller(credentials).await?;
+        let ids = self.node.lease_ids();
+        for id in &ids {
+            self.node.view().check_lease_read(caller.as_ref(), *id)?;
+        }
+        let ids = ids.into_iter();
+        Ok(EncodedMessage::encode(&LeaseLeasesResponse {
+            header: Some(current_header(&self.node)),
+            leases: ids.map(|id| LeaseStatus { id }).collect(),
+        }))
+    }
+}

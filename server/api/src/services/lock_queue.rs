@@ -1,0 +1,367 @@
+//! A queue of keys with a common prefix, ordered by their creation. The services Lock and Election are built on it
+//! (`client/v3/concurrency/{key,mutex,election}.go`).
+//!
+//! A key consists of the prefix and the lease id in hexadecimal. Clients that implement the queue themselves create the
+//! same keys, so all of them share one queue. The first key owns the lock or the leadership. Guarantees: a waiting
+//! client watches only its own key and the previous one, and leaves no key behind when it disconnects. All keys are
+//! read and written with the permissions of the caller.
+//!
+//! The client SDK repeats this recipe in `concurrency/src/queue_key.rs`: it sends requests through a client and must
+//! not depend on the server's crates, and here the member that executes the queue calls itself.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metastore_grpc::decode;
+use metastore_mvcc::prefix_range_end;
+use metastore_node::Node;
+use metastore_proto::commandpb::{Command, command::Request};
+use metastore_proto::description::Described;
+use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use metastore_proto::etcdserverpb::request_op::Request as Operation;
+use metastore_proto::etcdserverpb::response_op::Response as Answer;
+use metastore_proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
+    PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
+};
+use metastore_proto::mvccpb::KeyValue;
+use metastore_state_machine::ROOT_USER;
+use metastore_watch::{Filters, Notice, StreamOptions, Subscription};
+use prost::Message;
+use tokio_util::sync::CancellationToken;
+
+use super::Reply;
+use super::kv::KvService;
+use super::lease::LeaseService;
+use crate::caller::{Authorizer, Credentials};
+use crate::error::{self, RpcError};
+
+/// TTL in seconds of a lease that the server grants to a caller without one (etcd: defaultSessionTTL).
+const LEASE_TTL: i64 = 60;
+
+pub(super) struct Queues {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) kv: KvService,
+    pub(super) lease: LeaseService,
+    /// Ends all waits when the server stops.
+    pub(super) stopping: CancellationToken,
+}
+
+/// Executes requests on behalf of a caller.
+#[derive(Clone)]
+pub(super) struct QueueClient {
+    queues: Arc<Queues>,
+    credentials: Credentials,
+}
+
+/// A key in a queue. It is deleted when this is dropped, unless it existed before and was already the first one.
+pub(super) struct QueueKey {
+    queues: Arc<Queues>,
+    prefix: Bytes,
+    pub(super) key: Bytes,
+    pub(super) lease: i64,
+    /// The revision that created the key.
+    pub(super) revision: i64,
+    given_up_on_drop: bool,
+}
+
+/// The result of adding a key to the queue.
+pub(super) struct Enqueued {
+    pub(super) queue_key: QueueKey,
+    pub(super) header: Option<ResponseHeader>,
+    /// Whether there is no earlier key.
+    pub(super) is_first: bool,
+    /// The value of the key, if it already existed.
+    pub(super) value: Option<Bytes>,
+}
+
+impl QueueClient {
+    pub(super) fn new(queues: &Arc<Queues>, credentials: &Credentials) -> Self {
+        Self {
+            queues: queues.clone(),
+            credentials: credentials.clone(),
+        }
+    }
+
+    pub(super) fn txn(&self, request: &TxnRequest) -> Call<'_, TxnResponse> {
+        call(self.queues.kv.txn(&self.credentials, encode(request)))
+    }
+
+    pub(super) fn delete_range(
+        &self,
+        request: &DeleteRangeRequest,
+    ) -> Call<'_, DeleteRangeResponse> {
+        let kv = &self.queues.kv;
+        call(kv.delete_range(&self.credentials, encode(request)))
+    }
+
+    fn range(&self, request: &RangeRequest) -> Call<'_, RangeResponse> {
+        call(self.queues.kv.range(&self.credentials, encode(request)))
+    }
+
+    /// Returns the lease of the request, or grants one.
+    pub(super) async fn lease_or_grant(&self, lease: i64) -> Result<i64, RpcError> {
+        if lease != 0 {
+            return Ok(lease);
+        }
+        let request = LeaseGrantRequest {
+            ttl: LEASE_TTL,
+            id: 0,
+        };
+        let granted: LeaseGrantResponse =
+            call(self.queues.lease.grant(&self.credentials, encode(&request))).await?;
+        Ok(granted.id)
+    }
+
+    /// Adds a key to the end of the queue with `prefix`, or returns the existing key of the lease.
+    pub(super) async fn enqueue(
+        &self,
+        prefix: Bytes,
+        lease: i64,
+        value: Bytes,
+    ) -> Result<Enqueued, RpcError> {
+        let queue_client = self.clone();
+        // Continues when the caller disconnects, because only the result shows which key must be deleted.
+        let task =
+            tokio::spawn(async move { queue_client.try_enqueue(prefix, lease, value).await });
+        task.await.map_err(RpcError::unknown)?
+    }
+
+    async fn try_enqueue(
+        self,
+        prefix: Bytes,
+        lease: i64,
+        value: Bytes,
+    ) -> Result<Enqueued, RpcError> {
+        let key = Bytes::from([&prefix[..], lease_hex(lease).as_bytes()].concat());
+        let put = PutRequest {
+            key: key.clone(),
+            value,
+            lease,
+            ..Default::default()
+        };
+        let get_key = RangeRequest {
+            key: key.clone(),
+            ..Default::default()
+        };
+        let first = operation(Operation::RequestRange(head_request(&prefix)));
+        let request = TxnRequest {
+            compare: vec![created_at(&key, 0)],
+            success: vec![operation(Operation::RequestPut(put)), first.clone()],
+            failure: vec![operation(Operation::RequestRange(get_key)), first],
+        };
+        let response = self.txn(&request).await?;
+        let first_kv = |index: usize| match response
+            .responses
+            .get(index)
+            .and_then(|response_op| response_op.response.as_ref())
+        {
+            Some(Answer::ResponseRange(range)) => range.kvs.first(),
+            _ => None,
+        };
+        let existing = first_kv(0);
+        let revision = existing.map_or_else(
+            || revision(response.header),
+            |existing| existing.create_revision,
+        );
+        let is_first = first_kv(1).is_none_or(|first| first.create_revision == revision);
+        Ok(Enqueued {
+            value: existing.map(|existing| existing.value.clone()),
+            queue_key: QueueKey {
+                queues: self.queues,
+                prefix,
+                key,
+                lease,
+                revision,
+                given_up_on_drop: response.succeeded || !is_first,
+            },
+            header: response.header,
+            is_first,
+        })
+    }
+
+    /// Returns the first key of the queue with `prefix`.
+    pub(super) async fn queue_head(&self, prefix: &Bytes) -> Result<RangeResponse, RpcError> {
+        self.range(&head_request(prefix)).await
+    }
+
+    /// Waits until all keys before `queue_key` are deleted. Returns the header of the response that has confirmed it, or
+    /// `None` if `queue_key` itself is deleted.
+    pub(super) async fn wait_for_turn(
+        &self,
+        queue_key: &QueueKey,
+    ) -> Result<Option<ResponseHeader>, RpcError> {
+        let predecessors = RangeRequest {
+            max_create_revision: queue_key.revision - 1,
+            sort_order: SortOrder::Descend.into(),
+            ..head_request(&queue_key.prefix)
+        };
+        loop {
+            let response = self.range(&predecessors).await?;
+            let Some(predecessor) = response.kvs.first() else {
+                break;
+            };
+            let read_revision = revision(response.header);
+            if !self
+                .wait_for_predecessor(queue_key, predecessor, read_revision)
+                .await?
+            {
+                return Ok(None);
+            }
+        }
+        let request = RangeRequest {
+            key: queue_key.key.clone(),
+            ..Default::default()
+        };
+        let response = self.range(&request).await?;
+        let exists = |kv: &KeyValue| kv.create_revision == queue_key.revision;
+        Ok(response
+            .kvs
+            .first()
+            .is_some_and(exists)
+            .then_some(response.header)
+            .flatten())
+    }
+
+    /// Waits until one of two keys is deleted after `revision`. Returns false if it is `queue_key`.
+    async fn wait_for_predecessor(
+        &self,
+        queue_key: &QueueKey,
+        predecessor: &KeyValue,
+        revision: i64,
+    ) -> Result<bool, RpcError> {
+        let mut stream = self.queues.node.hub().stream(StreamOptions::default());
+        let mut watch = |key: &Bytes| {
+            let created = stream.create(Subscription {
+                key: key.clone(),
+                start_revision: revision + 1,
+                filters: Filters {
+                    no_put: true,
+                    no_delete: false,
+                },
+                ..Default::default()
+            });
+            created.map_err(RpcError::unknown)
+        };
+        watch(&predecessor.key)?;
+        let own_watch = watch(&queue_key.key)?.watch_id;
+        let notice = tokio::select! {
+            notice = stream.next() => notice,
+            () = self.queues.stopping.cancelled() => return Err(error::STOPPED),
+        };
+        // Any other notice means that an event may have been missed. The caller checks again.
+        Ok(!matches!(notice, Notice::Events { watch_id, .. } if watch_id == own_watch))
+    }
+}
+
+type Call<'a, R> = BoxFuture<'a, Result<R, RpcError>>;
+
+fn encode(request: &impl Message) -> Bytes {
+    request.encode_to_vec().into()
+}
+
+/// Runs the handler of a method that checks the permissions itself, and decodes its response. As in etcd, where a client
+/// inside the server executes the request, an error loses its code.
+fn call<'a, R: Message + Default + Described + 'a>(
+    handler: impl Future<Output = Reply> + Send + 'a,
+) -> Call<'a, R> {
+    Box::pin(handler.map(|reply| match reply {
+        Ok(response) => Ok(decode(response.message())?),
+        Err(rpc_error) if error::ALL.contains(&rpc_error) => {
+            Err(RpcError::unknown(rpc_error.text()))
+        }
+        Err(rpc_error) => Err(rpc_error),
+    }))
+}
+
+impl QueueKey {
+    /// Keeps the key until its lease expires.
+    pub(super) fn keep_until_lease_expires(mut self) {
+        self.given_up_on_drop = false;
+    }
+}
+
+impl Drop for QueueKey {
+    fn drop(&mut self) {
+        // Without a runtime the process is exiting, and the key is deleted with its lease.
+        if self.given_up_on_drop
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let (queues, key) = (self.queues.clone(), self.key.clone());
+            runtime.spawn(delete_key(queues, key, self.lease, self.revision));
+        }
+    }
+}
+
+/// Deletes a key that was created at `revision`. It is executed as root: the caller was allowed to create the key, but
+/// its credentials may be invalid now.
+async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) {
+    let delete = DeleteRangeRequest {
+        key: key.clone(),
+        ..Default::default()
+    };
+    let request = Request::Txn(TxnRequest {
+        compare: vec![created_at(&key, revision)],
+        success: vec![operation(Operation::RequestDeleteRange(delete))],
+        failure: Vec::new(),
+    });
+    let command = Command {
+        caller: Some(queues.authorizer.caller_for_user(ROOT_USER)),
+        request: Some(request),
+    };
+    // As in etcd, there is no retry, because the same lease may have acquired the lock again with this key. The key is
+    // deleted with its lease.
+    if queues.node.view().lease(lease).is_some()
+        && let Err(error) = queues.node.propose(command).await
+    {
+        tracing::debug!(%error, "failed to delete a lock key; it is deleted when its lease expires");
+    }
+}
+
+/// Formats the id like Go, because it can be negative.
+fn lease_hex(lease: i64) -> String {
+    let sign = if lease < 0 { "-" } else { "" };
+    format!("{sign}{:x}", lease.unsigned_abs())
+}
+
+/// Creates a compare that is true if the key was created at `revision`; 0 stands for a missing key.
+pub(super) fn created_at(key: &Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::CreateRevision(revision)),
+        ..Default::default()
+    }
+}
+
+pub(super) fn operation(request: Operation) -> RequestOp {
+    RequestOp {
+        request: Some(request),
+    }
+}
+
+pub(super) fn revision(header: Option<ResponseHeader>) -> i64 {
+    header.map_or(0, |header| header.revision)
+}
+
+/// Returns the name of the queue followed by a slash.
+pub(super) fn prefix(name: &[u8]) -> Bytes {
+    [name, b"/"].concat().into()
+}
+
+/// Creates the request for the first key of the queue with `prefix`, which ends with a slash.
+fn head_request(prefix: &Bytes) -> RangeRequest {
+    RangeRequest {
+        key: prefix.clone(),
+        range_end: prefix_range_end(prefix).into(),
+        limit: 1,
+        sort_target: SortTarget::Create.into(),
+        sort_order: SortOrder::Ascend.into(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,211 @@
+//! The Maintenance service (`server/etcdserver/api/v3rpc/maintenance.go`).
+
+mod snapshot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metastore_grpc::{EncodedMessage, decode};
+use metastore_node::Node;
+use metastore_proto::commandpb::command::Request;
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use metastore_proto::etcdserverpb::{
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentResponse, DowngradeInfo,
+    DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashResponse,
+    MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
+};
+use metastore_state_machine::Response;
+use tokio::sync::Semaphore;
+
+use super::proposer::Proposer;
+use super::{Reply, current_header};
+use crate::caller::{Authorizer, Credentials};
+use crate::error::{self, unexpected_response_error};
+use crate::metrics::{Metrics, RequestKind, history_bytes, required_memory};
+
+pub(super) use snapshot::MAX_CONCURRENT_SNAPSHOTS;
+
+pub(super) struct MaintenanceService {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) proposer: Proposer,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) snapshots: Arc<Semaphore>,
+    pub(super) snapshot_read_timeout: Duration,
+}
+
+impl MaintenanceService {
+    pub(super) async fn status(&self, _: &Credentials, _: Bytes) -> Reply {
+        let status = self.node.status();
+        let indexes = self.node.reported_indexes(&status);
+        let versions = self.node.versions();
+        let store = self.node.store();
+        let size = bytes(store.logical_bytes());
+        let members = self.node.view().members();
+        let downgrade = members.downgrade_target().map(str::to_owned);
+        let mut errors = Vec::new();
+        if !status.has_leader() {
+            errors.push(error::NO_LEADER.text().to_owned());
+        }
+        errors.extend(
+            self.node
+                .view()
+                .alarms(AlarmType::None)
+                .iter()
+                .map(describe),
+        );
+        Ok(EncodedMessage::encode(&StatusResponse {
+            header: Some(self.node.header(indexes.revision)),
+            version: versions.server.clone(),
+            db_size: size,
+            leader: status.leader,
+            raft_index: indexes.committed,
+            raft_term: status.term,
+            raft_applied_index: indexes.applied,
+            errors,
+            // In etcd the difference is what a compaction has freed and only a defragmentation returns. Here there is none.
+            db_size_in_use: size,
+            is_learner: status.is_learner,
+            storage_version: self.node.storage_version(),
+            db_size_quota: quota(self.node.limits().quota_backend_bytes),
+            downgrade_info: Some(DowngradeInfo {
+                enabled: downgrade.is_some(),
+                target_version: downgrade.unwrap_or_default(),
+            }),
+            required_memory: bytes(required_memory(&self.node, &self.metrics.connections)),
+            committed_log_index: status.committed_index,
+            applied_log_index: status.applied_index,
+            history_size: bytes(history_bytes(store)),
+        }))
+    }
+
+    /// Lists, raises or disarms alarms, always through the log.
+    pub(super) async fn alarm(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let size = message.len();
+        let request: AlarmRequest = decode(message)?;
+        match AlarmAction::try_from(request.action) {
+            Ok(AlarmAction::Get) => self.authorizer.require_authenticated(credentials).await?,
+            _ => self.authorizer.require_root(credentials).await?,
+        }
+        let applied = self
+            .proposer
+            .propose(
+                credentials,
+                RequestKind::Alarm,
+                Request::Alarm(request),
+                size,
+            )
+            .await?;
+        let Response::Alarm { alarms } = applied.response else {
+            return Err(unexpected_response_error(&applied.response));
+        };
+        Ok(EncodedMessage::encode(&AlarmResponse {
+            header: Some(self.node.header(applied.revision)),
+            alarms,
+        }))
+    }
+
+    /// The response has a header, as from etcd 3.8 on.
+    pub(super) async fn move_leader(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: MoveLeaderRequest = decode(message)?;
+        self.node.move_leader(request.target_id).await?;
+        Ok(EncodedMessage::encode(&MoveLeaderResponse {
+            header: Some(current_header(&self.node)),
+        }))
+    }
+
+    /// Validates, enables or cancels a downgrade to the previous minor version.
+    pub(super) async fn downgrade(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: DowngradeRequest = decode(message)?;
+        let result = match DowngradeAction::try_from(request.action) {
+            Ok(DowngradeAction::Validate) => {
+                let checked = self.node.check_downgrade(&request.version).await;
+                checked.map(drop)
+            }
+            Ok(DowngradeAction::Enable) => self.node.enable_downgrade(&request.version).await,
+            Ok(DowngradeAction::Cancel) => self.node.cancel_downgrade().await,
+            Err(_) => return Err(error::UNKNOWN_METHOD),
+        };
+        result.inspect_err(|error| tracing::warn!(%error, "reject downgrade request"))?;
+        let members = self.node.view().members();
+        // Only major and minor (etcd: version.Cluster).
+        let version = members.cluster_version().unwrap_or_default();
+        let version = version
+            .rsplit_once('.')
+            .map_or(version, |(major_minor, _)| major_minor);
+        Ok(EncodedMessage::encode(&DowngradeResponse {
+            header: Some(current_header(&self.node)),
+            version: version.to_owned(),
+        }))
+    }
+
+    /// The response has a header, as from etcd 3.8 on.
+    pub(super) async fn defragment(&self, _: &Credentials, _: Bytes) -> Reply {
+        tracing::info!("starting defragment");
+        if let Err(error) = self.node.defragment().await {
+            tracing::warn!(%error, "failed to defragment");
+            return Err(error.into());
+        }
+        tracing::info!("finished defragment");
+        Ok(EncodedMessage::encode(&DefragmentResponse {
+            header: Some(current_header(&self.node)),
+        }))
+    }
+
+    pub(super) async fn hash(&self, _: &Credentials, _: Bytes) -> Reply {
+        let header = current_header(&self.node);
+        let hash = self.node.hash().await?;
+        Ok(EncodedMessage::encode(&HashResponse {
+            header: Some(header),
+            hash,
+        }))
+    }
+
+    pub(super) async fn hash_kv(&self, _: &Credentials, message: Bytes) -> Reply {
+        let request: HashKvRequest = decode(message)?;
+        let hash = self.node.hash_kv(request.revision).await?;
+        Ok(EncodedMessage::encode(&HashKvResponse {
+            header: Some(self.node.header(hash.current_revision)),
+            hash: hash.hash,
+            compact_revision: hash.compact_revision,
+            hash_revision: hash.hash_revision,
+        }))
+    }
+}
+
+/// Formats an alarm in protobuf's text format, like etcd's `errors`.
+fn describe(alarm: &AlarmMember) -> String {
+    format!(
+        "memberID:{} alarm:{}",
+        alarm.member_id,
+        alarm.alarm().as_str_name()
+    )
+}
+
+/// Returns the quota like etcd: -1 if there is none.
+fn quota(limit: u64) -> i64 {
+    if limit == 0 { -1 } else { bytes(limit) }
+}
+
+fn bytes(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alarms_are_formatted_as_in_etcd() {
+        let alarm = AlarmMember {
+            member_id: 10_276_657_743_932_975_437,
+            alarm: AlarmType::Nospace as i32,
+        };
+        assert_eq!(
+            describe(&alarm),
+            "memberID:10276657743932975437 alarm:NOSPACE"
+        );
+    }
+}

@@ -1,0 +1,341 @@
+//! The Watch service (`server/etcdserver/api/v3rpc/watch.go`).
+//!
+//! Each stream is one future. It handles the client's requests and the hub's notices in turn, and sends responses when
+//! the connection accepts them. If a client does not read, the future waits, and the hub does no work for this stream.
+//! Events are sent as the hub has encoded them.
+
+mod authorizer;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use metastore_grpc::{EncodedMessage, RequestStream, ResponseSink, Status, decode_streamed};
+use metastore_node::Node;
+use metastore_proto::etcdserverpb::watch_create_request::FilterType;
+use metastore_proto::etcdserverpb::watch_request::RequestUnion;
+use metastore_proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest};
+use metastore_watch::{
+    Filters, MIN_SHARED_BYTES, Notice, StreamOptions, Subscription, WatchStream,
+};
+
+use super::current_header;
+use super::response_writer::ResponseWriter;
+use crate::caller::{Authorizer, Credentials};
+use crate::check;
+use crate::error::{self, RpcError};
+use crate::metrics::Metrics;
+use crate::trace::{self, Tracing};
+use authorizer::PERMISSION_DENIED_REASON;
+pub(crate) use authorizer::WatchAuthorizer;
+
+/// The watch id in the response for a watch that was not created.
+const INVALID_WATCH_ID: i64 = -1;
+
+/// The watch id in a requested progress notification.
+const STREAM_PROGRESS_WATCH_ID: i64 = -1;
+
+/// Tags of `WatchResponse`.
+const WATCH_ID: u32 = 2;
+const CREATED: u32 = 3;
+const CANCELED: u32 = 4;
+const COMPACT_REVISION: u32 = 5;
+const CANCEL_REASON: u32 = 6;
+const FRAGMENT: u32 = 7;
+
+pub(super) struct WatchService {
+    pub(super) node: Node,
+    pub(super) authorizer: Authorizer,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) tracing: Tracing,
+    /// Interval of progress notifications for idle watches that request them.
+    pub(super) progress_interval: Duration,
+}
+
+impl WatchService {
+    /// The watches continue after the client's last request.
+    pub(super) async fn watch(
+        &self,
+        credentials: &Credentials,
+        request_stream: &mut RequestStream,
+        sink: &mut ResponseSink,
+    ) -> Result<(), RpcError> {
+        let mut stream = self.node.hub().stream(self.stream_options());
+        let mut authorizer = WatchAuthorizer::new(&self.authorizer, credentials);
+        let mut listening = true;
+        let mut next = None;
+        loop {
+            let notice = if next.is_some() {
+                next.take()
+            } else {
+                tokio::select! {
+                    biased;
+                    () = authorizer.wait_permissions_changed() => None,
+                    message = request_stream.next(), if listening => {
+                        let failed = |status: &Status| self.metrics.stream_failed("watch", status);
+                        let message = message.inspect_err(failed);
+                        match message.map_err(stream_error)? {
+                            Some(message) => {
+                                // Requests are rare, and the watches last longer than the future of one.
+                                Box::pin(self.handle_request(&mut authorizer, &mut stream, sink, message)).await?;
+                            }
+                            None => listening = false,
+                        }
+                        continue;
+                    }
+                    notice = stream.next() => Some(notice),
+                }
+            };
+            // Check the permissions before sending the notice, because it may contain a key that was written after
+            // their revocation.
+            let forbidden = authorizer.cancel_unauthorized(&mut stream).await;
+            let is_allowed = |notice: &Notice| {
+                let watch_id = notice.watch_id();
+                forbidden
+                    .iter()
+                    .all(|cancelled| cancelled.watch_id != watch_id)
+            };
+            if let Some(notice) = notice.filter(is_allowed) {
+                self.send_notice(notice, sink).await;
+            }
+            for cancelled in forbidden {
+                let notice = Notice::Cancelled {
+                    watch_id: cancelled.watch_id,
+                    revision: cancelled.revision,
+                    reason: PERMISSION_DENIED_REASON.to_string(),
+                };
+                self.send_notice(notice, sink).await;
+            }
+            // Often many watches have events at the same time. Requests are handled after each frame at the latest.
+            if stream.has_notices() && !sink.is_full() {
+                next = stream.next().now_or_never();
+            }
+        }
+    }
+
+    fn stream_options(&self) -> StreamOptions {
+        StreamOptions {
+            fragment_bytes: check::message_limit(self.node.limits().max_request_bytes),
+            progress_interval: self.progress_interval,
+            ..StreamOptions::default()
+        }
+    }
+
+    /// Handles a request of the client. As in etcd, an empty one is ignored.
+    async fn handle_request(
+        &self,
+        authorizer: &mut WatchAuthorizer<'_>,
+        stream: &mut WatchStream,
+        sink: &mut ResponseSink,
+        message: Bytes,
+    ) -> Result<(), RpcError> {
+        let since = Instant::now();
+        let request: WatchRequest = decode_streamed(message)
+            .inspect_err(|status| self.metrics.stream_failed("watch", status))?;
+        let response = match request.request_union {
+            Some(RequestUnion::CreateRequest(create)) => {
+                Some(self.create(authorizer, stream, create).await)
+            }
+            Some(RequestUnion::CancelRequest(cancel)) => {
+                stream.cancel(cancel.watch_id).map(|cancelled| {
+                    let header = self.node.header(cancelled.revision);
+                    let writer = ResponseWriter::new(&header).int(WATCH_ID, cancelled.watch_id);
+                    writer.flag(CANCELED, true).finish()
+                })
+            }
+            Some(RequestUnion::ProgressRequest(_)) => {
+                stream.request_progress();
+                None
+            }
+            None => None,
+        };
+        if let Some(response) = response {
+            sink.send(response).await;
+            self.metrics
+                .watch_control
+                .observe(since.elapsed().as_secs_f64());
+        }
+        Ok(())
+    }
+
+    async fn create(
+        &self,
+        authorizer: &mut WatchAuthorizer<'_>,
+        stream: &mut WatchStream,
+        request: WatchCreateRequest,
+    ) -> EncodedMessage {
+        let _span = self.tracing.span(|| trace::watch(&request));
+        // An invalid start revision is rejected before checking permissions.
+        let allowed = match request.start_revision {
+            ..0 => Ok(()),
+            _ => authorizer.check(&request).await,
+        };
+        let created = match allowed {
+            Ok(()) => stream
+                .create(subscription(request))
+                .map_err(|error| error.to_string()),
+            Err(rpc_error) => Err(rpc_error.to_string()),
+        };
+        match created {
+            Ok(created) => {
+                let header = self.node.header(created.revision);
+                let writer = ResponseWriter::new(&header).int(WATCH_ID, created.watch_id);
+                writer.flag(CREATED, true).finish()
+            }
+            Err(reason) => {
+                let header = current_header(&self.node);
+                let writer = ResponseWriter::new(&header)
+                    .int(WATCH_ID, INVALID_WATCH_ID)
+                    .flag(CREATED, true);
+                writer
+                    .flag(CANCELED, true)
+                    .text(CANCEL_REASON, &reason)
+                    .finish()
+            }
+        }
+    }
+
+    /// Sends a notice of the hub to the client.
+    async fn send_notice(&self, notice: Notice, sink: &mut ResponseSink) {
+        let since = Instant::now();
+        let revision = match &notice {
+            Notice::Events { revision, .. }
+            | Notice::Progress { revision, .. }
+            | Notice::Cancelled { revision, .. } => *revision,
+            Notice::Compacted { .. } => 0,
+        };
+        sink.feed(|| encode_notice(&notice, &self.node.header(revision)))
+            .await;
+        let seconds = since.elapsed().as_secs_f64();
+        let metrics = &self.metrics;
+        match notice {
+            Notice::Events { events, .. } => {
+                metrics.watch_events.observe(seconds);
+                let per_event = seconds / events.count().max(1) as f64;
+                metrics.watch_per_event.observe(per_event);
+            }
+            // etcd measures requested progress notifications like events, and only periodic ones as progress.
+            Notice::Progress { watch_id, .. } if watch_id == STREAM_PROGRESS_WATCH_ID => {
+                metrics.watch_events.observe(seconds);
+            }
+            Notice::Progress { .. } => metrics.watch_progress.observe(seconds),
+            Notice::Compacted { .. } | Notice::Cancelled { .. } => {}
+        }
+    }
+}
+
+fn encode_notice(notice: &Notice, header: &ResponseHeader) -> EncodedMessage {
+    let writer = ResponseWriter::new(header).int(WATCH_ID, notice.watch_id());
+    match notice {
+        Notice::Events {
+            events, fragment, ..
+        } => {
+            let writer = writer.flag(FRAGMENT, *fragment);
+            if events.encoded_len() >= MIN_SHARED_BYTES {
+                return writer.finish_with_pieces(events.to_pieces());
+            }
+            writer.finish_encoding(events.encoded_len(), |bytes| events.encode(bytes))
+        }
+        Notice::Progress { .. } => writer.finish(),
+        Notice::Compacted {
+            compact_revision, ..
+        } => writer
+            .flag(CANCELED, true)
+            .int(COMPACT_REVISION, *compact_revision)
+            .finish(),
+        Notice::Cancelled { reason, .. } => writer
+            .flag(CANCELED, true)
+            .text(CANCEL_REASON, reason)
+            .finish(),
+    }
+}
+
+/// Returns the error of a stream whose next request cannot be read.
+fn stream_error(status: Status) -> RpcError {
+    if status == Status::CANCELED {
+        error::WATCH_CANCELED
+    } else {
+        status.into()
+    }
+}
+
+/// Converts a create request for the hub. Unknown filters are ignored, as in etcd.
+fn subscription(request: WatchCreateRequest) -> Subscription {
+    let has = |filter: FilterType| request.filters.contains(&(filter as i32));
+    Subscription {
+        filters: Filters {
+            no_put: has(FilterType::Noput),
+            no_delete: has(FilterType::Nodelete),
+        },
+        id: Some(request.watch_id),
+        key: request.key,
+        end: request.range_end,
+        start_revision: request.start_revision,
+        prev_kv: request.prev_kv,
+        fragment: request.fragment,
+        progress_notify: request.progress_notify,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metastore_proto::etcdserverpb::WatchResponse;
+    use prost::Message;
+
+    const HEADER: ResponseHeader = ResponseHeader {
+        cluster_id: 1,
+        member_id: 2,
+        revision: 3,
+        raft_term: 4,
+        leader_id: 2,
+    };
+
+    fn decoded(notice: &Notice) -> WatchResponse {
+        WatchResponse::decode(encode_notice(notice, &HEADER).message()).expect("valid")
+    }
+
+    #[test]
+    fn compacted_watches_are_cancelled_with_the_revision() {
+        let notice = Notice::Compacted {
+            watch_id: 7,
+            compact_revision: 5,
+        };
+        let expected = WatchResponse {
+            header: Some(HEADER),
+            watch_id: 7,
+            canceled: true,
+            compact_revision: 5,
+            ..Default::default()
+        };
+        assert_eq!(decoded(&notice), expected);
+    }
+
+    #[test]
+    fn progress_of_a_stream_has_the_id_minus_one() {
+        let notice = Notice::Progress {
+            watch_id: -1,
+            revision: 3,
+        };
+        let expected = WatchResponse {
+            header: Some(HEADER),
+            watch_id: -1,
+            ..Default::default()
+        };
+        assert_eq!(decoded(&notice), expected);
+    }
+
+    #[test]
+    fn ignores_unknown_filters() {
+        let request = WatchCreateRequest {
+            filters: vec![FilterType::Nodelete as i32, 17],
+            ..Default::default()
+        };
+        let expected = Filters {
+            no_put: false,
+            no_delete: true,
+        };
+        assert_eq!(subscription(request).filters, expected);
+    }
+}

@@ -1,0 +1,128 @@
+//! Checks whether the user of a stream is allowed to read the watched keys.
+//!
+//! Guarantees that a watch delivers an event only if its user may read the key at that time. etcd checks this only when
+//! a watch is created.
+
+use std::sync::Arc;
+
+use metastore_proto::commandpb::Caller;
+use metastore_proto::etcdserverpb::WatchCreateRequest;
+use metastore_state_machine::Auth;
+use metastore_watch::{Cancelled, WatchStream};
+use tokio::sync::watch;
+
+use crate::caller::{Authorizer, Credentials};
+use crate::error::{self, RpcError};
+
+/// The cancel reason of a watch whose user has lost its permission.
+pub(super) const PERMISSION_DENIED_REASON: RpcError = error::PERMISSION_DENIED;
+
+/// The client of a stream.
+pub(crate) struct WatchAuthorizer<'a> {
+    authorizer: &'a Authorizer,
+    credentials: &'a Credentials,
+    /// Its user, after it has authenticated. The token may expire while a watch continues.
+    user: Option<String>,
+    changes: watch::Receiver<u64>,
+}
+
+impl<'a> WatchAuthorizer<'a> {
+    pub(super) fn new(authorizer: &'a Authorizer, credentials: &'a Credentials) -> Self {
+        Self {
+            authorizer,
+            credentials,
+            user: None,
+            changes: authorizer.node.simple_tokens().subscribe_auth_changes(),
+        }
+    }
+
+    /// Identifies the client of a new stream.
+    pub(crate) async fn begin(
+        authorizer: &'a Authorizer,
+        credentials: &'a Credentials,
+    ) -> Result<Self, RpcError> {
+        let mut this = Self::new(authorizer, credentials);
+        this.user = authorizer
+            .caller(credentials)
+            .await?
+            .map(|caller| caller.user);
+        Ok(this)
+    }
+
+    /// Rejects a range that the client is no longer allowed to read.
+    pub(crate) async fn check_read(
+        &mut self,
+        (key, range_end): (&[u8], &[u8]),
+    ) -> Result<(), RpcError> {
+        let (auth, caller) = self.current_permissions().await;
+        let allowed = auth.check_read(caller.as_ref(), key, range_end);
+        allowed.map_err(|_| PERMISSION_DENIED_REASON)
+    }
+
+    /// Runs `future`, which sends changes of keys, until the client is no longer allowed to read the range.
+    pub(crate) async fn run_while_authorized(
+        mut self,
+        range: (&[u8], &[u8]),
+        future: impl Future<Output = Result<(), RpcError>>,
+    ) -> Result<(), RpcError> {
+        let forbidden = async {
+            loop {
+                self.wait_permissions_changed().await;
+                self.check_read(range).await?;
+            }
+        };
+        tokio::select! {
+            biased;
+            forbidden = forbidden => forbidden,
+            result = future => result,
+        }
+    }
+
+    /// Rejects a watch of keys that the client is not allowed to read.
+    pub(super) async fn check(&mut self, request: &WatchCreateRequest) -> Result<(), RpcError> {
+        if !self.authorizer.node.view().is_auth_enabled() {
+            return Ok(());
+        }
+        let caller = self.authorizer.caller(self.credentials).await?;
+        let key: &[u8] = if request.key.is_empty() {
+            &[0]
+        } else {
+            &request.key
+        };
+        let auth = self.authorizer.node.view().auth();
+        auth.check_read(caller.as_ref(), key, &request.range_end)?;
+        self.user = caller.map(|caller| caller.user);
+        Ok(())
+    }
+
+    pub(super) async fn wait_permissions_changed(&mut self) {
+        if self.changes.changed().await.is_ok() {
+            self.changes.mark_changed();
+        }
+    }
+
+    /// Cancels the watches that are no longer allowed, if users or permissions have changed since the last call.
+    pub(super) async fn cancel_unauthorized(&mut self, stream: &mut WatchStream) -> Vec<Cancelled> {
+        if !self.changes.has_changed().unwrap_or_default() {
+            return Vec::new();
+        }
+        // Permissions rarely change, and each stream has memory for this future.
+        let (auth, caller) = Box::pin(self.current_permissions()).await;
+        stream.retain(|key, end| auth.check_read(caller.as_ref(), key, end).is_ok())
+    }
+
+    async fn current_permissions(&mut self) -> (Arc<Auth>, Option<Caller>) {
+        self.changes.mark_unchanged();
+        if self.user.is_none() {
+            // A client that connected before authentication was enabled may have a certificate.
+            let caller = self.authorizer.caller(self.credentials).await;
+            self.user = caller.ok().flatten().map(|caller| caller.user);
+        }
+        let auth = self.authorizer.node.view().auth();
+        let caller = self.user.as_ref().map(|user| Caller {
+            user: user.clone(),
+            auth_revision: auth.revision(),
+        });
+        (auth, caller)
+    }
+}

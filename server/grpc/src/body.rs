@@ -1,0 +1,128 @@
+//! The body of a response: an HTTP document, a gRPC message, or a stream of messages.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures::stream::{BoxStream, Stream, StreamExt};
+use http::HeaderMap;
+use hyper::body::{Frame, SizeHint};
+
+use crate::message::{EncodedMessage, MessageChunks};
+use crate::response_sink::StreamBody;
+use crate::status::trailers;
+
+/// A response body. A gRPC response ends with its status as trailers.
+pub struct Body(BodyState);
+
+enum BodyState {
+    Document(Bytes),
+    Message(MessageChunks),
+    Trailers,
+    Stream(Box<StreamBody>),
+    Pieces(BoxStream<'static, Bytes>),
+    Done,
+}
+
+impl Body {
+    pub const fn empty() -> Self {
+        Self(BodyState::Done)
+    }
+
+    pub fn document(content: impl Into<Bytes>) -> Self {
+        let content = content.into();
+        Self(if content.is_empty() {
+            BodyState::Done
+        } else {
+            BodyState::Document(content)
+        })
+    }
+
+    /// An HTTP document that is sent in parts.
+    pub fn pieces(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Self {
+        Self(BodyState::Pieces(pieces.boxed()))
+    }
+
+    /// One message, followed by the status OK.
+    #[inline]
+    pub(crate) fn message(message: EncodedMessage) -> Self {
+        Self(BodyState::Message(message.into_chunks()))
+    }
+
+    pub(crate) fn stream(stream: StreamBody) -> Self {
+        Self(BodyState::Stream(Box::new(stream)))
+    }
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = std::convert::Infallible;
+
+    #[inline]
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let frame = match &mut self.0 {
+            BodyState::Done => return Poll::Ready(None),
+            BodyState::Document(content) => {
+                let content = std::mem::take(content);
+                self.0 = BodyState::Done;
+                Frame::data(content)
+            }
+            BodyState::Message(chunks) => match chunks.next() {
+                Some(chunk) => {
+                    if chunks.is_empty() {
+                        self.0 = BodyState::Trailers;
+                    }
+                    Frame::data(chunk)
+                }
+                None => self.end(trailers(Ok(()))),
+            },
+            BodyState::Pieces(pieces) => match ready!(pieces.poll_next_unpin(context)) {
+                Some(piece) => Frame::data(piece),
+                None => {
+                    self.0 = BodyState::Done;
+                    return Poll::Ready(None);
+                }
+            },
+            BodyState::Trailers => self.end(trailers(Ok(()))),
+            BodyState::Stream(stream) => match stream.poll_chunk(context) {
+                Poll::Pending => return Poll::Pending,
+                Poll::Ready(Ok(chunk)) => Frame::data(chunk),
+                Poll::Ready(Err(result)) => self.end(trailers(result)),
+            },
+        };
+        Poll::Ready(Some(Ok(frame)))
+    }
+
+    #[inline]
+    fn is_end_stream(&self) -> bool {
+        matches!(self.0, BodyState::Done)
+    }
+
+    #[inline]
+    fn size_hint(&self) -> SizeHint {
+        match &self.0 {
+            BodyState::Done => SizeHint::with_exact(0),
+            BodyState::Document(content) => SizeHint::with_exact(content.len() as u64),
+            BodyState::Message(chunks) => {
+                // The hint is not exact, because hyper would send a content length, which etcd does not.
+                let mut hint = SizeHint::default();
+                hint.set_lower(chunks.len() as u64);
+                hint
+            }
+            BodyState::Trailers | BodyState::Stream(_) | BodyState::Pieces(_) => {
+                SizeHint::default()
+            }
+        }
+    }
+}
+
+impl Body {
+    #[inline]
+    fn end(&mut self, trailers: HeaderMap) -> Frame<Bytes> {
+        self.0 = BodyState::Done;
+        Frame::trailers(trailers)
+    }
+}

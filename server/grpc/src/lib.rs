@@ -1,0 +1,31 @@
+//! The server side of gRPC over HTTP/2: messages, streams and status.
+//!
+//! It is built directly on hyper, because a unary request takes only a few microseconds. A request is decoded from the
+//! buffer in which it was received, and a response is sent as the bytes that the lower crates have encoded, without
+//! boxed bodies, copies or a second encoding. Protocol errors have the messages of grpc-go, which etcd's clients know.
+//! The crate knows no method and no member. Small functions that run for each request are `#[inline]`, because their
+//! callers are in another crate.
+
+mod body;
+mod code;
+mod compression;
+mod counters;
+mod deadline;
+mod message;
+mod receive_budget;
+mod reply;
+mod request_stream;
+mod response_sink;
+mod status;
+
+pub use body::Body;
+pub use code::Code;
+pub use compression::Encoding;
+pub use counters::{DURATION_BUCKETS, MethodCounters};
+pub use deadline::parse_timeout;
+pub use message::{EncodedMessage, MessageChunks, message_buffer};
+pub use receive_budget::{ConnectionBudget, PartialRequest};
+pub use reply::{status_response, streamed, unary, unsupported_media_type};
+pub use request_stream::{RequestStream, decode, decode_streamed, for_each_message, too_large};
+pub use response_sink::{ResponseSink, StreamBody};
+pub use status::Status;

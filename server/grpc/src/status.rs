@@ -1,0 +1,89 @@
+//! The status of a failed call, and the headers in which a status is sent.
+
+use std::borrow::Cow;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::code::Code;
+
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// A code and a message for the client.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Status {
+    code: Code,
+    text: Cow<'static, str>,
+}
+
+impl Status {
+    /// The client has cancelled the call or has disconnected.
+    pub const CANCELED: Self = Self::new(Code::Canceled, "context canceled");
+    /// There is no budget for another incomplete message. Clients know this text from etcd, and the next one.
+    pub const OVER_BUDGET: Self = Self::new(Code::Unknown, "etcdserver: too many requests");
+    /// A message has not arrived completely in time.
+    pub const RECEIVE_TIMEOUT: Self = Self::new(Code::Unavailable, "etcdserver: request timed out");
+
+    pub const fn new(code: Code, text: &'static str) -> Self {
+        let text = Cow::Borrowed(text);
+        Self { code, text }
+    }
+
+    pub fn with_text(code: Code, text: String) -> Self {
+        let text = Cow::Owned(text);
+        Self { code, text }
+    }
+
+    pub const fn code(&self) -> Code {
+        self.code
+    }
+
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+}
+
+/// Creates the trailers after the last message.
+pub(crate) fn trailers(result: Result<(), Status>) -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    match result {
+        Ok(()) => {
+            trailers.insert(GRPC_STATUS, HeaderValue::from_static(Code::Ok.digits()));
+        }
+        Err(status) => put_status(&mut trailers, &status),
+    }
+    trailers
+}
+
+pub(crate) fn put_status(headers: &mut HeaderMap, status: &Status) {
+    headers.insert(
+        GRPC_STATUS,
+        HeaderValue::from_static(status.code().digits()),
+    );
+    if !status.text().is_empty() {
+        headers.insert(GRPC_MESSAGE, message_value(status.text()));
+    }
+}
+
+/// Percent-encodes everything except printable ASCII, and `%` itself, as the protocol requires.
+fn message_value(text: &str) -> HeaderValue {
+    let mut encoded = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if (b' '..=b'~').contains(&byte) && byte != b'%' {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    HeaderValue::try_from(encoded).unwrap_or_else(|_| HeaderValue::from_static(""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percent_encodes_error_messages() {
+        assert_eq!(message_value("100% of ä\n"), "100%25 of %C3%A4%0A");
+    }
+}
