@@ -8,8 +8,7 @@
 //! one of them can open connections to the other.
 //!
 //! Guarantees: the requests of one append session arrive in order, and so do their responses; a response is delivered
-//! only to its own request; the number of messages in flight is bounded. Does not depend on the content of the
-//! messages.
+//! only to its own request; the number of messages in flight is bounded.
 
 mod append_session;
 mod client;
@@ -33,6 +32,6 @@ pub use frame::Kind;
 pub(crate) use requests::OpenConnection;
 pub use responder::{AppendFuture, AppendReply, RequestHandler, ResponseFuture};
 pub(crate) use selector::Contact;
-pub use task::{IncomingPeer, serve};
+pub(crate) use task::{Offer, serve_incoming};
 pub(crate) use upgrade::PeerDialer;
 pub use upgrade::{PATH, PeerUpgrade, Purpose};

@@ -24,7 +24,6 @@ impl<F: Future> Default for FutureSet<F> {
 }
 
 impl<F: Future> FutureSet<F> {
-    /// Adds a future.
     pub fn push(&self, future: F) {
         self.all.push(Either::Left(future));
     }

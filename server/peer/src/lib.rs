@@ -4,24 +4,25 @@
 //! number of messages in flight is bounded. Does not depend on openraft, nor on the content of the messages.
 
 mod connection;
+mod dial;
 mod future_set;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod metered_transport;
+mod identity;
 mod peer_metrics;
 mod peers;
 
 pub use connection::{
-    AppendFuture, AppendReply, AppendSession, CallError, FrameClient, IncomingPeer, Kind, PATH,
-    PeerUpgrade, Purpose, RequestHandler, ResponseFuture, serve,
+    AppendFuture, AppendReply, AppendSession, CallError, FrameClient, Kind, PATH, PeerUpgrade,
+    Purpose, RequestHandler, ResponseFuture,
 };
+pub use dial::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use future_set::FutureSet;
-pub use metered_transport::MeteredService;
+pub use identity::{PeerHeaderCheck, PeerHeaders, SENDER_KEY};
 pub use peer_metrics::{PeerCounters, PeerMetrics, SnapshotTransferMetrics, TransferCounters};
 pub use peers::{
-    CHECK_INTERVAL, Client, Connect, PeerHeaderCheck, PeerHeaders, PeerLinks, PeerStream,
-    PeerStreamFuture, Peers, SENDER_KEY, channel, client_without_identity, hello_request,
-    plain_tcp,
+    CHECK_INTERVAL, Client, IncomingPeer, MeteredService, PeerLinks, Peers, channel,
+    client_without_identity, hello_request, serve,
 };
 
 /// Maximum size of one message between members: one command (in an entry, or as a row of a snapshot), up to a MiB of

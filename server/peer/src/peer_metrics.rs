@@ -48,7 +48,6 @@ pub struct PeerCounters {
     pub sent_bytes: u64,
     /// Size of the messages received from it.
     pub received_bytes: u64,
-    /// Messages that could not be sent.
     pub send_failures: u64,
     /// Messages and responses that were interrupted.
     pub receive_failures: u64,
@@ -67,11 +66,8 @@ pub struct PeerCounters {
 /// The counters of snapshot transfers in one direction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TransferCounters {
-    /// Completed transfers.
     pub successes: u64,
-    /// Failed transfers.
     pub failures: u64,
-    /// Transfers in progress.
     pub in_progress: i64,
     /// Duration of the completed transfers in seconds.
     pub time: HistogramSnapshot,
@@ -206,7 +202,6 @@ impl SnapshotTransferMetrics {
     }
 }
 
-/// A transfer in progress.
 pub struct SnapshotTransferGuard<'a> {
     transfers: &'a SnapshotTransferMetrics,
     since: Instant,

@@ -2,15 +2,13 @@
 //!
 //! Two members share four links, so that a long message never delays a short one: the connections `control`
 //! (heartbeats, read index, forwarded commands, leases) and `log`, which carry requests in both directions, and over
-//! HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each direction. Every request names the cluster, its sender
-//! and its receiver. The receiver rejects requests with other ids.
+//! HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each direction.
 
 mod connection_monitor;
+mod incoming;
+mod metered_transport;
 
 use std::collections::HashMap;
-use std::future::Future;
-use std::io;
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -19,61 +17,25 @@ use hyper_util::rt::TokioIo;
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use tonic::metadata::MetadataValue;
-use tonic::service::Interceptor;
+use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Request, Status};
 
 use crate::MAX_MESSAGE_BYTES;
 use crate::connection::{FrameClient, PeerDialer, Purpose, RequestHandler};
-use crate::metered_transport::MeteredClient;
+use crate::dial::{Connect, first_reachable};
+use crate::identity::PeerHeaders;
 use crate::peer_metrics::{PeerCounters, PeerMetrics};
 pub use connection_monitor::CHECK_INTERVAL;
-
-/// Metadata key: the cluster of both members.
-pub(crate) const CLUSTER_ID_KEY: &str = "x-metastore-cluster";
-/// Metadata key: the member that sends a request to another one.
-pub const SENDER_KEY: &str = "x-metastore-from";
-/// Metadata key: the member that the request is for.
-pub(crate) const RECEIVER_KEY: &str = "x-metastore-to";
+pub use incoming::{IncomingPeer, serve};
+use metered_transport::MeteredClient;
+pub use metered_transport::MeteredService;
 
 /// The idle timeout for snapshots is so many times as long, because a ping waits behind the chunks that are on their way.
 const BULK_IDLE_FACTOR: u32 = 6;
 
-/// A byte stream to another member.
-pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
-
-/// The future of a connection attempt.
-pub type PeerStreamFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn PeerStream>>> + Send>>;
-
-/// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`), with a timeout of its own.
-pub type Connect = Arc<dyn Fn(String) -> PeerStreamFuture + Send + Sync>;
-
-/// Connects without TLS.
-pub fn plain_tcp() -> Connect {
-    Arc::new(|url: String| {
-        Box::pin(async move {
-            let uri: Uri = url.parse().map_err(io::Error::other)?;
-            let host = uri
-                .host()
-                .unwrap_or_default()
-                .trim_start_matches('[')
-                .trim_end_matches(']')
-                .to_owned();
-            let stream =
-                tokio::net::TcpStream::connect((host, uri.port_u16().unwrap_or(2380))).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn PeerStream>)
-        })
-    })
-}
-
-/// The gRPC client of another member.
 pub type Client = PeerClient<InterceptedService<MeteredClient<Channel>, PeerHeaders>>;
 
 /// The links to one member.
@@ -191,7 +153,6 @@ impl Peers {
         self.metrics(id)?.active_for()
     }
 
-    /// Returns the id of the cluster.
     pub fn cluster_id(&self) -> u64 {
         self.cluster_id
     }
@@ -314,87 +275,6 @@ pub fn channel(
         }))
 }
 
-/// Connects to the first of a member's URLs that accepts a connection.
-pub(crate) async fn first_reachable(
-    connect: &Connect,
-    urls: &[String],
-) -> io::Result<Box<dyn PeerStream>> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "member has no peer url");
-    for url in urls {
-        match connect(url.clone()).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-/// Adds the ids of the cluster, the sender and the receiver to each request.
-#[derive(Clone)]
-pub struct PeerHeaders {
-    cluster: MetadataValue<tonic::metadata::Ascii>,
-    from: MetadataValue<tonic::metadata::Ascii>,
-    to: MetadataValue<tonic::metadata::Ascii>,
-}
-
-impl PeerHeaders {
-    /// Creates the headers of requests from one member to another.
-    pub fn new(cluster_id: u64, from: u64, to: u64) -> Self {
-        Self {
-            cluster: cluster_id.into(),
-            from: from.into(),
-            to: to.into(),
-        }
-    }
-}
-
-impl Interceptor for PeerHeaders {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let metadata = request.metadata_mut();
-        metadata.insert(CLUSTER_ID_KEY, self.cluster.clone());
-        metadata.insert(SENDER_KEY, self.from.clone());
-        metadata.insert(RECEIVER_KEY, self.to.clone());
-        Ok(request)
-    }
-}
-
-/// Rejects requests from other clusters and for other members.
-#[derive(Clone)]
-pub struct PeerHeaderCheck {
-    /// The cluster of this member.
-    pub cluster_id: u64,
-    /// This member.
-    pub member_id: u64,
-}
-
-impl PeerHeaderCheck {
-    /// Returns why a request with these ids (by metadata key) is rejected; none if it is accepted.
-    pub fn mismatch(&self, number: impl Fn(&'static str) -> Option<u64>) -> Option<String> {
-        match (number(CLUSTER_ID_KEY), number(RECEIVER_KEY)) {
-            (Some(cluster), _) if cluster != self.cluster_id => Some(format!(
-                "cluster ID mismatch: {cluster:x} is not {:x}",
-                self.cluster_id
-            )),
-            (_, Some(to)) if to != self.member_id => Some(format!(
-                "member ID mismatch: {to:x} is not {:x}",
-                self.member_id
-            )),
-            _ => None,
-        }
-    }
-}
-
-impl Interceptor for PeerHeaderCheck {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let metadata = request.metadata();
-        let number = |key| metadata.get(key)?.to_str().ok()?.parse::<u64>().ok();
-        match self.mismatch(number) {
-            Some(reason) => Err(Status::failed_precondition(reason)),
-            None => Ok(request),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
@@ -403,6 +283,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
+    use crate::dial::PeerStream;
 
     /// A member that receives everything and never responds, not even to a ping.
     fn connect_unresponsive(connections: Arc<AtomicUsize>) -> Connect {

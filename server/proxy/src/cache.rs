@@ -2,7 +2,7 @@
 //!
 //! Guarantees: after a write through this proxy, no response from before it is returned. Writes elsewhere are seen after
 //! [`MAX_AGE`] at the latest. A user gets only responses to requests with the same token. Number and size of the entries
-//! are limited. Does not depend on: how requests are sent.
+//! are limited.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -27,7 +27,6 @@ const MAX_COMPARED_RANGES: usize = 1024;
 /// After this time a response is no longer used, because other clients may have changed the keys.
 const MAX_AGE: Duration = Duration::from_secs(5);
 
-/// The cache.
 #[derive(Default)]
 pub(crate) struct Cache(Mutex<CacheContent>);
 
@@ -145,7 +144,6 @@ impl Cache {
         state.compacted = state.compacted.max(revision);
     }
 
-    /// Returns the number of entries.
     pub(crate) fn len(&self) -> usize {
         self.0.lock().entries.len()
     }

@@ -1,7 +1,6 @@
 //! Counts the requests of clients and their messages, with the names of grpc-go's metrics.
 //!
-//! Guarantees that only methods that exist get a label, so that clients cannot create metrics. Does not depend on: which
-//! part of the proxy responds.
+//! Guarantees that only methods that exist get a label, so that clients cannot create metrics.
 
 use std::sync::Arc;
 
@@ -58,7 +57,7 @@ struct Call {
 struct MessageCounter {
     counter: IntCounter,
     prefix: Vec<u8>,
-    /// Remaining bytes of the present message.
+    /// Remaining bytes of the current message.
     remaining: usize,
 }
 

@@ -17,7 +17,6 @@ use crate::kv::plain;
 use crate::member_channel::MemberChannel;
 use crate::registry::Registry;
 
-/// The service.
 pub(crate) struct ClusterProxy {
     pub(crate) members: ClusterClient<MemberChannel>,
     pub(crate) host_name: String,

@@ -1,7 +1,7 @@
 //! Ends the streams of clients that require a leader (`hasleader`) when the cluster has none
 //! (`server/proxy/grpcproxy/leader.go`).
 //!
-//! Guarantees: the streams of other clients are not affected. Does not depend on: how the loss is detected.
+//! Guarantees: the streams of other clients are not affected.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};

@@ -24,7 +24,6 @@ use crate::renewals::Renewals;
 /// Maximum number of leases that one stream renews at the same time.
 const MAX_CONCURRENT_RENEWALS: usize = 64;
 
-/// The service.
 pub(crate) struct LeaseProxy {
     pub(crate) members: LeaseClient<MemberChannel>,
     pub(crate) namespace: Namespace,

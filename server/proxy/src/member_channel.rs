@@ -1,7 +1,7 @@
 //! Sends requests to the members: all to the same one, until it fails.
 //!
 //! Guarantees: if the member is unreachable, does not respond or has no leader, requests go to another one. A request that
-//! may have reached a member is never repeated. Does not depend on: the content of requests.
+//! may have reached a member is never repeated.
 
 mod member;
 mod monitor;
@@ -43,7 +43,6 @@ pub struct MemberAccess {
     pub tls: Option<PeerClientTls>,
     /// Idle time after which a ping is sent; `None` for the default.
     pub keepalive_time: Option<Duration>,
-    /// Timeout for the response to a ping.
     pub keepalive_timeout: Duration,
     /// Whether pings are sent while no request is in progress.
     pub pings_while_idle: bool,

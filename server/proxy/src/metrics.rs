@@ -45,7 +45,6 @@ impl Metrics {
         })
     }
 
-    /// Returns the page `/proxy/metrics`.
     pub(crate) fn page(&self) -> Result<String, prometheus::Error> {
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }

@@ -1,6 +1,6 @@
 //! `--namespace`: a prefix that all keys have at the members, and that clients do not see; follows `client/v3/namespace`.
 //!
-//! Guarantees: a request reaches only keys with the prefix. Does not depend on: how requests are sent.
+//! Guarantees: a request reaches only keys with the prefix.
 
 use bytes::{Bytes, BytesMut};
 use metastore_proto::etcdserverpb::request_op::Request;

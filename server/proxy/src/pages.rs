@@ -45,7 +45,6 @@ pub(crate) struct Pages {
     pub(crate) is_advertised: bool,
 }
 
-/// Returns the routes of the pages.
 pub(crate) fn router(pages: Pages) -> Router {
     let health = get(member_health).fallback(method_not_allowed);
     let proxy_health = get(proxy_health).fallback(method_not_allowed);
@@ -62,9 +61,10 @@ async fn member_health(State(pages): State<Arc<Pages>>) -> Response {
 }
 
 async fn proxy_health(State(pages): State<Arc<Pages>>) -> Response {
-    let health = match pages.is_advertised {
-        true => pages.check_read().await,
-        false => Err("no connection to proxy".to_owned()),
+    let health = if pages.is_advertised {
+        pages.check_read().await
+    } else {
+        Err("no connection to proxy".to_owned())
     };
     health_page(match health {
         Ok(()) => pages.check_watch().await,

@@ -45,7 +45,6 @@ use crate::watch::{WatchProxy, Watches};
 /// Timeout for removing the proxy from the list of proxies when it stops.
 const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The options of the proxy.
 #[derive(Clone)]
 pub struct Options {
     /// How to connect to the members.
@@ -56,7 +55,6 @@ pub struct Options {
     pub namespace: String,
     /// The address that clients use; empty if they may learn those of the members.
     pub address: String,
-    /// The name of this host.
     pub host_name: String,
     /// The list in which the proxy is registered.
     pub registration: Option<Registration>,
@@ -68,7 +66,6 @@ pub struct Options {
     pub max_receive_bytes: usize,
 }
 
-/// A running proxy.
 pub struct Proxy {
     router: Router,
     pages: Router,

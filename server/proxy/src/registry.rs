@@ -1,8 +1,7 @@
 //! `--resolver-prefix`: a list of proxies that is stored in the cluster (`server/proxy/grpcproxy/register.go`).
 //!
 //! Guarantees: a proxy is listed while it runs; its key has a lease, so that it disappears with the proxy. Keys and values
-//! are those of etcd, so that both kinds of proxies can be in one list. Does not depend on: the clients that read the
-//! list.
+//! are those of etcd, so that both kinds of proxies can be in one list.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -198,7 +197,6 @@ impl Registry {
         }
     }
 
-    /// Returns the registered proxies.
     pub(crate) fn proxies(&self) -> Vec<Member> {
         self.state.lock().proxies.values().cloned().collect()
     }

@@ -1,7 +1,7 @@
 //! Renewals of leases, combined for all clients of the proxy.
 //!
 //! Guarantees: concurrent renewals of a lease are one request to a member, and so are those that follow soon. The TTL in a
-//! response is never longer than the remaining TTL of the lease. Does not depend on: the requests of the clients.
+//! response is never longer than the remaining TTL of the lease.
 
 use std::collections::HashMap;
 use std::sync::Arc;

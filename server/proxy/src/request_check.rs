@@ -2,7 +2,7 @@
 //!
 //! Guarantees: a nested message cannot overflow the stack of a thread, and a transaction with far too many operations cannot
 //! exhaust the memory. Too large a message is rejected before it is received, and one that does not arrive in time is dropped.
-//! Decompresses messages, so that these limits count for their content. Does not depend on: what the requests do.
+//! Decompresses messages, so that these limits count for their content.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

@@ -1,7 +1,7 @@
 //! Limits the memory of requests.
 //!
 //! Guarantees: the total size of all requests that are being received or executed is limited, however many connections and
-//! streams clients open. Does not depend on: what the requests do.
+//! streams clients open.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,8 +1,7 @@
 //! The service Watch. Clients that watch the same keys with the same token share one watch at a member.
 //!
 //! Guarantees: each client receives each event once, in order and with its whole transaction, however slow it or another
-//! client is, and only while its user may read the keys. Memory for events that a client has not taken yet is limited. Does
-//! not depend on: which member responds.
+//! client is, and only while its user may read the keys. Memory for events that a client has not taken yet is limited.
 
 mod client_stream;
 mod client_watch;
@@ -142,7 +141,6 @@ impl Watches {
     }
 }
 
-/// The service.
 pub(crate) struct WatchProxy {
     pub(crate) watches: Watches,
     pub(crate) leader: LeaderState,

@@ -155,7 +155,6 @@ impl FrameClient {
             .check(limit, || self.start_connecting())
     }
 
-    /// Starts to open a connection.
     fn start_connecting(&self) -> ConnectFuture {
         let inner = self.0.clone();
         let connecting = self.0.runtime.spawn(async move {

@@ -57,7 +57,6 @@ impl Kind {
     }
 }
 
-/// A received frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) kind: Kind,

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::Instant;
 
 use super::frame::{self, Frame};
-use crate::peers::PeerStream;
+use crate::dial::PeerStream;
 
 /// Buffer size for one read. The buffer for a longer frame grows as its bytes arrive, so that a length alone allocates
 /// nothing.
@@ -64,9 +64,10 @@ impl FrameReader {
             self.last_received = Instant::now();
             self.has_read = true;
             if read == 0 {
-                return Poll::Ready(match self.buffer.is_empty() {
-                    true => Ok(None),
-                    false => Err(io::ErrorKind::UnexpectedEof.into()),
+                return Poll::Ready(if self.buffer.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(io::ErrorKind::UnexpectedEof.into())
                 });
             }
         }

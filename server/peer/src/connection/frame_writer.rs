@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::frame::{self, Kind};
 use crate::Malformed;
-use crate::peers::PeerStream;
+use crate::dial::PeerStream;
 
 /// With more unwritten bytes than this, no frame should be added.
 const MAX_BACKLOG_BYTES: usize = 4 << 20;

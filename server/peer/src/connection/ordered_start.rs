@@ -1,7 +1,7 @@
 //! Requests that are started, and whose responses are returned, in the order of their arrival.
 //!
 //! Guarantees that order as long as the receiver has free capacity: openraft's queue has 65,536 places, far more than
-//! the requests that all connections can have in flight. Does not depend on the content of the requests.
+//! the requests that all connections can have in flight.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -54,7 +54,6 @@ impl<F: Future + Unpin> OrderedStart<F> {
         self.all.len()
     }
 
-    /// Drops all futures.
     pub(super) fn clear(&mut self) {
         self.all.clear();
     }

@@ -47,7 +47,6 @@ struct PendingSession {
 /// What has happened on a connection since the last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// A frame has arrived.
     Received,
     /// No frame has arrived, and a request waits for its response.
     Unanswered,
@@ -79,7 +78,6 @@ impl OpenConnection {
         let _ = self.metrics.set((metrics, responds));
     }
 
-    /// Counts written bytes.
     pub(super) fn sent(&self, bytes: usize) {
         if let Some((metrics, _)) = self.metrics.get() {
             metrics.sent(bytes);
@@ -106,9 +104,10 @@ impl OpenConnection {
             let session = pending.session.as_ref();
             !pending.calls.is_empty() || session.is_some_and(|session| session.unanswered > 0)
         };
-        match is_unanswered {
-            true => Activity::Unanswered,
-            false => Activity::Idle,
+        if is_unanswered {
+            Activity::Unanswered
+        } else {
+            Activity::Idle
         }
     }
 
@@ -194,7 +193,6 @@ impl OpenConnection {
         self.is_receiving.store(true, Relaxed);
     }
 
-    /// Records that a frame has arrived.
     pub(super) fn received(&self, frame: &Frame) {
         self.has_received.store(true, Relaxed);
         self.has_sent.store(false, Relaxed);

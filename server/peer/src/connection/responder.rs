@@ -31,7 +31,6 @@ pub type AppendFuture = Pin<Box<dyn Future<Output = Result<AppendReply, Refusal>
 
 /// A response to a request of an append session.
 pub struct AppendReply {
-    /// The response.
     pub response: AppendResponse,
     /// Whether the session continues after it.
     pub continues: bool,
@@ -95,7 +94,6 @@ impl Responder {
         was_full && !self.is_full()
     }
 
-    /// Starts to handle a request.
     pub(super) fn handle_request(
         &mut self,
         frame: Frame,

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::client::ConnectFuture;
 use super::requests::{Activity, OpenConnection};
 
-/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
     /// The member has sent something over a connection that carries requests to it.
@@ -88,9 +87,10 @@ impl ConnectionSelector {
         let accepted = self.accepted.as_ref().map(|accepted| &accepted.connection);
         let opened = opened.filter(|connection| !connection.is_closed());
         let accepted = accepted.filter(|connection| !connection.is_closed());
-        match self.prefers_accepted {
-            true => accepted.or(opened),
-            false => opened.or(accepted),
+        if self.prefers_accepted {
+            accepted.or(opened)
+        } else {
+            opened.or(accepted)
         }
     }
 

@@ -17,33 +17,21 @@ use super::frame_reader::FrameReader;
 use super::frame_writer::FrameWriter;
 use super::requests::OpenConnection;
 use super::responder::{RequestHandler, Responder};
-use super::upgrade::Purpose;
-use crate::peers::{PeerStream, Peers};
+use crate::dial::PeerStream;
 
-/// A member that has opened a connection to this one.
-pub struct IncomingPeer {
-    /// Contains the clients that may use the connection.
-    pub peers: Arc<Peers>,
-    /// The member.
-    pub from: u64,
-    /// Set if requests may be sent to the member over this connection.
-    pub purpose: Option<Purpose>,
-}
+/// Offers a connection to the clients of the member that has opened it. Returns false while this member is not known here.
+pub(crate) type Offer = Box<dyn Fn(&Arc<OpenConnection>) -> bool + Send + Sync>;
 
-/// Serves a connection that another member has opened, until it ends or nothing arrives for `idle_timeout`.
-pub async fn serve(
+/// Serves a connection that the member `from` has opened.
+pub(crate) async fn serve_incoming(
     stream: Box<dyn PeerStream>,
     handler: Arc<dyn RequestHandler>,
-    incoming_peer: IncomingPeer,
+    from: u64,
+    offer: Offer,
     idle_timeout: Duration,
 ) {
-    let mut task = ConnectionTask::new(
-        incoming_peer.from,
-        (stream, Bytes::new()),
-        Some(handler),
-        idle_timeout,
-    );
-    task.incoming_peer = Some(incoming_peer);
+    let mut task = ConnectionTask::new(from, (stream, Bytes::new()), Some(handler), idle_timeout);
+    task.offer = Some(offer);
     task.offer_to_clients();
     task.run().await;
 }
@@ -56,7 +44,7 @@ pub(super) struct ConnectionTask {
     frame_reader: FrameReader,
     responder: Option<Responder>,
     /// Set until the member that opened the connection is known here.
-    incoming_peer: Option<IncomingPeer>,
+    offer: Option<Offer>,
     idle_timeout: Duration,
     /// Wakes the task when the idle timeout has to be checked again.
     timer: Pin<Box<Sleep>>,
@@ -78,7 +66,7 @@ impl ConnectionTask {
             connection: Arc::new(OpenConnection::new(FrameWriter::new(write_half))),
             frame_reader: FrameReader::new(read_half, read),
             responder: handler.map(Responder::new),
-            incoming_peer: None,
+            offer: None,
             idle_timeout,
             timer: Box::pin(sleep(idle_timeout)),
             pings: false,
@@ -116,13 +104,9 @@ impl ConnectionTask {
         }
     }
 
-    /// Offers a connection that another member has opened to the clients of that member.
     fn offer_to_clients(&mut self) {
         let connection = &self.connection;
-        self.incoming_peer.take_if(|incoming_peer| {
-            let IncomingPeer { from, purpose, .. } = *incoming_peer;
-            incoming_peer.peers.accept(from, purpose, connection)
-        });
+        self.offer.take_if(|offer| offer(connection));
     }
 
     /// Returns the reason when the connection has ended.
@@ -170,7 +154,7 @@ impl ConnectionTask {
     }
 
     fn handle_frame(&mut self, frame: Frame, context: &mut Context<'_>) -> io::Result<()> {
-        if self.incoming_peer.is_some() {
+        if self.offer.is_some() {
             self.offer_to_clients();
         }
         self.connection.received(&frame);

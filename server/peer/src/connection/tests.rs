@@ -25,15 +25,15 @@ use super::frame::Frame;
 use super::frame_reader::FrameReader;
 use super::frame_writer::FrameWriter;
 use super::*;
+use crate::dial::{Connect, PeerStream};
+use crate::identity::PeerHeaderCheck;
 use crate::peer_metrics::PeerMetrics;
-use crate::peers::{Connect, PeerHeaderCheck, PeerStream};
 
 type TestHandler = Arc<dyn Fn(Frame) -> TestReply + Send + Sync>;
 
 enum TestReply {
     Send(Kind, Vec<u8>),
     Nothing,
-    /// The connection is closed.
     Close,
 }
 

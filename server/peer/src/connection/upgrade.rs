@@ -13,9 +13,8 @@ use hyper::client::conn::http1;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 
-use crate::peers::{
-    CLUSTER_ID_KEY, Connect, PeerHeaderCheck, PeerStream, RECEIVER_KEY, SENDER_KEY, first_reachable,
-};
+use crate::dial::{Connect, PeerStream, first_reachable};
+use crate::identity::{CLUSTER_ID_KEY, PeerHeaderCheck, RECEIVER_KEY, SENDER_KEY};
 
 /// The path of the upgrade request on the peer port.
 pub const PATH: &str = "/raft/connection";
@@ -27,7 +26,6 @@ pub(crate) const PROTOCOL: &str = "metastore-peer/1";
 #[error("{0}")]
 pub(super) struct UpgradeRejected(String);
 
-/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Short requests: heartbeats, read index, forwarded commands, leases.

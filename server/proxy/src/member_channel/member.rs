@@ -1,6 +1,6 @@
 //! One endpoint with its connections.
 //!
-//! Guarantees: calls at a member that was replaced do not hang if it freezes. Does not depend on: the other members.
+//! Guarantees: calls at a member that was replaced do not hang if it freezes.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +22,6 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that the calls at an unreachable member have to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The result of a health check.
 pub(super) enum Health {
     Serving,
     NoLeader,

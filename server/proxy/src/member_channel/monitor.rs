@@ -25,7 +25,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two warnings about an endpoint.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The state of the checks.
 pub(super) struct Monitor {
     members: Arc<Members>,
     leader: LeaderState,

@@ -1,7 +1,7 @@
 //! The connections to one member for one kind of requests.
 //!
 //! Guarantees: a request does not wait for the end of another one, up to [`MAX_CONNECTIONS`] times the member's
-//! `--max-concurrent-streams`. Does not depend on: which member is chosen.
+//! `--max-concurrent-streams`.
 
 use std::io;
 use std::sync::Arc;
@@ -60,7 +60,6 @@ pub(crate) enum Traffic {
     HealthChecks,
 }
 
-/// The connections.
 pub(super) struct Pool {
     url: String,
     traffic: Traffic,

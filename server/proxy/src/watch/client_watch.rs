@@ -24,7 +24,6 @@ const MAX_REPLAYED_REVISIONS: i64 = 1000;
 /// unread events of slow clients would use up the memory for the queues of all watches.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The watch of a client.
 pub(super) struct ClientWatch {
     pub(super) watches: Watches,
     pub(super) caller: Caller,

@@ -1,7 +1,7 @@
 //! The watch streams to the members: one for each token, with all its watches.
 //!
 //! Guarantees: a stream is always read, so a watch whose responses are not taken delays no other one. Such a watch ends
-//! when its queue is full, after the responses in it. Does not depend on: how a watch continues.
+//! when its queue is full, after the responses in it.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,7 +1,6 @@
 //! The responses that wait for a client's connection.
 //!
-//! Guarantees limited memory: while the client does not read, senders wait. Does not depend on: the content of the
-//! responses.
+//! Guarantees limited memory: while the client does not read, senders wait.
 
 use std::sync::Arc;
 

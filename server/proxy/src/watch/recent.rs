@@ -1,7 +1,7 @@
 //! The latest responses of a shared watch, from which each client reads at its own pace.
 //!
 //! Guarantees limited memory: a response is dropped when there is no space for it, whether or not all clients have read
-//! it. A client that has missed responses is notified. Does not depend on: the reaction of the clients.
+//! it. A client that has missed responses is notified.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,7 +27,6 @@ pub(super) const ENTRY_BYTES: usize = 256;
 #[derive(Default)]
 pub(super) struct TotalBytes(AtomicUsize);
 
-/// The latest responses.
 pub(super) struct RecentResponses {
     state: Mutex<ResponseBuffer>,
     changes: watch::Sender<()>,

@@ -1,6 +1,6 @@
 //! A watch at a member that continues at another one if the first one fails.
 //!
-//! Guarantees each event once and in order. Does not depend on: the receivers.
+//! Guarantees each event once and in order.
 
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ const INVALID_TOKEN_REASONS: [&str; 2] = [
     "etcdserver: revision of auth store is old",
 ];
 
-/// The watch.
 pub(crate) struct ResumingWatch {
     streams: MemberStreams,
     namespace: Namespace,

@@ -24,7 +24,9 @@ use super::super::*;
 use super::AppendReply;
 use super::{index, matched, request};
 use crate::connection::frame::Frame;
-use crate::peers::{CHECK_INTERVAL, Connect, PeerHeaderCheck, PeerStream, Peers};
+use crate::dial::{Connect, PeerStream};
+use crate::identity::PeerHeaderCheck;
+use crate::peers::{CHECK_INTERVAL, IncomingPeer, Peers, serve};
 
 const MEMBERS: [u64; 2] = [2, 3];
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! Counts the bytes between members: requests and responses, in both directions.
 //!
-//! Wraps the gRPC client of a member and the service that members call. Does not depend on the content of the messages.
+//! Wraps the gRPC client of a member and the service that members call.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -16,8 +16,9 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower::Service;
 
+use super::Peers;
+use crate::identity::SENDER_KEY;
 use crate::peer_metrics::PeerMetrics;
-use crate::peers::{Peers, SENDER_KEY};
 
 type ResponseFuture<E> = Pin<Box<dyn Future<Output = Result<Response<Body>, E>> + Send>>;
 
@@ -64,7 +65,6 @@ where
 /// A service that counts the traffic with each calling member.
 #[derive(Clone)]
 pub struct MeteredService<S> {
-    /// The wrapped service.
     pub inner: S,
     /// Contains the metrics of each member.
     pub peers: Arc<Peers>,
