@@ -12,7 +12,7 @@ use metastore_plan::rollout::approval::{approval, short_template_hash};
 use metastore_plan::user_annotations::APPROVE_ROLLOUT;
 use serde_json::json;
 
-use crate::arguments::ClusterArgs;
+use crate::common_arguments::ClusterArgs;
 use crate::follow::{Progress, TrackedObject, follow};
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;

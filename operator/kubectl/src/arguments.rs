@@ -1,8 +1,7 @@
 //! The command line.
 
-use std::path::PathBuf;
-
 use crate::backup::BackupArgs;
+use crate::common_arguments::{ClusterArgs, KubeArgs};
 use crate::task::TaskCommand;
 
 const EXAMPLES: &str = "\
@@ -32,20 +31,6 @@ pub(crate) struct Arguments {
     pub(crate) command: PluginCommand,
 }
 
-/// The Kubernetes cluster and namespace.
-#[derive(clap::Args)]
-pub(crate) struct KubeArgs {
-    /// Namespace of the cluster; that of the context if absent.
-    #[arg(short, long, global = true)]
-    pub(crate) namespace: Option<String>,
-    /// Context of the kubeconfig; the current one if absent.
-    #[arg(long, global = true)]
-    pub(crate) context: Option<String>,
-    /// The kubeconfig; the same as kubectl's if absent.
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) kubeconfig: Option<PathBuf>,
-}
-
 #[derive(clap::Subcommand)]
 pub(crate) enum PluginCommand {
     /// Show members, alarms and conditions.
@@ -62,16 +47,6 @@ pub(crate) enum PluginCommand {
     Restart(ClusterArgs),
     #[command(flatten)]
     Task(TaskCommand),
-}
-
-/// The cluster of an operation.
-#[derive(clap::Args)]
-pub(crate) struct ClusterArgs {
-    /// Name of the cluster.
-    pub(crate) cluster: String,
-    /// Only request the operation, and do not wait until it is finished.
-    #[arg(long)]
-    pub(crate) no_wait: bool,
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use metastore_crd::{
 };
 use metastore_plan::backup::has_succeeded;
 
-use crate::arguments::ClusterArgs;
+use crate::common_arguments::ClusterArgs;
 use crate::destination::{BucketArgs, destination_from_url};
 use crate::follow::{Progress, TrackedObject, create_and_follow};
 use crate::kubernetes::{KubeClient, api_error_message};

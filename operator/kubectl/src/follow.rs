@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use crate::arguments::ClusterArgs;
+use crate::common_arguments::ClusterArgs;
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;
 

@@ -6,7 +6,7 @@ use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Config, Resource};
 use metastore_crd::MetaStoreCluster;
 
-use crate::arguments::KubeArgs;
+use crate::common_arguments::KubeArgs;
 
 pub(crate) struct KubeClient {
     client: Client,

@@ -7,6 +7,7 @@
 mod approve;
 mod arguments;
 mod backup;
+mod common_arguments;
 mod destination;
 mod follow;
 mod kubernetes;

@@ -8,7 +8,7 @@ use metastore_crd::{ConditionType, MetaStoreCluster, RestartStatus};
 use metastore_plan::rollout::restart::RESTART_ANNOTATION;
 use serde_json::json;
 
-use crate::arguments::ClusterArgs;
+use crate::common_arguments::ClusterArgs;
 use crate::follow::{Progress, follow_with};
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;

@@ -9,7 +9,7 @@ use metastore_crd::{
 };
 use serde_json::{Value, json};
 
-use crate::arguments::ClusterArgs;
+use crate::common_arguments::ClusterArgs;
 use crate::destination::{BucketArgs, source};
 use crate::follow::{Progress, TrackedObject, create_and_follow};
 use crate::kubernetes::KubeClient;

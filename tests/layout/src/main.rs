@@ -11,22 +11,11 @@ use std::{fs, io};
 
 use imports::Source;
 
-/// The directories of the crates that may have cycles.
-const EXEMPT: &[&str] = &[
-    "operator/kubectl",
-    "operator/plan",
-    "server/api",
-    "server/peer",
-];
-
 fn main() -> io::Result<ExitCode> {
     let files = list_files(Path::new("."))?;
     let manifests = files.iter().filter(|file| file.ends_with("Cargo.toml"));
     let (mut checked, mut failed) = (0, false);
     for directory in manifests.filter_map(|manifest| manifest.parent()) {
-        if EXEMPT.iter().any(|exempt| directory.ends_with(exempt)) {
-            continue;
-        }
         let sources = read_sources(&directory.join("src"), &files)?;
         checked += usize::from(!sources.is_empty());
         for import in imports::find_cycles(&sources) {
