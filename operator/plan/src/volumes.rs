@@ -18,7 +18,9 @@ pub fn parse_quantity(size: &str) -> Option<i64> {
     let (number, unit) = size.split_at(end);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let scale = 10_i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    // Kubernetes writes a size with a fraction of a byte, such as `1.8Ti`, in thousandths.
+    let (unit, shift) = if unit == "m" { ("", 3) } else { (unit, 0) };
+    let scale = 10_i128.checked_pow(u32::try_from(fraction.len() + shift).ok()?)?;
     let scaled = digits.checked_mul(unit_factor(unit)?)?;
     i64::try_from((scaled + scale - 1) / scale).ok()
 }

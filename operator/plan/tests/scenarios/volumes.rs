@@ -46,6 +46,8 @@ fn sizes_are_read_as_kubernetes_writes_them() {
     ] {
         assert_eq!(volumes::parse_quantity(size), bytes, "{size}");
     }
+    let canonical = volumes::parse_quantity("1979120929996800m");
+    assert_eq!(canonical, volumes::parse_quantity("1.8Ti"));
 }
 
 #[test]
