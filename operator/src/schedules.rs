@@ -78,6 +78,7 @@ async fn reconcile(
     let (backups, copies) = backups_of_schedule(client.clone(), &schedule).await?;
     let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     let copy_states: Vec<_> = copies.iter().map(to_scheduled_backup).collect();
+    let all_states: [&[ScheduledBackup]; 2] = [&states, &copy_states];
 
     let mut status = schedule.status.clone().unwrap_or_default();
     let condition = schedule_condition(&states, now.as_second());
@@ -115,7 +116,7 @@ async fn reconcile(
     let mut expired = expired_backups(&backups, &states, &schedule.spec.retention);
     expired.retain(|backup| !copies::has_pending_copy(&copy_states, &backup.name_any()));
     if let Some(copy_spec) = &schedule.spec.copies {
-        let rejected_copy = copy_next(&api, &schedule, &backups, &copy_states).await?;
+        let rejected_copy = copy_next(&api, &schedule, &backups, all_states).await?;
         rejection = rejection.or(rejected_copy);
         let retention = &copy_spec.retention;
         expired.extend(expired_backups(&copies, &copy_states, retention));
@@ -128,7 +129,6 @@ async fn reconcile(
     if !expired.is_empty() {
         pause = pause.min(DELETION_REQUEUE);
     }
-    let all_states: [&[ScheduledBackup]; 2] = [&states, &copy_states];
     let failed_deletion = delete_expired(&schedule, expired, all_states, &context).await?;
     condition = rejection.or(failed_deletion).unwrap_or(condition);
     let has_cluster = has_cluster(client.clone(), &schedule).await?;
@@ -146,10 +146,9 @@ async fn copy_next(
     api: &Api<MetaStoreBackup>,
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],
-    copy_states: &[ScheduledBackup],
+    [states, copy_states]: [&[ScheduledBackup]; 2],
 ) -> kube::Result<Option<ConditionUpdate>> {
-    let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
-    let next = copies::next(&states, copy_states).filter(|_| !schedule.spec.suspended);
+    let next = copies::next(states, copy_states).filter(|_| !schedule.spec.suspended);
     let is_next =
         |backup: &&MetaStoreBackup| next.is_some_and(|next| next.name == backup.name_any());
     match backups

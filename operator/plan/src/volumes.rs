@@ -160,11 +160,13 @@ fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
 
 /// Returns whether the operator has created a claim for the initial data, and the next Job would write them from the start.
 fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
-    let has_no_job = matches!(
-        observed.restoration,
-        Some(RestoreProgress::Ready(_) | RestoreProgress::MigrationPending)
-    );
-    has_no_job
+    let starts_again = match observed.restoration {
+        Some(RestoreProgress::Ready(_)) => true,
+        // After the switch-over the Job may have finished and expired, and the source may be gone.
+        Some(RestoreProgress::MigrationPending) => !observed.cluster.switch_over,
+        _ => false,
+    };
+    starts_again
         && observed.set.is_none()
         && claim.recorded_size.is_some()
         && is_unused(observed, claim)

@@ -196,6 +196,18 @@ mod tests {
     }
 
     #[test]
+    fn a_bound_claim_without_a_capacity_may_have_data() {
+        let has_source = |status: serde_json::Value| {
+            let metadata = json!({ "uid": "1", "annotations": { BOUND_BY_CONTROLLER: "yes" } });
+            let claim = json!({ "metadata": metadata, "spec": { "volumeName": "pvc-1" }, "status": status });
+            let claim = serde_json::from_value(claim).unwrap();
+            claim_state(&claim, "6f1c").unwrap().has_source
+        };
+        assert!(!has_source(json!({ "capacity": { "storage": "1Gi" } })));
+        assert!(has_source(json!({ "phase": "Lost" })));
+    }
+
+    #[test]
     fn prefers_the_recorded_class_to_the_actual_one() {
         let claim = serde_json::from_value(json!({
             "metadata": { "uid": "1", "annotations": { STORAGE_CLASS_ANNOTATION: "fast" } },

@@ -5,8 +5,8 @@ use metastore_crd::ConditionType;
 use metastore_plan::build::claim_annotation_patches;
 use metastore_plan::certificates::tls_rollout;
 use metastore_plan::{
-    ConflictCause, DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, PodProblem, Step,
-    TlsRollout, plan,
+    ConflictCause, DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, PodProblem,
+    RestoreProgress, Step, TlsRollout, plan,
 };
 
 use crate::observed;
@@ -169,6 +169,17 @@ fn a_restore_that_did_not_fit_gets_a_larger_volume() {
         &cluster,
         expect![[r#"Discard { ordinal: 0, claim: "claim-0" } (ReplacingVolumes)"#]],
     );
+}
+
+#[test]
+fn the_claim_of_a_migration_is_never_deleted_after_the_switch_over() {
+    let mut cluster = observed("replicas 3 no-set backup=ready\n0 no-pod unmarked");
+    cluster.restoration = Some(RestoreProgress::MigrationPending);
+    cluster.cluster.spec.storage.size = "16Gi".into();
+    cluster.claims.get_mut(&0).unwrap().recorded_size = Some(STORAGE);
+    assert!(matches!(plan(&cluster).step, Step::DeleteVolume { .. }));
+    cluster.cluster.switch_over = true;
+    assert_eq!(plan(&cluster).step, Step::Restore);
 }
 
 #[test]
