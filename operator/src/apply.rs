@@ -10,6 +10,7 @@ mod jobs;
 mod maintenance;
 mod membership;
 mod objects;
+mod pass;
 mod pods;
 mod recovery;
 mod restore;
@@ -18,20 +19,18 @@ mod status;
 mod templates;
 mod writes;
 
-use kube::Client;
-use metastore_crd::MetaStoreCluster;
 use metastore_plan::Step;
 
 pub(crate) use certificates::renew_operator_certificate;
 pub(crate) use crds::adopt_crds;
 pub(crate) use jobs::{change_job, create_job};
 pub(crate) use objects::{apply, ignore_not_found, precondition_uid};
+pub(crate) use pass::{Outcome, Pass};
 pub(crate) use status::write_status;
-pub(crate) use writes::{KnownObjects, execute_writes};
+pub(crate) use writes::execute_writes;
 
 use crate::events::error_text;
 use crate::failpoint;
-use crate::observe::Observation;
 
 /// Why a step or a write failed.
 #[derive(Debug, thiserror::Error)]
@@ -51,130 +50,111 @@ pub(crate) enum Error {
     Outdated,
 }
 
-/// Executes a step. `object` is the cluster with its latest status.
 #[allow(clippy::too_many_lines, reason = "one line or two for each step")]
-pub(crate) async fn execute_step(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
-    step: &Step,
-) -> Result<(), Error> {
+pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Error> {
+    let (cluster, members) = (pass.cluster(), &pass.observation.members);
     // Simulates a crash between the two writes of a step.
     let between_writes = || failpoint::hit("within", step);
     match step {
         Step::NoOp => {}
         Step::CreateStatefulSet { replicas } => {
-            stateful_set::create(client, observation, *replicas).await?;
+            stateful_set::create(pass, *replicas).await?;
         }
         Step::RecordInitialVolumes { volumes } => {
-            status::record_initial_volumes(client, object, volumes).await?;
+            status::record_initial_volumes(pass, volumes).await?;
         }
         Step::RecordVolume { ordinal, volume } => {
-            status::record_volume(client, object, *ordinal, volume).await?;
+            status::record_volume(pass, *ordinal, volume).await?;
         }
         Step::AssignVolume {
             ordinal,
             pod,
             volume,
             mode,
-        } => pods::assign_volume(client, observation, *ordinal, pod, volume, mode).await?,
-        Step::AddLearner { ordinal } => membership::add_learner(observation, *ordinal).await?,
-        Step::PromoteLearner { member } => observation.members.promote(*member).await?,
-        Step::RemoveMember { member } => membership::remove(client, observation, *member).await?,
+        } => pods::assign_volume(pass, *ordinal, pod, volume, mode).await?,
+        Step::AddLearner { ordinal } => membership::add_learner(pass, *ordinal).await?,
+        Step::PromoteLearner { member } => members.promote(*member).await?,
+        Step::RemoveMember { member } => membership::remove(pass, *member).await?,
         Step::UpdatePeerUrl { ordinal, member } => {
-            membership::update_peer_url(observation, *ordinal, *member).await?;
+            membership::update_peer_url(pass, *ordinal, *member).await?;
         }
         Step::ChangeIssuer { phase } => {
-            let issuers = observation.observed.cluster.issuer_status(*phase);
-            status::update_status(client, object, |status| {
+            let issuers = cluster.issuer_status(*phase);
+            pass.update_status(|status| {
                 status.certificate_issuer = Some(issuers);
             })
             .await?;
         }
-        Step::MoveLeader { from: _, to } => observation.members.move_leader(*to).await?,
-        Step::Scale { from: _, to } => stateful_set::scale(client, observation, *to).await?,
+        Step::MoveLeader { from: _, to } => members.move_leader(*to).await?,
+        Step::Scale { from: _, to } => stateful_set::scale(pass, *to).await?,
         Step::DeleteVolume { ordinal, claim } => {
-            claims::delete_volume(client, observation, *ordinal, claim, between_writes).await?;
+            claims::delete_volume(pass, *ordinal, claim, between_writes).await?;
         }
-        Step::SetTemplate { template: _ } => {
-            stateful_set::set_template(client, observation, None).await?
-        }
+        Step::SetTemplate { template: _ } => stateful_set::set_template(pass, None).await?,
         Step::RecordTemplate { template } => {
-            templates::record(client, object, observation, template, between_writes).await?;
+            templates::record(pass, template, between_writes).await?;
         }
         Step::RevertTemplate { template, failed } => {
-            templates::revert(
-                client,
-                object,
-                observation,
-                template,
-                failed,
-                between_writes,
-            )
-            .await?;
+            templates::revert(pass, template, failed, between_writes).await?;
         }
         Step::ForceDeletePod { ordinal, pod } => {
-            pods::force_delete(client, observation, *ordinal, pod).await?;
+            pods::force_delete(pass, *ordinal, pod).await?;
         }
         Step::SetHaltedMember { ordinal } => {
-            stateful_set::set_halted_member(client, observation, *ordinal).await?;
+            stateful_set::set_halted_member(pass, *ordinal).await?;
         }
-        Step::EvictPod { ordinal, pod } => pods::evict(client, observation, *ordinal, pod).await?,
+        Step::EvictPod { ordinal, pod } => pods::evict(pass, *ordinal, pod).await?,
         Step::RecordSurvivor { survivor, kept } => {
-            recovery::record_survivor(client, object, *survivor, kept).await?;
+            recovery::record_survivor(pass, *survivor, kept).await?;
         }
         Step::CreateIsolationPod { survivor } => {
-            recovery::create_isolation_pod(client, observation, *survivor).await?;
+            recovery::create_isolation_pod(pass, *survivor).await?;
         }
         Step::StartIsolationPod { pod } => {
-            recovery::start_isolation_pod(client, observation, pod).await?;
+            recovery::start_isolation_pod(pass, pod).await?;
         }
         Step::RecordRecovery { survivor } => {
-            recovery::record_recovery(client, object, observation, *survivor).await?;
+            recovery::record_recovery(pass, *survivor).await?;
         }
         Step::DeleteIsolationPod { pod } => {
-            recovery::delete_isolation_pod(client, observation, pod).await?;
+            recovery::delete_isolation_pod(pass, pod).await?;
         }
-        Step::Restore => restore::restore_initial_data(client, observation).await?,
+        Step::Restore => restore::restore_initial_data(pass).await?,
         Step::ChangeJob { change } => {
-            change_job(client, &observation.observed.cluster.namespace, change).await?;
+            change_job(pass.client(), &cluster.namespace, change).await?;
         }
-        Step::SwitchOver { pod } => restore::switch_over(client, observation, pod).await?,
+        Step::SwitchOver { pod } => restore::switch_over(pass, pod).await?,
         Step::RecordRestoredVolume { volume } => {
-            status::record_volume(client, object, 0, volume).await?;
+            status::record_volume(pass, 0, volume).await?;
         }
         Step::TryRestore { incarnation } => {
-            restore::try_restore(client, observation, *incarnation).await?;
+            restore::try_restore(pass, *incarnation).await?;
         }
         Step::PrepareRestore { incarnation } => {
-            restore::prepare_restore(client, observation, *incarnation).await?;
+            restore::prepare_restore(pass, *incarnation).await?;
         }
         Step::RecordRestoredData {
             incarnation,
             volume,
-        } => {
-            restore::record_restored_data(client, object, observation, *incarnation, volume).await?
-        }
+        } => restore::record_restored_data(pass, *incarnation, volume).await?,
         Step::StartOnRestoredData { replicas } => {
-            restore::start_on_restored_data(client, observation, *replicas).await?;
+            restore::start_on_restored_data(pass, *replicas).await?;
         }
         Step::PrepareDetach { incarnation } => {
-            detach::prepare_detach(client, observation, *incarnation).await?;
+            detach::prepare_detach(pass, *incarnation).await?;
         }
-        Step::DetachVolumes => detach::detach_volumes(client, object, observation).await?,
+        Step::DetachVolumes => detach::detach_volumes(pass).await?,
         Step::Defragment { ordinal } => {
-            maintenance::defragment(client, object, observation, *ordinal).await?;
+            maintenance::defragment(pass, *ordinal).await?;
         }
         Step::Compact { revision } => {
-            maintenance::compact(client, object, observation, *revision).await?;
+            maintenance::compact(pass, *revision).await?;
         }
-        Step::DisarmAlarm { alarm } => maintenance::disarm_alarm(observation, *alarm).await?,
+        Step::DisarmAlarm { alarm } => maintenance::disarm_alarm(pass, *alarm).await?,
         Step::ExpandVolume { ordinal, claim } => {
-            claims::expand(client, &observation.observed.cluster, *ordinal, claim).await?;
+            claims::expand(pass.client(), cluster, *ordinal, claim).await?;
         }
-        Step::OrphanPods => {
-            stateful_set::orphan_pods(client, object, observation, between_writes).await?
-        }
+        Step::OrphanPods => stateful_set::orphan_pods(pass, between_writes).await?,
     }
     Ok(())
 }
@@ -186,10 +166,12 @@ mod tests {
     use axum::Router;
     use axum::extract::Request;
     use axum::http::{Method, StatusCode};
+    use kube::Client;
+    use metastore_crd::MetaStoreCluster;
     use serde_json::json;
 
     use super::*;
-    use crate::observe::{Certificates, Reader, cluster, observe};
+    use crate::observe::{KnownObjects, Reader, cluster, observe};
 
     const NOT_FOUND: &str = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","reason":"NotFound","code":404}"#;
 
@@ -221,8 +203,14 @@ mod tests {
         let (client, template) = (empty_api(), "0123456789abcdef".to_owned());
         let observed = cluster(&object, "metastore");
         let reader = Reader::new(client.clone());
-        let observation = observe(&reader, &object, observed, Certificates::default()).await;
-        let observation = observation.unwrap();
+        let (outcome, known) = (Outcome::default(), KnownObjects::default());
+        let observation = observe(&reader, &object, observed, &outcome.tls, &known, "").await;
+        let pass = Pass {
+            client: &client,
+            object: &object,
+            observation: &observation.unwrap(),
+            outcome: &outcome,
+        };
         for step in [
             Step::Scale { from: 1, to: 3 },
             Step::SetHaltedMember { ordinal: None },
@@ -236,7 +224,7 @@ mod tests {
             Step::StartOnRestoredData { replicas: 1 },
             Step::PrepareDetach { incarnation: 1 },
         ] {
-            let result = execute_step(client.clone(), &object, &observation, &step).await;
+            let result = execute_step(&pass, &step).await;
             assert!(matches!(result, Err(Error::Outdated)), "{step}: {result:?}");
         }
     }

@@ -15,22 +15,23 @@ use kube::runtime::events::Recorder;
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::writes::{Write, writes};
-use metastore_plan::{ClusterObject, Step, plan};
+use metastore_plan::{ClusterObject, Plan, Step, plan};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::apply::{self, KnownObjects};
+use crate::apply::{self, Outcome, Pass};
 use crate::arguments::Arguments;
 use crate::events::recorder;
 use crate::failpoint;
 use crate::metrics::Metrics;
 use crate::observe::{
-    Caches, Certificates, ClusterEvents, Observation, Reader, cluster, observe, requeue_after,
+    Caches, Certificates, ClusterEvents, KnownObjects, Observation, Reader, cluster, observe,
+    requeue_after,
 };
 use crate::reconcile_cache::{MemberInputs, ReconcileCache, Trigger};
 use crate::status::{record_tasks, update_task_status, write_cluster_status};
 use idle::IdleCluster;
-use rejected_step::record_rejected_step;
+use rejected_step::rejected_object;
 use report::{publish_step, publish_warnings};
 
 /// Maximum pause between retries.
@@ -142,8 +143,8 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
 }
 
 /// 1. Observe: read the cluster's objects and request the state of each member.
-/// 2. Plan: decide which objects and certificates to write, and the next step.
-/// 3. Apply: write them, and execute the step.
+/// 2. Plan and write the objects and certificates.
+/// 3. Plan and execute the next step, from the observation and the outcome of those writes.
 /// 4. Report: update the status.
 ///
 /// Nothing else writes, except for [`apply::renew_operator_certificate`], which documents the reason.
@@ -171,49 +172,35 @@ async fn reconcile_cluster(
     // Must come before the first request to members: after a long downtime the operator's certificate has expired.
     let renewed = apply::renew_operator_certificate(client.clone(), &desired, &mut tls).await;
     renewed.map_err(Error::Certificates)?;
-    let mut state = observe(&reader, &object, desired, tls).await?;
-    metrics.clusters.set_members(&object, &state);
-    context.recognize_objects(&reader, &mut state).await?;
-    let writes = writes(&state.observed, &state.objects, &context.runbooks);
-    apply::execute_writes(client.clone(), &object, &mut state, &writes, &context.known).await?;
-    let validities = state.tls.validities();
-    metrics.clusters.set_certificates(&object, &validities);
-    // The step takes into account what was rejected.
-    let plan = plan(&state.observed);
-    let object = record_tasks(client.clone(), object, &state.tasks).await?;
-    // A recovery records what may be lost before it stops any pod.
-    update_task_status(client.clone(), &object, &state).await?;
-    let updated = if writes_status(&plan.step) {
-        Some(write_cluster_status(client.clone(), &object, &state, &plan).await?)
-    } else {
-        None
-    };
-    failpoint::hit("before", &plan.step);
-    let current = updated.as_ref().unwrap_or(&object);
-    let result = apply::execute_step(client.clone(), current, &state, &plan.step).await;
-    failpoint::hit("after", &plan.step);
-    record_rejected_step(&mut state, &plan.step, &result);
-    publish_step(context, &object, &state, &plan, &result).await;
-    // Compares with the status from before this pass. A status that was just written contains these conditions already.
-    publish_warnings(context, &object, &state.observed, &plan).await;
-    if updated.is_none() {
-        write_cluster_status(client.clone(), &object, &state, &plan).await?;
-    }
-    result?;
+    let (known, runbooks) = (&context.known, &context.runbooks);
+    let observation = &observe(&reader, &object, desired, &tls, known, runbooks).await?;
+    metrics.clusters.set_members(&object, observation);
 
-    let mut pause = requeue_after(state.certificates.as_ref(), plan.requeue_after);
+    let writes = writes(&observation.observed, &observation.objects, runbooks);
+    let outcome =
+        apply::execute_writes(client.clone(), &object, observation, tls, &writes, known).await?;
+    let validities = outcome.tls.validities();
+    metrics.clusters.set_certificates(&object, &validities);
+
+    let plan = plan(outcome.plan_input(observation));
+    let object = record_tasks(client.clone(), object, &observation.tasks).await?;
+    // A recovery records what may be lost before it stops any pod.
+    update_task_status(client.clone(), &object, observation).await?;
+    let outcome = execute_and_report(context, &object, observation, outcome, &plan).await?;
+
+    let mut pause = requeue_after(outcome.tls_condition.as_ref(), plan.requeue_after);
     if writes.iter().any(Write::changes_certificates) {
         // Further changes may depend on the new certificates.
         pause = pause.min(Duration::from_secs(1));
     }
-    if state.observed.conflicts.is_empty() {
+    if outcome.plan_input(observation).conflicts().next().is_none() {
         context.forget_failures(namespace, name);
     } else {
         // Retried with every step, and otherwise with an increasing pause.
         pause = pause.min(context.record_failure(&object, "kubernetes"));
     }
     metrics.reconcile_succeeded(namespace, name, unix_seconds());
-    let idle = IdleCluster::after_pass(context, &state, &writes, &plan).await?;
+    let idle = IdleCluster::after_pass(context, observation, &outcome, &writes, &plan).await?;
     tracing::debug!(
         namespace,
         cluster = name,
@@ -227,6 +214,40 @@ async fn reconcile_cluster(
         .reconcile_cache
         .finish(&object, Instant::now() + pause, idle);
     Ok(Action::requeue(pause))
+}
+
+/// Executes the step, and reports the pass in the status and as events, even if the step fails.
+async fn execute_and_report(
+    context: &Context,
+    object: &MetaStoreCluster,
+    observation: &Observation,
+    outcome: Outcome,
+    plan: &Plan,
+) -> Result<Outcome, Error> {
+    let client = &context.client;
+    let updated = if writes_status(&plan.step) {
+        Some(write_cluster_status(client.clone(), object, observation, &outcome, plan).await?)
+    } else {
+        None
+    };
+    let pass = Pass {
+        client,
+        object: updated.as_ref().unwrap_or(object),
+        observation,
+        outcome: &outcome,
+    };
+    failpoint::hit("before", &plan.step);
+    let result = apply::execute_step(&pass, &plan.step).await;
+    failpoint::hit("after", &plan.step);
+    let outcome = outcome.with_rejected_step(rejected_object(observation, &plan.step, &result));
+    publish_step(context, object, observation, plan, &result).await;
+    // Compares with the status from before this pass. A status that was just written contains these conditions already.
+    publish_warnings(context, object, outcome.plan_input(observation), plan).await;
+    if updated.is_none() {
+        write_cluster_status(client.clone(), object, observation, &outcome, plan).await?;
+    }
+    result?;
+    Ok(outcome)
 }
 
 /// Returns the current time in seconds since 1970.
@@ -250,19 +271,6 @@ impl Context {
             has_assigned_ids: self.assigns_ids,
             ..cluster(object, &self.member_image)
         }
-    }
-
-    /// Determines which objects are still as the operator has written them.
-    async fn recognize_objects(
-        &self,
-        reader: &Reader,
-        observation: &mut Observation,
-    ) -> kube::Result<()> {
-        let (known, observed) = (&self.known, &observation.observed);
-        let current = known.applied.current(reader, observed, &self.runbooks);
-        observation.objects.current = current.await?;
-        observation.objects.is_template_verified = known.sets.is_verified(observation.set.as_ref());
-        Ok(())
     }
 
     /// Removes what is stored about a deleted cluster.

@@ -51,14 +51,13 @@ use metastore_plan::object_conflict::blocking_reason;
 use metastore_plan::task::recover_quorum;
 use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{
-    ClusterObject, ConditionUpdate, LastLogId, ObservedCluster, Ordinal, RecordedState,
-    StatefulSetState, rollout,
+    ClusterObject, LastLogId, ObservedCluster, Ordinal, RecordedState, StatefulSetState, rollout,
 };
 use metastore_proto::etcdserverpb::StatusResponse;
 
 use crate::members::MemberClient;
 
-pub(crate) use applied::AppliedObjects;
+pub(crate) use applied::KnownObjects;
 pub(crate) use assigned_ids::cluster_for_jobs;
 pub(crate) use backup_schedules::ScheduleSummary;
 pub(crate) use caches::Caches;
@@ -74,7 +73,7 @@ pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
 pub(crate) use jobs::{job_state, next_pod as next_job_pod};
 pub(crate) use maintenance::revision_status;
 pub(crate) use members::lag;
-pub(crate) use operator_user::{missing_secret, operator_user};
+pub(crate) use operator_user::{missing_secret, operator_user, restored_operator_user};
 pub(crate) use password_port::is_password_port_open;
 pub(crate) use reader::{Reader, api_and_name};
 pub(crate) use restore::{completed_backup_file, initial_data_objects, restore_task};
@@ -89,7 +88,6 @@ use assigned_ids::has_assigned_ids;
 use cluster::{incarnation, is_same_spec};
 use conflicts::{find_conflicts, had_conflicts};
 use members::{cluster_id, member_ordinals, query_members};
-use operator_user::restored_operator_user;
 use pods::pod_states;
 use token_key::{TokenKeyState, token_key_state};
 use workload::Workload;
@@ -98,6 +96,7 @@ use workload::Workload;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The observed state of a cluster, with details that the plan does not need but its execution and the status do.
+/// It never changes: what a pass writes afterwards is in its `apply::Outcome`.
 pub(crate) struct Observation {
     /// The input of the plan.
     pub(crate) observed: ObservedCluster,
@@ -115,27 +114,19 @@ pub(crate) struct Observation {
     pub(crate) tasks: Vec<MetaStoreTask>,
     /// The objects that every pass maintains, as the plan needs them.
     pub(crate) objects: ObservedObjects,
-    /// The cluster's certificates, with the keys of its CAs.
-    pub(crate) tls: Certificates,
-    /// Condition of the certificates; `None` before the pass has written them.
-    pub(crate) certificates: Option<ConditionUpdate>,
     /// Summary of the cluster's backup schedules.
     pub(crate) backups: ScheduleSummary,
 }
 
-impl Observation {
-    /// Returns the user as which members authenticate the operator after a restore, or why its certificate names none.
-    pub(crate) fn restored_operator_user(&self) -> Result<String, String> {
-        restored_operator_user(&self.observed.cluster, &self.tls)
-    }
-}
-
-/// Observes everything that belongs to a cluster, which is [`cluster()`] of the object. `tls` has its certificates.
+/// Observes everything that belongs to a cluster, which is [`cluster()`] of the object. `tls` has its certificates, and
+/// `runbooks` is the URL that its alerts link to.
 pub(crate) async fn observe(
     reader: &Reader,
     object: &MetaStoreCluster,
     mut cluster: ClusterObject,
-    tls: Certificates,
+    tls: &Certificates,
+    known: &KnownObjects,
+    runbooks: &str,
 ) -> kube::Result<Observation> {
     let record = recorded_state(object);
     let (conflicts, workload, tasks, backups, restoration) = tokio::try_join!(
@@ -150,7 +141,7 @@ pub(crate) async fn observe(
     cluster.tls_rollout = tls_rollout::tls_state_from_pods(object, set.as_ref(), &pods);
     cluster.has_assigned_ids = has_assigned_ids(cluster.has_assigned_ids, set.as_ref(), &pods);
     let ordinals = member_ordinals(&pods, &terminating, &record);
-    let responses = query_members(reader, &mut cluster, ordinals.clone(), (&record, &tls)).await;
+    let responses = query_members(reader, &mut cluster, ordinals.clone(), (&record, tls)).await;
     let has_quorum = responses.list.is_some();
     let quorum = has_quorum.then_some(&responses.members);
     observe_template(&mut cluster, (set.as_ref(), &pods), &record, quorum).await;
@@ -190,8 +181,10 @@ pub(crate) async fn observe(
     };
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
     observe_causes(reader, &mut observed, &pods).await;
-    let mut objects = observe_objects(reader, object, &mut observed, &tls).await?;
+    let mut objects = observe_objects(reader, object, &mut observed, tls).await?;
     objects.claim_metadata = volumes::claim_metadata(&observed.cluster, workload.claims);
+    objects.current = known.applied.current(reader, &observed, runbooks).await?;
+    objects.is_template_verified = known.sets.is_verified(set.as_ref());
     Ok(Observation {
         observed,
         set,
@@ -201,8 +194,6 @@ pub(crate) async fn observe(
         versions: versions(&pods),
         tasks,
         objects,
-        tls,
-        certificates: None,
         backups,
     })
 }
@@ -253,7 +244,7 @@ async fn observe_objects(
     let request = rotation_request(object);
     let (cas, conflicts) = ca_rotation::observe_cas(observed, &tls.authorities, request).await;
     let mut lacks_token_key = false;
-    if !observed.cluster.spec.paused && blocking_reason(observed).is_none() {
+    if !observed.cluster.spec.paused && blocking_reason(&*observed).is_none() {
         match token_key_state(reader, &observed.cluster).await? {
             TokenKeyState::Present => {}
             TokenKeyState::Missing => lacks_token_key = true,

@@ -20,7 +20,7 @@ use metastore_plan::{
     current_operation, rollout,
 };
 
-use crate::apply::write_status;
+use crate::apply::{Outcome, write_status};
 use crate::conditions::{condition, readiness_conditions};
 use crate::observe::{Observation, lag, revision_status};
 
@@ -36,11 +36,12 @@ pub(crate) async fn write_cluster_status(
     client: Client,
     object: &MetaStoreCluster,
     observation: &Observation,
+    outcome: &Outcome,
     plan: &Plan,
 ) -> kube::Result<MetaStoreCluster> {
     let before = object.status.clone().unwrap_or_default();
     let now = Time(Timestamp::now());
-    let after = status(&before, observation, plan, &now);
+    let after = status(&before, observation, outcome, plan, &now);
     if after == before
         || (without_volatile_fields(&after) == without_volatile_fields(&before)
             && !is_stale(object, &now))
@@ -58,10 +59,11 @@ pub(crate) async fn write_cluster_status(
 pub(crate) fn has_status_changes(
     object: &MetaStoreCluster,
     observation: &Observation,
+    outcome: &Outcome,
     plan: &Plan,
 ) -> bool {
     let before = object.status.clone().unwrap_or_default();
-    let after = status(&before, observation, plan, &Time(Timestamp::now()));
+    let after = status(&before, observation, outcome, plan, &Time(Timestamp::now()));
     without_volatile_fields(&after) != without_volatile_fields(&before)
 }
 
@@ -91,6 +93,7 @@ pub(crate) fn without_volatile_fields(status: &MetaStoreClusterStatus) -> MetaSt
 fn status(
     before: &MetaStoreClusterStatus,
     observation: &Observation,
+    outcome: &Outcome,
     plan: &Plan,
     now: &Time,
 ) -> MetaStoreClusterStatus {
@@ -120,7 +123,7 @@ fn status(
         kept_claims: retained_claim_names(before, observed),
         // Until a new StatefulSet exists.
         let_go: before.let_go.clone().filter(|former| {
-            let current = observation.set.as_ref().and_then(|set| set.uid());
+            let current = outcome.set(observation).and_then(|set| set.uid());
             current.is_none_or(|current| current == *former)
         }),
         // The current certificates must be recorded before another issuer is requested.
@@ -155,7 +158,7 @@ fn status(
         ready: Some(format!("{ready}/{}", cluster.spec.replicas)),
         selector: Some(format!("{CLUSTER_LABEL}={}", cluster.name)),
         operation: operation_status(before, observation, plan, now),
-        conditions: all_conditions(&before.conditions, observation, plan, now),
+        conditions: all_conditions(&before.conditions, observation, outcome, plan, now),
     }
 }
 
@@ -163,17 +166,16 @@ fn status(
 fn all_conditions(
     before: &[Condition],
     observation: &Observation,
+    outcome: &Outcome,
     plan: &Plan,
     now: &Time,
 ) -> Vec<Condition> {
-    let (observed, generation) = (
-        &observation.observed,
-        observation.observed.cluster.generation,
-    );
-    let cluster_conditions = conditions(observed, plan);
-    let readiness = Readiness::of_cluster(observed, plan, &cluster_conditions);
+    let input = outcome.plan_input(observation);
+    let generation = input.observed.cluster.generation;
+    let cluster_conditions = conditions(input, plan);
+    let readiness = Readiness::of_cluster(input, plan, &cluster_conditions);
     let additional = [
-        observation.certificates.clone(),
+        outcome.tls_condition.clone(),
         observation.backups.condition.clone(),
     ];
     let all = cluster_conditions

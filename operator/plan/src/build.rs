@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 use crate::hash::hash_of;
 use crate::members::budget::min_available;
 use crate::names::{CLUSTER_LABEL, peer_domain};
-use crate::{ClusterObject, ObservedCluster, Ordinal};
+use crate::{ClusterObject, ObservedCluster, Ordinal, PlanInput};
 
 pub(crate) use cert_manager::competing_certificate_objects;
 pub use cert_manager::{certificate_issuer, certificate_objects, user_certificate_object};
@@ -84,10 +84,11 @@ pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
 
 /// Returns the disruption budget to apply before this member is removed, if it differs from the current one. If the API
 /// server just rejected the budget, `None`: repairs must not wait for it.
-pub fn budget_after_removal(observed: &ObservedCluster, member: u64) -> Option<Value> {
+pub fn budget_after_removal<'a>(input: impl Into<PlanInput<'a>>, member: u64) -> Option<Value> {
+    let input @ PlanInput { observed, .. } = input.into();
     let is_same = min_available(observed, Some(member)) == min_available(observed, None);
     let budget = service::disruption_budget(observed, Some(member));
-    let mut conflicts = observed.conflicts.iter();
+    let mut conflicts = input.conflicts();
     let is_rejected = conflicts.any(|conflict| budget["kind"] == conflict.kind.as_str());
     (!is_same && !is_rejected).then_some(budget)
 }

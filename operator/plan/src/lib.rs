@@ -23,6 +23,7 @@ mod cause;
 pub mod certificates;
 pub mod cron;
 pub mod hash;
+mod input;
 pub mod members;
 pub mod names;
 pub mod object_conflict;
@@ -39,6 +40,7 @@ pub mod user_annotations;
 pub mod volumes;
 pub mod writes;
 
+pub use input::{PlanInput, Rejections};
 pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
     ConflictCause, ContainerResult, DataHash, DatabaseSize, ExpiredCertificates, Health,
@@ -56,25 +58,25 @@ pub use step::{ConditionUpdate, JobAction, JobChange, Plan, Reason, StartMode, S
 use rules::Rule;
 
 /// Returns the next step for a cluster.
-pub fn plan(observed: &ObservedCluster) -> Plan {
-    plan_with_rules(rules::safety::SAFETY_RULES, observed)
+pub fn plan<'a>(input: impl Into<PlanInput<'a>>) -> Plan {
+    plan_with_rules(rules::safety::SAFETY_RULES, input.into())
 }
 
 /// Returns the next step under other safety rules. The simulation removes them one by one and checks that it then fails.
-pub fn plan_with_rules(rules: &[Rule], observed: &ObservedCluster) -> Plan {
-    cause::with_cause(observed, first_allowed(rules, observed))
+pub fn plan_with_rules(rules: &[Rule], input: PlanInput<'_>) -> Plan {
+    cause::with_cause(input.observed, first_allowed(rules, input))
 }
 
-fn first_allowed(rules: &[Rule], observed: &ObservedCluster) -> Plan {
+fn first_allowed(rules: &[Rule], input: PlanInput<'_>) -> Plan {
+    let observed = input.observed;
     let mut rejection = None;
-    for proposal in stage::STAGES.iter().flat_map(|propose| propose(observed)) {
-        match rules
-            .iter()
-            .chain(rules::preconditions::PRECONDITIONS)
-            .find(|rule| !(rule.allows)(observed, &proposal.step))
-        {
+    for proposal in stage::proposals(input) {
+        let step = &proposal.step;
+        let broken = rules.iter().find(|rule| !(rule.allows)(observed, step));
+        let reason = broken.map(|rule| rule.reason);
+        match reason.or_else(|| rules::preconditions::first_unmet(input, step)) {
             None => return proposal,
-            Some(rule) => rejection = rejection.or(Some(rule.reason)),
+            reason => rejection = rejection.or(reason),
         }
     }
     if observed.members.is_none() {

@@ -3,7 +3,7 @@
 //! nor be deleted together with a former cluster of the same name.
 
 use crate::names::{CLUSTER_LABEL, peer_service};
-use crate::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal, Reason, Step};
+use crate::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal, PlanInput, Reason, Step};
 
 /// Maximum number of characters of all messages together. Conditions have a limit of 32,768, and a policy can reject every
 /// object of a cluster with a long message.
@@ -25,8 +25,8 @@ impl ObjectConflict {
 }
 
 /// Joins the messages of all conflicts.
-pub(crate) fn messages(conflicts: &[ObjectConflict]) -> String {
-    let all: Vec<_> = conflicts.iter().map(ObjectConflict::message).collect();
+pub(crate) fn messages<'a>(conflicts: impl IntoIterator<Item = &'a ObjectConflict>) -> String {
+    let all: Vec<_> = conflicts.into_iter().map(ObjectConflict::message).collect();
     all.join("; ").chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
@@ -65,7 +65,8 @@ pub(crate) fn has_refused_claims(observed: &ObservedCluster) -> bool {
 }
 
 /// Returns the reason if a conflict prevents all further steps.
-pub fn blocking_reason(observed: &ObservedCluster) -> Option<Reason> {
+pub fn blocking_reason<'a>(input: impl Into<PlanInput<'a>>) -> Option<Reason> {
+    let input @ PlanInput { observed, .. } = input.into();
     let (is_bootstrapped, headless_service) = (
         observed.record.is_bootstrapped(),
         peer_service(&observed.cluster),
@@ -82,7 +83,7 @@ pub fn blocking_reason(observed: &ObservedCluster) -> Option<Reason> {
         ConflictCause::Terminating => Some(Reason::FormerEnding),
         ConflictCause::Rejected(_) => hides_members(conflict).then_some(Reason::ObjectRefused),
     };
-    let conflicts = observed.conflicts.iter().filter(is_relevant);
+    let conflicts = input.conflicts().filter(is_relevant);
     let reasons: Vec<_> = conflicts.filter_map(reason).collect();
     // A conflict that a user must resolve is more important than one that resolves itself.
     let name_conflict = reasons
@@ -112,9 +113,10 @@ pub(crate) fn starts_on_own_volume(observed: &ObservedCluster, step: &Step) -> b
 }
 
 /// Returns the conflicts as a condition, and what the user can do about them; `None` if there are none.
-pub fn conflict_message(observed: &ObservedCluster) -> Option<(Reason, String)> {
-    let conflicts = &observed.conflicts;
-    let text = messages(conflicts);
+pub fn conflict_message<'a>(input: impl Into<PlanInput<'a>>) -> Option<(Reason, String)> {
+    let input @ PlanInput { observed, .. } = input.into();
+    let conflicts: Vec<_> = input.conflicts().collect();
+    let text = messages(input.conflicts());
     let Some(foreign) = conflicts
         .iter()
         .find(|conflict| conflict.cause == ConflictCause::NameTaken)

@@ -71,7 +71,7 @@ pub struct ObservedCluster {
     pub min_available: usize,
     /// State that maintenance needs.
     pub maintenance: MaintenanceState,
-    /// Objects that could not be created or updated in this reconcile pass.
+    /// Objects that are known to be in the way, invalid or refused before anything is written.
     pub conflicts: Vec<ObjectConflict>,
     /// The DNS domain of this Kubernetes, if no name in the spec's `clusterDomain` can be resolved.
     pub actual_domain: Option<String>,

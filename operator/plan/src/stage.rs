@@ -20,14 +20,13 @@ mod rolling_update;
 mod scale;
 mod stop_copy;
 
-use crate::{ObservedCluster, Plan, task};
+use crate::{ObservedCluster, Plan, PlanInput, Reason, task};
 
 /// A stage proposes steps for one kind of work, the best first. The rules select one.
 pub type Stage = fn(&ObservedCluster) -> Vec<Plan>;
 
 /// All stages. Repairs come before changes, and what a member needs to run comes first.
 pub const STAGES: &[Stage] = &[
-    bootstrap::wait_for_conflicts,
     bootstrap::respect_pause,
     pod_settings::wait_for_valid_patch,
     bootstrap::wait_for_domain,
@@ -79,3 +78,16 @@ pub const STAGES: &[Stage] = &[
     pod_settings::explain_pod_settings,
     bootstrap::explain_bootstrap_wait,
 ];
+
+/// Returns the proposals of all stages, after the wait for a conflict that blocks the cluster.
+pub(crate) fn proposals(input: PlanInput<'_>) -> impl Iterator<Item = Plan> {
+    // If the first volume cannot be expanded, the others remain unchanged.
+    let can_expand = input.rejections.expansion.is_none();
+    let staged = STAGES
+        .iter()
+        .flat_map(move |propose| propose(input.observed));
+    let staged = staged.filter(move |plan| can_expand || plan.reason != Reason::GrowingVolumes);
+    bootstrap::wait_for_conflicts(input)
+        .into_iter()
+        .chain(staged)
+}

@@ -70,8 +70,8 @@ pub(crate) fn undersized_volumes(
     claims.filter(move |(_, claim)| claim.capacity > 0 && claim.capacity < desired)
 }
 
-/// Returns the claim to expand next, by its ordinal. The observer checks whether this one can be expanded, and stores
-/// the reason in [`Claim::expansion_error`] if not.
+/// Returns the claim to expand next, by its ordinal. A dry run checks whether this one can be expanded
+/// ([`crate::Rejections::expansion`]).
 pub fn next_to_expand(observed: &ObservedCluster) -> Option<(Ordinal, &Claim)> {
     let first = undersized_volumes(observed).next();
     let desired = desired_bytes(&observed.cluster);

@@ -20,9 +20,10 @@ use serde_json::json;
 
 use super::Error;
 use super::objects::{apply, ignore_not_found, patch_secret, precondition_uid};
+use super::pass::Pass;
 use crate::observe::{
-    Certificates, ISSUER_ANNOTATIONS, Observation, api_and_name, combined_trust,
-    copied_client_certificate, rotation_request,
+    Certificates, ISSUER_ANNOTATIONS, api_and_name, combined_trust, copied_client_certificate,
+    rotation_request,
 };
 use crate::secret::new_secret;
 use crate::tls::{CertificateAuthority, TLS_SECRET_TYPE, new_certificate};
@@ -136,18 +137,14 @@ pub(super) async fn rotate_ca(
 
 /// Replaces the operator's CAs at once, with CAs that nothing connects to them. No member may run. The next pass issues new
 /// certificates.
-pub(super) async fn replace_cas(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
-) -> Result<(), Error> {
-    let (tls, namespace) = (&observation.tls, &observation.observed.cluster.namespace);
+pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
+    let (tls, namespace) = (&pass.outcome.tls, &pass.cluster().namespace);
     let other = tls.other.iter().flat_map(|other| &other.authorities);
     let former: Vec<_> = tls.authorities.iter().chain(other).collect();
     for former in former {
-        let (name, requested) = (&former.name, rotation_request(object));
+        let (name, requested) = (&former.name, rotation_request(pass.object));
         let next = CertificateAuthority::create(name, former.peer, requested, SystemTime::now())?;
-        patch_secret(client.clone(), namespace, name, &next.patch()).await?;
+        patch_secret(pass.client(), namespace, name, &next.patch()).await?;
     }
     Ok(())
 }

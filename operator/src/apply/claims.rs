@@ -8,31 +8,27 @@ use metastore_plan::{ClusterObject, Ordinal};
 use serde_json::{Value, json};
 
 use super::objects::{ignore_not_found, precondition_uid};
-use crate::observe::Observation;
+use super::pass::Pass;
 
 /// Deletes the claim of an ordinal and its pod. The claim is deleted when its pod terminates, and the StatefulSet
 /// creates both again.
 pub(super) async fn delete_volume(
-    client: Client,
-    observation: &Observation,
+    pass: &Pass<'_>,
     ordinal: Ordinal,
     claim: &str,
     between_writes: impl FnOnce(),
 ) -> kube::Result<()> {
-    let (namespace, name) = (
-        &observation.observed.cluster.namespace,
-        observation.observed.name_of(ordinal),
-    );
-    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
+    let name = pass.observed().name_of(ordinal);
+    let claims: Api<PersistentVolumeClaim> = pass.api();
     let deleted = claims
         .delete(&format!("data-{name}"), &precondition_uid(claim))
         .await;
     ignore_not_found(deleted)?;
-    let Some(pod) = observation.observed.pods.get(&ordinal) else {
+    let Some(pod) = pass.observed().pods.get(&ordinal) else {
         return Ok(());
     };
     between_writes();
-    let pods: Api<Pod> = Api::namespaced(client, namespace);
+    let pods: Api<Pod> = pass.api();
     ignore_not_found(pods.delete(&name, &precondition_uid(&pod.uid)).await)
 }
 

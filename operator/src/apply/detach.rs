@@ -1,7 +1,5 @@
 //! Steps that make a copy of another cluster independent.
 
-use kube::Client;
-use metastore_crd::MetaStoreCluster;
 use metastore_plan::build::backup_jobs::detach_job;
 use metastore_plan::build::{own_host_patch, token_secret};
 use metastore_plan::volumes::copied::{copied_volumes, is_copy};
@@ -10,56 +8,49 @@ use serde_json::json;
 use super::certificates::replace_cas;
 use super::jobs::create_job;
 use super::objects::patch_secret;
+use super::pass::Pass;
 use super::restore::operator_user;
 use super::writes::random_token_key;
 use super::{Error, claims, stateful_set};
-use crate::observe::{Observation, TOKEN_KEY, active_task};
+use crate::observe::{TOKEN_KEY, active_task};
 
 /// Creates the Job that gives the first member's data a new identity.
-pub(super) async fn prepare_detach(
-    client: Client,
-    observation: &Observation,
-    incarnation: i64,
-) -> Result<(), Error> {
-    let task = active_task(&observation.tasks).ok_or(Error::Outdated)?;
+pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
+    let task = active_task(&pass.observation.tasks).ok_or(Error::Outdated)?;
     let request = task.spec.detach_copy.as_ref().ok_or(Error::Outdated)?;
-    let (observed, operator) = (&observation.observed, operator_user(observation)?);
+    let (observed, operator) = (pass.observed(), operator_user(pass)?);
     let job = detach_job(observed, (task, request), incarnation, &operator);
-    Ok(create_job(client, &observed.cluster, &job).await?)
+    Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 
 /// Replaces what a copy still shares with the original, and then marks the claims as its own. No pod runs, so an interrupted
 /// step is simply repeated.
-pub(super) async fn detach_volumes(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
-) -> Result<(), Error> {
-    let observed = &observation.observed;
+pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
+    let observed = pass.observed();
     if is_copy(observed) {
         // A copied StatefulSet has the URLs of the original in its flags.
-        stateful_set::set_template(client.clone(), observation, None).await?;
-        replace_cas(client.clone(), object, observation).await?;
-        replace_token_key(client.clone(), observation).await?;
+        stateful_set::set_template(pass, None).await?;
+        replace_cas(pass).await?;
+        replace_token_key(pass).await?;
     }
     let ordinals: Vec<_> = copied_volumes(observed).map(|copied| copied.0).collect();
     for ordinal in ordinals {
         let patch = own_host_patch(observed, ordinal).ok_or(Error::Outdated)?;
-        claims::patch(client.clone(), &observed.cluster, ordinal, &patch).await?;
+        claims::patch(pass.client(), &observed.cluster, ordinal, &patch).await?;
     }
     Ok(())
 }
 
 /// Replaces the key for JWTs, unless the user provides it: the original would accept the tokens of the copy.
-async fn replace_token_key(client: Client, observation: &Observation) -> kube::Result<()> {
-    let cluster = &observation.observed.cluster;
+async fn replace_token_key(pass: &Pass<'_>) -> kube::Result<()> {
+    let cluster = pass.cluster();
     let jwt = cluster.spec.auth.jwt.as_ref();
     let is_generated = jwt.is_some_and(|jwt| jwt.secret_name.is_none());
     // A key that was missing is new already, or its Secret belongs to another owner.
-    let is_copied = is_generated && !observation.objects.lacks_token_key;
+    let is_copied = is_generated && !pass.observation.objects.lacks_token_key;
     let Some(secret) = token_secret(cluster).filter(|_| is_copied) else {
         return Ok(());
     };
     let patch = json!({ "stringData": { TOKEN_KEY: random_token_key() } });
-    patch_secret(client, &cluster.namespace, &secret, &patch).await
+    patch_secret(pass.client(), &cluster.namespace, &secret, &patch).await
 }

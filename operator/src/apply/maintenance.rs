@@ -2,26 +2,22 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::{Api, Client, ResourceExt as _};
+use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus};
 use metastore_plan::build::client_url;
 use metastore_plan::{Alarm, AlarmKind, Ordinal, RevisionAt};
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmType};
 
 use super::Error;
+use super::pass::Pass;
 use super::status::update_status;
-use crate::observe::{Observation, revision_status};
+use crate::observe::revision_status;
 
 /// Defragments a member.
-pub(super) async fn defragment(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
-    ordinal: Ordinal,
-) -> Result<(), Error> {
-    let name = observation.observed.name_of(ordinal);
-    let url = client_url(&observation.observed.cluster, &name);
-    observation.members.defragment(&url).await?;
+pub(super) async fn defragment(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), Error> {
+    let name = pass.observed().name_of(ordinal);
+    let url = client_url(pass.cluster(), &name);
+    pass.observation.members.defragment(&url).await?;
     let now = Time(Timestamp::now());
     let write = |status: &mut MetaStoreClusterStatus| {
         let mut members = status.members.iter_mut();
@@ -29,25 +25,21 @@ pub(super) async fn defragment(
             member.last_defragment_time = Some(now.clone());
         }
     };
-    Ok(record_in_status(client, object, write).await?)
+    Ok(record_in_status(pass, write).await?)
 }
 
 /// Compacts the history.
-pub(super) async fn compact(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
-    revision: i64,
-) -> Result<(), Error> {
-    observation.members.compact(revision).await?;
+pub(super) async fn compact(pass: &Pass<'_>, revision: i64) -> Result<(), Error> {
+    pass.observation.members.compact(revision).await?;
     let at = Timestamp::now().as_second();
     let compaction = revision_status(RevisionAt { revision, at });
     let write = |status: &mut MetaStoreClusterStatus| status.compaction.clone_from(&compaction);
-    Ok(record_in_status(client, object, write).await?)
+    Ok(record_in_status(pass, write).await?)
 }
 
-pub(super) async fn disarm_alarm(observation: &Observation, alarm: Alarm) -> Result<(), Error> {
-    Ok(observation
+pub(super) async fn disarm_alarm(pass: &Pass<'_>, alarm: Alarm) -> Result<(), Error> {
+    Ok(pass
+        .observation
         .members
         .disarm_alarm(alarm_member(alarm))
         .await?)
@@ -55,16 +47,14 @@ pub(super) async fn disarm_alarm(observation: &Observation, alarm: Alarm) -> Res
 
 /// Records the result, even if another client has changed the object meanwhile: otherwise the step would be repeated.
 async fn record_in_status(
-    client: Client,
-    object: &MetaStoreCluster,
+    pass: &Pass<'_>,
     change: impl Fn(&mut MetaStoreClusterStatus),
 ) -> kube::Result<()> {
-    let namespace = object.namespace().unwrap_or_default();
-    let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), &namespace);
+    let (object, clusters) = (pass.object, pass.api::<MetaStoreCluster>());
     let mut latest = object.clone();
     // A new cluster with the same name must not get this record.
     while latest.uid() == object.uid() {
-        match update_status(client.clone(), &latest, &change).await {
+        match update_status(pass.client(), &latest, &change).await {
             Err(kube::Error::Api(status)) if status.code == 409 => {
                 latest = clusters.get(&object.name_any()).await?;
             }

@@ -1,8 +1,8 @@
 //! Changes of members' pods.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
 use kube::api::{DeleteParams, EvictParams, Patch, PatchParams};
-use kube::{Api, Client};
 use metastore_plan::build::{
     ASSIGNED_VOLUME_ANNOTATION, INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, initial_cluster,
 };
@@ -10,18 +10,17 @@ use metastore_plan::{Ordinal, StartMode};
 use serde_json::json;
 
 use super::objects::{ignore_not_found, precondition_uid};
-use crate::observe::Observation;
+use super::pass::Pass;
 
 /// Sets the annotations for which a pod with an empty volume waits: they determine how it starts its member.
 pub(super) async fn assign_volume(
-    client: Client,
-    observation: &Observation,
+    pass: &Pass<'_>,
     ordinal: Ordinal,
     pod: &str,
     volume: &str,
     mode: &StartMode,
 ) -> kube::Result<()> {
-    let observed = &observation.observed;
+    let observed = pass.observed();
     let (members, state): (Vec<Ordinal>, _) = match mode {
         StartMode::NewCluster(initial_members) => ((0..*initial_members).collect(), "new"),
         StartMode::ExistingCluster(members) => (members.iter().copied().collect(), "existing"),
@@ -32,7 +31,7 @@ pub(super) async fn assign_volume(
         INITIAL_CLUSTER_ANNOTATION: initial_cluster(observed, &members),
         INITIAL_CLUSTER_STATE: state,
     }}});
-    let pods: Api<Pod> = Api::namespaced(client, &observed.cluster.namespace);
+    let pods: Api<Pod> = pass.api();
     pods.patch(
         &observed.name_of(ordinal),
         &PatchParams::default(),
@@ -43,36 +42,26 @@ pub(super) async fn assign_volume(
 }
 
 /// Evicts a pod, so that it restarts from the current template.
-pub(super) async fn evict(
-    client: Client,
-    observation: &Observation,
-    ordinal: Ordinal,
-    pod: &str,
-) -> kube::Result<()> {
-    let pods: Api<Pod> = Api::namespaced(client, &observation.observed.cluster.namespace);
+pub(super) async fn evict(pass: &Pass<'_>, ordinal: Ordinal, pod: &str) -> kube::Result<()> {
+    let pods: Api<Pod> = pass.api();
     let parameters = EvictParams {
         delete_options: Some(precondition_uid(pod)),
         ..EvictParams::default()
     };
-    pods.evict(&observation.observed.name_of(ordinal), &parameters)
+    pods.evict(&pass.observed().name_of(ordinal), &parameters)
         .await
         .map(drop)
 }
 
 /// Deletes a pod without the confirmation of its node.
-pub(super) async fn force_delete(
-    client: Client,
-    observation: &Observation,
-    ordinal: Ordinal,
-    pod: &str,
-) -> kube::Result<()> {
-    let pods: Api<Pod> = Api::namespaced(client, &observation.observed.cluster.namespace);
+pub(super) async fn force_delete(pass: &Pass<'_>, ordinal: Ordinal, pod: &str) -> kube::Result<()> {
+    let pods: Api<Pod> = pass.api();
     let parameters = DeleteParams {
         grace_period_seconds: Some(0),
         ..precondition_uid(pod)
     };
     ignore_not_found(
-        pods.delete(&observation.observed.name_of(ordinal), &parameters)
+        pods.delete(&pass.observed().name_of(ordinal), &parameters)
             .await,
     )
 }

@@ -1,47 +1,40 @@
 //! Steps of a restore or a migration: into a new cluster, or in place of the data of a running one.
 
 use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::core::Status;
-use kube::{Api, Client};
-use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus, VolumeStatus};
+use metastore_crd::{MetaStoreClusterStatus, VolumeStatus};
+use metastore_plan::RestoreProgress;
 use metastore_plan::build::INCARNATION_ANNOTATION;
 use metastore_plan::build::backup_jobs::{first_claim, restore_job, restore_trial_job};
 use metastore_plan::names::SWITCH_OVER_ANNOTATION;
 use metastore_plan::volumes::copied::is_copy;
-use metastore_plan::{ClusterObject, RestoreProgress};
 use serde_json::{Value, json};
 
 use super::jobs::create_job;
 use super::objects::apply;
-use super::status::update_status;
+use super::pass::Pass;
 use super::{Error, stateful_set};
-use crate::observe::{Observation, initial_data_objects, restore_task};
+use crate::observe::{initial_data_objects, restore_task, restored_operator_user};
 
 /// Creates the first member's claim, and the Job that restores or migrates data into it.
-pub(super) async fn restore_initial_data(
-    client: Client,
-    observation: &Observation,
-) -> kube::Result<()> {
-    let objects = initial_data_objects(&observation.observed, &operator_user(observation)?);
-    apply_all(client, &observation.observed.cluster, &objects).await
+pub(super) async fn restore_initial_data(pass: &Pass<'_>) -> kube::Result<()> {
+    let objects = initial_data_objects(pass.observed(), &operator_user(pass)?);
+    apply_all(pass, &objects).await
 }
 
 /// Returns the user as which members authenticate the operator, or an error if its certificate has no name.
-pub(super) fn operator_user(observation: &Observation) -> kube::Result<String> {
-    observation.restored_operator_user().map_err(|error| {
+pub(super) fn operator_user(pass: &Pass<'_>) -> kube::Result<String> {
+    restored_operator_user(pass.cluster(), &pass.outcome.tls).map_err(|error| {
         let status = Status::failure(&error, "Invalid").with_code(422);
         kube::Error::Api(status.boxed())
     })
 }
 
 /// Notifies the migration pod that the source's clients are stopped.
-pub(super) async fn switch_over(
-    client: Client,
-    observation: &Observation,
-    pod: &str,
-) -> kube::Result<()> {
-    let pods: Api<Pod> = Api::namespaced(client, &observation.observed.cluster.namespace);
+pub(super) async fn switch_over(pass: &Pass<'_>, pod: &str) -> kube::Result<()> {
+    let pods: Api<Pod> = pass.api();
     let patch = json!({ "metadata": { "annotations": { SWITCH_OVER_ANNOTATION: "true" } } });
     let parameters = PatchParams::default();
     pods.patch(pod, &parameters, &Patch::Merge(patch))
@@ -50,40 +43,32 @@ pub(super) async fn switch_over(
 }
 
 /// Creates the Job that tests whether a backup can replace the cluster's data.
-pub(super) async fn try_restore(
-    client: Client,
-    observation: &Observation,
-    incarnation: i64,
-) -> Result<(), Error> {
-    let (observed, operator) = (&observation.observed, operator_user(observation)?);
+pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
+    let (observed, operator) = (pass.observed(), operator_user(pass)?);
     let progress = observed
         .in_place_restore
         .as_ref()
         .map(|restore| &restore.trial);
     let (Some((task, restore)), Some(RestoreProgress::Ready(backup))) =
-        (restore_task(&observation.tasks), progress)
+        (restore_task(&pass.observation.tasks), progress)
     else {
         return Err(Error::Outdated);
     };
     let source = (&restore.source, backup);
     let job = restore_trial_job(observed, task, source, incarnation, &operator);
-    Ok(create_job(client, &observed.cluster, &job).await?)
+    Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
 
 /// Creates the Job that restores a backup next to the first member's data, and the first member's claim if that is
 /// missing.
-pub(super) async fn prepare_restore(
-    client: Client,
-    observation: &Observation,
-    incarnation: i64,
-) -> Result<(), Error> {
-    let (observed, operator) = (&observation.observed, operator_user(observation)?);
+pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
+    let (observed, operator) = (pass.observed(), operator_user(pass)?);
     let progress = observed
         .in_place_restore
         .as_ref()
         .map(|restore| &restore.restoration);
     let (Some((task, restore)), Some(RestoreProgress::Ready(backup))) =
-        (restore_task(&observation.tasks), progress)
+        (restore_task(&pass.observation.tasks), progress)
     else {
         return Err(Error::Outdated);
     };
@@ -92,15 +77,15 @@ pub(super) async fn prepare_restore(
     let source = (&restore.source, backup);
     let job = restore_job(observed, task, source, incarnation, &operator);
     let objects: Vec<Value> = claim.into_iter().chain([job]).collect();
-    Ok(apply_all(client, &observed.cluster, &objects).await?)
+    Ok(apply_all(pass, &objects).await?)
 }
 
-async fn apply_all(client: Client, cluster: &ClusterObject, objects: &[Value]) -> kube::Result<()> {
+async fn apply_all(pass: &Pass<'_>, objects: &[Value]) -> kube::Result<()> {
     for object in objects {
         if object["kind"] == "Job" {
-            create_job(client.clone(), cluster, object).await?
+            create_job(pass.client(), pass.cluster(), object).await?
         } else {
-            apply(client.clone(), object).await?
+            apply(pass.client(), object).await?
         }
     }
     Ok(())
@@ -108,16 +93,14 @@ async fn apply_all(client: Client, cluster: &ClusterObject, objects: &[Value]) -
 
 /// Records that the cluster uses the restored data from now on.
 pub(super) async fn record_restored_data(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
+    pass: &Pass<'_>,
     incarnation: i64,
     volume: &str,
 ) -> kube::Result<()> {
-    update_status(client, object, |status| {
+    pass.update_status(|status| {
         reset_status(status, incarnation, volume);
         // A copied status refers to the pod templates of the original, to which no change must be reverted.
-        if is_copy(&observation.observed) {
+        if is_copy(pass.observed()) {
             status.rollout = None;
         }
     })
@@ -140,16 +123,12 @@ fn reset_status(status: &mut MetaStoreClusterStatus, incarnation: i64, volume: &
 }
 
 /// Creates pods that use the restored data. Changes both fields in one request, so that no pod is created with the former data in between.
-pub(super) async fn start_on_restored_data(
-    client: Client,
-    observation: &Observation,
-    replicas: i32,
-) -> Result<(), Error> {
-    let incarnation = observation.observed.record.incarnation.to_string();
+pub(super) async fn start_on_restored_data(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
+    let incarnation = pass.observed().record.incarnation.to_string();
     let template =
         json!({ "metadata": { "annotations": { INCARNATION_ANNOTATION: incarnation } } });
     let spec = json!({ "replicas": replicas, "template": template });
-    stateful_set::patch(client, observation, spec).await
+    stateful_set::patch(pass, spec).await
 }
 
 #[cfg(test)]

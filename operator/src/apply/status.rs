@@ -8,6 +8,8 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus, VolumeStatus};
 use metastore_plan::Ordinal;
 
+use super::pass::Pass;
+
 /// Writes an object's status, unless another client has changed the object since it was read. Returns the stored
 /// object.
 pub(crate) async fn write_status<K>(client: Client, object: &K) -> kube::Result<K>
@@ -37,8 +39,7 @@ pub(super) async fn update_status(
 
 /// Records the empty volumes of the initial members, by ordinal.
 pub(super) async fn record_initial_volumes(
-    client: Client,
-    object: &MetaStoreCluster,
+    pass: &Pass<'_>,
     volumes: &[String],
 ) -> kube::Result<()> {
     let initial_members = i32::try_from(volumes.len()).ok();
@@ -47,13 +48,12 @@ pub(super) async fn record_initial_volumes(
         id: id.clone(),
         founders: initial_members,
     });
-    write_volumes(client, object, volumes.collect()).await
+    write_volumes(pass, volumes.collect()).await
 }
 
 /// Records a volume on which no new cluster may be bootstrapped.
 pub(super) async fn record_volume(
-    client: Client,
-    object: &MetaStoreCluster,
+    pass: &Pass<'_>,
     ordinal: Ordinal,
     volume: &str,
 ) -> kube::Result<()> {
@@ -62,14 +62,10 @@ pub(super) async fn record_volume(
         id: volume.to_owned(),
         founders: None,
     };
-    write_volumes(client, object, vec![adopted]).await
+    write_volumes(pass, vec![adopted]).await
 }
 
-async fn write_volumes(
-    client: Client,
-    object: &MetaStoreCluster,
-    volumes: Vec<VolumeStatus>,
-) -> kube::Result<()> {
+async fn write_volumes(pass: &Pass<'_>, volumes: Vec<VolumeStatus>) -> kube::Result<()> {
     let write = |status: &mut MetaStoreClusterStatus| {
         status
             .volumes
@@ -77,5 +73,5 @@ async fn write_volumes(
         status.volumes.extend(volumes);
         status.volumes.sort_by_key(|volume| volume.ordinal);
     };
-    update_status(client, object, write).await
+    pass.update_status(write).await
 }

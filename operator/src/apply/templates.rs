@@ -1,99 +1,63 @@
 //! Pod templates that all members have run. Each is stored under its hash as a ControllerRevision, which is immutable.
 //! The cluster's status names the current one (docs/decisions/0033-last-stable-template.md).
 
-use std::collections::HashMap;
-
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
-use metastore_crd::{FailedTemplate, MetaStoreCluster};
-use metastore_plan::ClusterObject;
+use metastore_crd::FailedTemplate;
 use metastore_plan::build::{object_meta, stateful_set};
 use metastore_plan::rollout::TemplateSource;
 use metastore_plan::rollout::restart::{RESTART_ANNOTATION, is_request};
-use parking_lot::Mutex;
+use metastore_plan::{ClusterObject, ObservedCluster};
 use serde_json::{Value, json};
 
 use super::Error;
 use super::objects::ignore_not_found;
+use super::pass::Pass;
 use super::stateful_set::{set_template, with_template};
-use super::status::update_status;
-use crate::observe::Observation;
+use crate::observe::{KnownObjects, Observation};
 use crate::runtime::FIELD_MANAGER;
 
-/// Generations of StatefulSets that were verified, by UID. The same generation needs no other check.
-#[derive(Default)]
-pub(crate) struct VerifiedStatefulSets(Mutex<HashMap<String, i64>>);
-
-impl VerifiedStatefulSets {
-    /// Returns whether there is nothing to revert: the StatefulSet has not changed since it was verified, or is missing or
-    /// terminating.
-    pub(crate) fn is_verified(&self, set: Option<&StatefulSet>) -> bool {
-        let exists = |set: &&StatefulSet| set.metadata.deletion_timestamp.is_none();
-        set.filter(exists).is_none_or(|set| {
-            let verified = self.0.lock().get(&set.uid().unwrap_or_default()).copied();
-            verified.is_some() && verified == set.metadata.generation
-        })
-    }
-
-    /// Reverts changes that another client made to the StatefulSet: the hash does not reveal them, and failed pods
-    /// restart from the changed template. Fields that other clients added remain.
-    pub(crate) async fn restore_template(
-        &self,
-        client: Client,
-        observation: &mut Observation,
-        source: TemplateSource,
-    ) -> Result<(), Error> {
-        let set = observation.set.as_ref().ok_or(Error::Outdated)?;
-        let (uid, generation) = (set.uid().unwrap_or_default(), set.metadata.generation);
-        let template = current_template(client.clone(), observation, source).await?;
-        let desired = template.and_then(|template| with_template(observation, Some(template)));
-        let Some(patch) = desired.map(Patch::Apply) else {
-            return Ok(());
-        };
-        let cluster = &observation.observed.cluster;
-        let sets: Api<StatefulSet> = Api::namespaced(client, &cluster.namespace);
-        let parameters = PatchParams::apply(FIELD_MANAGER).force();
-        let set = sets.patch(&cluster.name, &parameters, &patch).await?;
-        if set.metadata.generation != generation {
-            let (namespace, cluster) = (&cluster.namespace, &cluster.name);
-            tracing::info!(
-                namespace,
-                cluster,
-                "reverted changes of another client to a StatefulSet"
-            );
-        }
-        let generation = set.metadata.generation;
-        self.0
-            .lock()
-            .extend(generation.map(|generation| (uid, generation)));
-        observation.set = Some(set);
-        Ok(())
-    }
-}
-
-/// Returns the template that matches the StatefulSet's hash, if it is stored.
-async fn current_template(
+/// Reverts changes that another client made to the StatefulSet: the hash does not reveal them, and failed pods
+/// restart from the changed template. Fields that other clients added remain. Returns the stored StatefulSet; `None` if the
+/// template is unknown.
+pub(super) async fn restore_template(
     client: Client,
     observation: &Observation,
     source: TemplateSource,
-) -> kube::Result<Option<Value>> {
-    match source {
-        TemplateSource::Spec => {
-            let mut desired = stateful_set(&observation.observed.cluster, 0);
-            Ok(Some(desired["spec"]["template"].take()))
-        }
-        TemplateSource::Record => last_stable_template(client, observation).await,
+    known: &KnownObjects,
+) -> Result<Option<StatefulSet>, Error> {
+    let (observed, cluster) = (&observation.observed, &observation.observed.cluster);
+    let set = observation.set.as_ref().ok_or(Error::Outdated)?;
+    let template = match source {
+        TemplateSource::Spec => Some(stateful_set(cluster, 0)["spec"]["template"].take()),
+        TemplateSource::Record => last_stable_template(client.clone(), observed).await?,
+    };
+    if template.is_none() {
+        return Ok(None);
     }
+    let patch = Patch::Apply(with_template(observed, set, template));
+    let sets: Api<StatefulSet> = Api::namespaced(client, &cluster.namespace);
+    let parameters = PatchParams::apply(FIELD_MANAGER).force();
+    let stored = sets.patch(&cluster.name, &parameters, &patch).await?;
+    let generation = stored.metadata.generation;
+    if generation != set.metadata.generation {
+        tracing::info!(
+            namespace = cluster.namespace,
+            cluster = cluster.name,
+            "reverted changes of another client to a StatefulSet"
+        );
+    }
+    known.sets.record(set.uid().unwrap_or_default(), generation);
+    Ok(Some(stored))
 }
 
 /// Returns the template that all members ran last, if it is stored.
 pub(super) async fn last_stable_template(
     client: Client,
-    observation: &Observation,
+    observed: &ObservedCluster,
 ) -> kube::Result<Option<Value>> {
-    let observed = &observation.observed;
     match &observed.record.rollout.template {
         Some(template) => load_template(client, &observed.cluster, template).await,
         None => Ok(None),
@@ -102,16 +66,14 @@ pub(super) async fn last_stable_template(
 
 /// Stores the StatefulSet's template and deletes the previous one.
 pub(super) async fn record(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
+    pass: &Pass<'_>,
     template: &str,
     between_writes: impl FnOnce(),
 ) -> Result<(), Error> {
-    let cluster = &observation.observed.cluster;
-    let spec = observation.set.as_ref().and_then(|set| set.spec.as_ref());
+    let cluster = pass.cluster();
+    let spec = pass.set().and_then(|set| set.spec.as_ref());
     let spec = spec.ok_or(Error::Outdated)?;
-    let revisions = revisions(client.clone(), cluster);
+    let revisions = revisions(pass.client(), cluster);
     let revision = ControllerRevision {
         metadata: object_meta(cluster, &name(cluster, template)),
         data: Some(RawExtension(json!(spec.template))),
@@ -123,12 +85,12 @@ pub(super) async fn record(
         created => drop(created?),
     }
     between_writes();
-    update_status(client, object, |status| {
+    pass.update_status(|status| {
         let rollout = status.rollout.get_or_insert_default();
         rollout.template = Some(template.to_owned());
     })
     .await?;
-    match &observation.observed.record.rollout.template {
+    match &pass.observed().record.rollout.template {
         Some(former) if former != template => {
             let former = name(cluster, former);
             let deleted = revisions.delete(&former, &DeleteParams::default()).await;
@@ -140,15 +102,13 @@ pub(super) async fn record(
 
 /// Records the failure and reverts the template.
 pub(super) async fn revert(
-    client: Client,
-    object: &MetaStoreCluster,
-    observation: &Observation,
+    pass: &Pass<'_>,
     template: &str,
     failed: &FailedTemplate,
     between_writes: impl FnOnce(),
 ) -> Result<(), Error> {
-    let former = load_template(client.clone(), &observation.observed.cluster, template).await?;
-    update_status(client.clone(), object, |status| {
+    let former = load_template(pass.client(), pass.cluster(), template).await?;
+    pass.update_status(|status| {
         let rollout = status.rollout.get_or_insert_default();
         rollout.failed = Some(failed.clone());
         // A user deleted the revision: the change cannot be reverted, and only another change of the spec helps.
@@ -159,7 +119,7 @@ pub(super) async fn revert(
     .await?;
     between_writes();
     match former {
-        Some(former) => set_template(client, observation, Some(former)).await,
+        Some(former) => set_template(pass, Some(former)).await,
         None => Ok(()),
     }
 }

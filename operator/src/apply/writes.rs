@@ -19,66 +19,69 @@ use super::certificates::{
 };
 use super::conflicts::conflict_from_error;
 use super::objects::{apply_if_known, apply_object, patch_secret, remove};
-use super::templates::VerifiedStatefulSets;
+use super::pass::Outcome;
+use super::templates::restore_template;
 use super::{Error, claims};
-use crate::observe::{AppliedObjects, Certificates, Observation, TOKEN_KEY, identity};
+use crate::observe::{Certificates, KnownObjects, Observation, TOKEN_KEY, identity};
 use crate::secret::new_secret;
 
 /// 571 random bits, more than the longest supported hash has.
 const TOKEN_KEY_LENGTH: usize = 96;
 
-/// The objects that the operator has written since it started.
-#[derive(Default)]
-pub(crate) struct KnownObjects {
-    pub(crate) sets: VerifiedStatefulSets,
-    pub(crate) applied: AppliedObjects,
-}
-
-/// Executes all writes, and records in `observation` what was rejected and the condition of the certificates.
+/// Executes all writes. `tls` has the certificates that were read before the observation.
 pub(crate) async fn execute_writes(
     client: Client,
     object: &MetaStoreCluster,
-    observation: &mut Observation,
+    observation: &Observation,
+    tls: Certificates,
     writes: &[Write],
     known: &KnownObjects,
-) -> Result<(), Error> {
-    let checks_certificates = needs_certificates(&observation.observed);
+) -> Result<Outcome, Error> {
+    let (observed, cluster) = (&observation.observed, &observation.observed.cluster);
+    let mut outcome = Outcome {
+        tls,
+        ..Outcome::default()
+    };
     let mut rotated = BTreeMap::new();
     for write in writes {
-        match (
-            execute_write(client.clone(), object, observation, write, known).await,
+        let result = execute_write(
+            client.clone(),
+            object,
+            observation,
+            &mut outcome,
             write,
-        ) {
+            known,
+        );
+        match (result.await, write) {
             (Ok(()), Write::RotateCa { peer, phase }) => drop(rotated.insert(*peer, *phase)),
             (Ok(()), _) => {}
-            (Err(error), _) => record_failure(observation, write, error)?,
+            (Err(error), _) => record_failure(&mut outcome, cluster, write, error)?,
         }
     }
-    if !checks_certificates {
-        return Ok(());
+    if needs_certificates(observed) {
+        let rotations = ca_rotations(cluster, &observation.objects, &rotated);
+        // A rotation is paused while the issuer is being changed.
+        let is_rotating = !rotations.is_empty()
+            && cluster.issuer_change.phase.is_none()
+            && !is_paused(cluster, &outcome.tls.conflicts);
+        outcome.tls_condition = if is_rotating {
+            Some(ca_rotation_condition(observed, &rotations))
+        } else {
+            outcome.tls.condition(cluster)
+        };
     }
-    let cluster = &observation.observed.cluster;
-    observation.certificates = observation.tls.condition(cluster);
-    let rotations = ca_rotations(cluster, &observation.objects, &rotated);
-    // A rotation is paused while the issuer is being changed.
-    let is_changing_issuer = cluster.issuer_change.phase.is_some();
-    if !is_changing_issuer
-        && !is_paused(cluster, &observation.tls.conflicts)
-        && !rotations.is_empty()
-    {
-        observation.certificates = Some(ca_rotation_condition(&observation.observed, &rotations));
-    }
-    Ok(())
+    Ok(outcome)
 }
 
 async fn execute_write(
     client: Client,
     object: &MetaStoreCluster,
-    observation: &mut Observation,
+    observation: &Observation,
+    outcome: &mut Outcome,
     write: &Write,
     known: &KnownObjects,
 ) -> Result<(), Error> {
-    let (cluster, tls) = (&observation.observed.cluster, &mut observation.tls);
+    let (cluster, tls) = (&observation.observed.cluster, &mut outcome.tls);
     match write {
         Write::CreateCa { .. } | Write::IssueCertificate(_) | Write::RequestCertificate(_) => {
             write_certificate(client, object, (cluster, tls), write, known).await
@@ -115,10 +118,8 @@ async fn execute_write(
             Ok(claims::check_expansion(client, cluster, *ordinal, claim).await?)
         }
         Write::RestoreTemplate(source) => {
-            known
-                .sets
-                .restore_template(client, observation, *source)
-                .await
+            outcome.restored_set = restore_template(client, observation, *source, known).await?;
+            Ok(())
         }
     }
 }
@@ -157,13 +158,16 @@ async fn create_token_key(client: Client, cluster: &ClusterObject, name: &str) -
 }
 
 /// Records a write that the API server rejected. Other errors, such as an unreachable API server, end the pass.
-fn record_failure(observation: &mut Observation, write: &Write, error: Error) -> Result<(), Error> {
+fn record_failure(
+    outcome: &mut Outcome,
+    cluster: &ClusterObject,
+    write: &Write,
+    error: Error,
+) -> Result<(), Error> {
     match (write, &error) {
         // A rejection, for example by a quota or a webhook without support for dry runs, must not prevent repairs.
-        (Write::CheckExpansion { ordinal, .. }, Error::Kubernetes(kube::Error::Api(status))) => {
-            if let Some(claim) = observation.observed.claims.get_mut(ordinal) {
-                claim.expansion_error = Some(status.message.clone());
-            }
+        (Write::CheckExpansion { .. }, Error::Kubernetes(kube::Error::Api(status))) => {
+            outcome.rejections.expansion = Some(status.message.clone());
             return Ok(());
         }
         // Neither must a conflicting write or a missing permission.
@@ -176,7 +180,7 @@ fn record_failure(observation: &mut Observation, write: &Write, error: Error) ->
         }
         _ => {}
     }
-    let (kind, name) = subject(&observation.observed.cluster, write);
+    let (kind, name) = subject(cluster, write);
     let conflict = match error {
         Error::Kubernetes(error) => conflict_from_error(&kind, &name, error)?,
         Error::Issue(error) => ObjectConflict {
@@ -187,14 +191,14 @@ fn record_failure(observation: &mut Observation, write: &Write, error: Error) ->
         error @ (Error::Members(_) | Error::Outdated) => return Err(error),
     };
     let (tls, write) = match write {
-        Write::ForOtherIssuer(write) => (observation.tls.other.as_deref_mut(), &**write),
-        write => (Some(&mut observation.tls), write),
+        Write::ForOtherIssuer(write) => (outcome.tls.other.as_deref_mut(), &**write),
+        write => (Some(&mut outcome.tls), write),
     };
     let is_issued = matches!(write, Write::CreateCa { .. } | Write::IssueCertificate(_));
     if let Some(tls) = tls.filter(|_| is_issued) {
         tls.conflicts.push(conflict.clone());
     }
-    observation.observed.conflicts.push(conflict);
+    outcome.rejections.conflicts.push(conflict);
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use rand::RngExt as _;
 use tokio::time::Instant;
 
 use super::{Context, Error, unix_seconds};
-use crate::apply;
+use crate::apply::{Outcome, execute_writes};
 use crate::members::MemberClient;
 use crate::observe::{
     Certificates, ObjectVersions, Observation, Reader, active_task, observe, requeue_after,
@@ -40,18 +40,16 @@ impl IdleCluster {
     pub(super) async fn after_pass(
         context: &Context,
         observation: &Observation,
+        outcome: &Outcome,
         writes: &[Write],
         plan: &Plan,
     ) -> kube::Result<Option<Arc<Self>>> {
-        let certificates = observation
-            .certificates
-            .as_ref()
-            .map(|condition| condition.reason);
-        let certificates = certificates.unwrap_or(Reason::AsWanted);
+        let certificates = outcome.tls_condition.as_ref();
+        let certificates = certificates.map_or(Reason::AsWanted, |condition| condition.reason);
         let is_idle = plan.step == Step::NoOp
             && writes.is_empty()
             && active_task(&observation.tasks).is_none()
-            && observation.observed.conflicts.is_empty()
+            && outcome.plan_input(observation).conflicts().next().is_none()
             && matches!(
                 certificates,
                 Reason::AsWanted | Reason::FormerAuthorityTrusted | Reason::IssuerUnapproved
@@ -74,7 +72,12 @@ impl IdleCluster {
             Duration::ZERO
         };
         let reader = Reader::cached(context.client.clone(), context.caches.clone());
-        let unwatched = ObjectVersions::of_unwatched(&reader, observation, &context.runbooks);
+        let unwatched = ObjectVersions::of_unwatched(
+            &reader,
+            &observation.observed,
+            &outcome.tls,
+            &context.runbooks,
+        );
         Ok(Some(Arc::new(Self {
             members: observation.members.clone(),
             statuses,
@@ -127,39 +130,28 @@ pub(super) async fn check_idle(
     let desired = context.desired_cluster(object);
     let tls = Certificates::read(&reader, &desired).await;
     let tls = tls.map_err(Error::Certificates)?;
-    let mut observation = observe(&reader, object, desired, tls).await?;
-    context.recognize_objects(&reader, &mut observation).await?;
-    let writes = writes(
-        &observation.observed,
-        &observation.objects,
-        &context.runbooks,
-    );
-    let plan = plan(&observation.observed);
-    if !writes.is_empty() {
+    let (known, runbooks) = (&context.known, &context.runbooks);
+    let observation = &observe(&reader, object, desired, &tls, known, runbooks).await?;
+    if !writes(&observation.observed, &observation.objects, runbooks).is_empty() {
         return Ok(None);
     }
     // There is nothing to write. This only determines the condition of the certificates.
-    apply::execute_writes(
-        client.clone(),
-        object,
-        &mut observation,
-        &writes,
-        &context.known,
-    )
-    .await?;
-    let idle = IdleCluster::after_pass(context, &observation, &writes, &plan).await?;
-    let Some(idle) = idle.filter(|_| !has_status_changes(object, &observation, &plan)) else {
+    let outcome = &execute_writes(client.clone(), object, observation, tls, &[], known).await?;
+    let plan = plan(outcome.plan_input(observation));
+    let idle = IdleCluster::after_pass(context, observation, outcome, &[], &plan).await?;
+    let Some(idle) = idle.filter(|_| !has_status_changes(object, observation, outcome, &plan))
+    else {
         return Ok(None);
     };
     let clusters = &context.metrics.clusters;
-    clusters.set_members(object, &observation);
-    clusters.set_certificates(object, &observation.tls.validities());
+    clusters.set_members(object, observation);
+    clusters.set_certificates(object, &outcome.tls.validities());
     // Values that change continuously, if they have changed. The API server rejects them if the cached object is outdated.
-    match write_cluster_status(client, object, &observation, &plan).await {
+    match write_cluster_status(client, object, observation, outcome, &plan).await {
         Err(kube::Error::Api(status)) if status.code == 409 => return Ok(None),
         written => drop(written?),
     }
-    let pause = requeue_after(observation.certificates.as_ref(), plan.requeue_after);
+    let pause = requeue_after(outcome.tls_condition.as_ref(), plan.requeue_after);
     record_idle_pass(context, object, pause, idle);
     Ok(Some(pause))
 }

@@ -9,22 +9,21 @@ use crate::apply;
 use crate::observe::{Observation, restore_task};
 use crate::rejection::is_rejected;
 
-/// Records the object that a step could not create or change, as for objects that every reconcile pass applies.
-pub(crate) fn record_rejected_step(
-    observation: &mut Observation,
+/// Returns the conflict about the object that a step could not create or change, if that is why it has failed.
+pub(super) fn rejected_object(
+    observation: &Observation,
     step: &Step,
     result: &Result<(), apply::Error>,
-) {
+) -> Option<ObjectConflict> {
     let Err(apply::Error::Kubernetes(kube::Error::Api(status))) = result else {
-        return;
+        return None;
     };
-    if let Some((kind, name)) = changed_object(observation, step).filter(|_| is_rejected(status)) {
-        observation.observed.conflicts.push(ObjectConflict {
-            kind: kind.to_owned(),
-            name,
-            cause: ConflictCause::Rejected(status.message.clone()),
-        });
-    }
+    let (kind, name) = changed_object(observation, step).filter(|_| is_rejected(status))?;
+    Some(ObjectConflict {
+        kind: kind.to_owned(),
+        name,
+        cause: ConflictCause::Rejected(status.message.clone()),
+    })
 }
 
 /// Returns the kind and name of the object that a step creates or changes.

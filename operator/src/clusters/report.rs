@@ -5,8 +5,8 @@ use kube::ResourceExt as _;
 use kube::runtime::events::{Event, EventType};
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::{
-    ObservedCluster, Plan, Reason, Step, conditions, even_members, low_limit_message,
-    object_conflict, reason_details,
+    Plan, PlanInput, Reason, Step, conditions, even_members, low_limit_message, object_conflict,
+    reason_details,
 };
 
 use super::Context;
@@ -72,13 +72,13 @@ pub(super) async fn publish_step(
 pub(super) async fn publish_warnings(
     context: &Context,
     object: &MetaStoreCluster,
-    observed: &ObservedCluster,
+    input: PlanInput<'_>,
     plan: &Plan,
 ) {
-    let waiting = reason_details(observed, plan.reason).filter(|_| plan.step == Step::NoOp);
+    let waiting = reason_details(input, plan.reason).filter(|_| plan.step == Step::NoOp);
     let waiting = waiting.map(|note| (ConditionType::Progressing, plan.reason, note));
     let conflict =
-        object_conflict::conflict_message(observed).filter(|(reason, _)| *reason != plan.reason);
+        object_conflict::conflict_message(input).filter(|(reason, _)| *reason != plan.reason);
     let conflict = conflict.map(|(reason, note)| (ConditionType::UpToDate, reason, note));
     for (condition, reason, note) in waiting.into_iter().chain(conflict) {
         let conditions = object.status.iter().flat_map(|status| &status.conditions);
@@ -90,10 +90,10 @@ pub(super) async fn publish_warnings(
     }
     let status = object.status.as_ref();
     let ready = status.and_then(|status| status.ready.as_deref());
-    if let Some(note) = even_members(observed, ready) {
+    if let Some(note) = even_members(input.observed, ready) {
         publish_warning(context, object, (Reason::EvenMembers, note), "Advise").await;
     }
-    if let Some(note) = new_memory_warning(object, observed, plan) {
+    if let Some(note) = new_memory_warning(object, input, plan) {
         publish_warning(context, object, (Reason::MemoryLimitTooLow, note), "Advise").await;
     }
 }
@@ -101,14 +101,14 @@ pub(super) async fn publish_warnings(
 /// Returns the warning about the memory limit if the condition `UpToDate` contains it now, and did not before.
 fn new_memory_warning(
     object: &MetaStoreCluster,
-    observed: &ObservedCluster,
+    input: PlanInput<'_>,
     plan: &Plan,
 ) -> Option<String> {
-    let note = low_limit_message(observed)?;
+    let note = low_limit_message(input.observed)?;
     let before = object.status.iter().flat_map(|status| &status.conditions);
     let before = ConditionType::UpToDate.find_in(before);
     let was_reported = before.is_some_and(|condition| condition.message.contains(&note));
-    let mut current = conditions(observed, plan).into_iter();
+    let mut current = conditions(input, plan).into_iter();
     let is_current = current.any(|condition| condition.message.contains(&note));
     (is_current && !was_reported).then_some(note)
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use metastore_plan::ObservedCluster;
 use metastore_plan::hash::hash_of;
@@ -11,6 +13,34 @@ use serde_json::Value;
 
 use super::conflicts::{identity, ignore_inaccessible};
 use super::reader::Reader;
+
+/// The objects that the operator has written since it started.
+#[derive(Default)]
+pub(crate) struct KnownObjects {
+    pub(crate) sets: VerifiedStatefulSets,
+    pub(crate) applied: AppliedObjects,
+}
+
+/// Generations of StatefulSets that were verified, by UID. The same generation needs no other check.
+#[derive(Default)]
+pub(crate) struct VerifiedStatefulSets(Mutex<HashMap<String, i64>>);
+
+impl VerifiedStatefulSets {
+    pub(crate) fn record(&self, uid: String, generation: Option<i64>) {
+        let verified = generation.map(|generation| (uid, generation));
+        self.0.lock().extend(verified);
+    }
+
+    /// Returns whether there is nothing to revert: the StatefulSet has not changed since it was verified, or is missing or
+    /// terminating.
+    pub(super) fn is_verified(&self, set: Option<&StatefulSet>) -> bool {
+        let exists = |set: &&StatefulSet| set.metadata.deletion_timestamp.is_none();
+        set.filter(exists).is_none_or(|set| {
+            let verified = self.0.lock().get(&set.uid().unwrap_or_default()).copied();
+            verified.is_some() && verified == set.metadata.generation
+        })
+    }
+}
 
 /// An object as the operator has applied it.
 struct AppliedObject {
@@ -53,7 +83,7 @@ impl AppliedObjects {
     }
 
     /// Returns which of a cluster's objects are still as the operator has applied them, by kind and name.
-    pub(crate) async fn current(
+    pub(super) async fn current(
         &self,
         reader: &Reader,
         observed: &ObservedCluster,

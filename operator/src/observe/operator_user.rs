@@ -43,7 +43,7 @@ pub(super) fn name_in(name: &str, secret: Option<&Secret>) -> Result<String, Str
 
 /// Returns the same from certificates that were read already, for data that are restored. The user is not needed, and not
 /// checked, if authentication is disabled.
-pub(super) fn restored_operator_user(
+pub(crate) fn restored_operator_user(
     cluster: &ClusterObject,
     tls: &Certificates,
 ) -> Result<String, String> {

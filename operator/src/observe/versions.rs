@@ -1,11 +1,12 @@
 //! Versions of objects that cause no events, because the operator does not watch them.
 
 use kube::api::ObjectMeta;
+use metastore_plan::ObservedCluster;
 use metastore_plan::build::token_secret;
 use metastore_plan::writes::maintained_objects;
 use serde_json::{Value, json};
 
-use super::Observation;
+use super::certificates::Certificates;
 use super::conflicts::ignore_inaccessible;
 use super::reader::Reader;
 
@@ -56,16 +57,16 @@ impl ObjectVersions {
     /// A cluster has none if the operator may watch Secrets, unless it uses `monitoring` or cert-manager.
     pub(crate) async fn of_unwatched(
         reader: &Reader,
-        observation: &Observation,
+        observed: &ObservedCluster,
+        tls: &Certificates,
         runbooks: &str,
     ) -> kube::Result<Self> {
-        let cluster = &observation.observed.cluster;
+        let cluster = &observed.cluster;
         // These were read at the start of the pass.
-        let Self(mut versions) =
-            Self::of_secrets(&cluster.namespace, observation.tls.versions.clone());
+        let Self(mut versions) = Self::of_secrets(&cluster.namespace, tls.versions.clone());
         let token_key = token_secret(cluster);
         let token_key = token_key.map(|name| ObjectId::secret(&cluster.namespace, &name));
-        let objects = maintained_objects(&observation.observed, runbooks);
+        let objects = maintained_objects(observed, runbooks);
         let objects: Vec<_> = objects.iter().map(ObjectId::new).chain(token_key).collect();
         versions.retain(|(id, _)| !reader.is_watched(&id.to_object()));
         for id in objects {

@@ -39,7 +39,7 @@ fn requested_class(claim: &PersistentVolumeClaim) -> Option<String> {
     requested.or_else(|| actual_class(claim))
 }
 
-/// Returns the state of a cluster's claims. Whether one can be expanded is checked later.
+/// Returns the state of a cluster's claims.
 pub(crate) fn claim_states(
     cluster: &ClusterObject,
     claims: &[PersistentVolumeClaim],
@@ -102,7 +102,6 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
         actual_class: actual_class(claim),
         pending_since: pending
             .and_then(|pending| Some(pending.last_transition_time.as_ref()?.0.as_second())),
-        expansion_error: None,
         owned: owner == Some(true),
         has_retained_annotation: annotations.contains_key(RETAINED_ANNOTATION),
         has_used_by_annotation: annotations
@@ -172,7 +171,6 @@ mod tests {
             class: Some("fast".into()),
             actual_class: Some("fast".into()),
             pending_since: Some(60),
-            expansion_error: None,
             owned: false,
             has_retained_annotation: false,
             has_used_by_annotation: false,

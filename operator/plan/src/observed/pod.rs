@@ -129,8 +129,6 @@ pub struct Claim {
     pub actual_class: Option<String>,
     /// Time since which the file system waits to be resized by the kubelet, in seconds since 1970.
     pub pending_since: Option<i64>,
-    /// Why it cannot be expanded to the size in the spec.
-    pub expansion_error: Option<String>,
     /// Whether the cluster owns it, so that Kubernetes deletes it with the cluster.
     pub owned: bool,
     /// Whether its annotation marks data from before a recovery.

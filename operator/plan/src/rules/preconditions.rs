@@ -1,8 +1,6 @@
 //! Preconditions of steps other than a quorum, and the messages for unmet ones. Each check returns the problem, or
 //! `None`.
 
-use std::slice;
-
 use metastore_crd::FailedTemplate;
 
 use crate::build::backup_jobs::restore_name;
@@ -20,8 +18,8 @@ use crate::rules::Rule;
 use crate::user_annotations::APPROVE_ROLLOUT;
 use crate::volumes::{self, copied, terminating};
 use crate::{
-    AlarmKind, DatabaseSize, ObservedCluster, Ordinal, Pod, Reason, RestoreProgress, Step,
-    VolumeContent, object_conflict,
+    AlarmKind, DatabaseSize, ObservedCluster, Ordinal, PlanInput, Pod, Reason, RestoreProgress,
+    Step, VolumeContent, object_conflict,
 };
 
 /// The members' default quota in bytes, which is also etcd's.
@@ -31,7 +29,7 @@ const MEMBER_RETURN_SECONDS: i64 = 120;
 
 /// Rules that the simulation does not remove one by one, because most do not protect the quorum. Each has a scenario
 /// test instead.
-pub(crate) const PRECONDITIONS: &[Rule] = &[
+const PRECONDITIONS: &[Rule] = &[
     Rule {
         name: "no pod is created from a spec whose patch of the template is invalid",
         reason: Reason::PodTemplateInvalid,
@@ -122,15 +120,21 @@ pub(crate) const PRECONDITIONS: &[Rule] = &[
         reason: Reason::ChangingIssuer,
         allows: issuer_change::all_members_run_phase,
     },
-    Rule {
-        name: "a template changes only if the key for its tokens exists",
-        reason: Reason::SecretMissing,
-        allows: |observed, step| !changes_template(step) || missing_key(observed).is_none(),
-    },
 ];
 
+/// Returns the reason of the first precondition that a step does not meet.
+pub(crate) fn first_unmet(input: PlanInput<'_>, step: &Step) -> Option<Reason> {
+    let mut rules = PRECONDITIONS.iter();
+    if let Some(rule) = rules.find(|rule| !(rule.allows)(input.observed, step)) {
+        return Some(rule.reason);
+    }
+    // A template changes only if the key for its tokens exists, which a write of this pass may have failed to create.
+    (changes_template(step) && missing_key(input).is_some()).then_some(Reason::SecretMissing)
+}
+
 /// Returns the cause of a reason in this cluster and what the user can do; `None` if the reason's own message suffices.
-pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<String> {
+pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Option<String> {
+    let input @ PlanInput { observed, .. } = input.into();
     match reason {
         Reason::AlarmRaised => quota_exceeded(observed),
         Reason::PodTemplateInvalid => patch_error(&observed.cluster),
@@ -151,10 +155,10 @@ pub fn reason_details(observed: &ObservedCluster, reason: Reason) -> Option<Stri
         Reason::VolumeCopied => copied::copied_volume_message(observed),
         Reason::VolumeInUse => used_volumes_message(observed),
         Reason::VolumeLeaving => terminating::terminating_volume_message(observed),
-        Reason::SecretMissing => missing_key(observed)
+        Reason::SecretMissing => missing_key(input)
             .or_else(|| tls_rollout::remaining_work(observed).map(|(_, message)| message)),
         Reason::ObjectInTheWay | Reason::ObjectRefused => {
-            object_conflict::conflict_message(observed).map(|(_, message)| message)
+            object_conflict::conflict_message(input).map(|(_, message)| message)
         }
         _ => {
             first_cause(observed).and_then(|(cause, message)| (cause == reason).then_some(message))
@@ -207,12 +211,12 @@ fn changes_template(step: &Step) -> bool {
 
 /// Returns what is wrong with the Secret that contains the key for JWTs. Without it a deleted pod could not start
 /// again.
-fn missing_key(observed: &ObservedCluster) -> Option<String> {
-    let secret = token_secret(&observed.cluster)?;
-    let mut conflicts = observed.conflicts.iter();
+fn missing_key(input: PlanInput<'_>) -> Option<String> {
+    let secret = token_secret(&input.observed.cluster)?;
+    let mut conflicts = input.conflicts();
     let missing =
         conflicts.find(|conflict| conflict.kind == "Secret" && conflict.name == secret)?;
-    Some(object_conflict::messages(slice::from_ref(missing)))
+    Some(object_conflict::messages([missing]))
 }
 
 fn desired_quota(observed: &ObservedCluster) -> i64 {

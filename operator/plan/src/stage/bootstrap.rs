@@ -4,18 +4,17 @@ use super::change_issuer::replace_certificates_while_stopped;
 use super::rolling_update::restart_pod;
 use crate::proposals::wait_for_termination;
 use crate::{
-    Health, ObservedCluster, Ordinal, Plan, Pod, Reason, StartMode, Step, VolumeContent,
+    Health, ObservedCluster, Ordinal, Plan, PlanInput, Pod, Reason, StartMode, Step, VolumeContent,
     object_conflict,
 };
 
 /// Waits while another object has a name that the cluster needs, or a deleted cluster of the same name still has
 /// objects.
-pub(super) fn wait_for_conflicts(observed: &ObservedCluster) -> Vec<Plan> {
-    let wait = object_conflict::blocking_reason(observed).map(|reason| match reason {
-        Reason::FormerEnding => wait_for_termination(observed, reason),
+pub(super) fn wait_for_conflicts(input: PlanInput<'_>) -> Option<Plan> {
+    object_conflict::blocking_reason(input).map(|reason| match reason {
+        Reason::FormerEnding => wait_for_termination(input.observed, reason),
         reason => Plan::wait(reason),
-    });
-    wait.into_iter().collect()
+    })
 }
 
 /// Waits while the cluster is paused or hibernated.

@@ -21,10 +21,8 @@ fn next(observed: &ObservedCluster) -> Option<Expansion<'_>> {
         .set
         .as_ref()
         .filter(|_| observed.record.is_bootstrapped())?;
-    // If the first expansion fails, the other volumes remain unchanged.
     if let Some((ordinal, claim)) = undersized_volumes(observed).next() {
-        let may_grow = claim.expansion_error.is_none();
-        return may_grow.then_some(Expansion::Volume(ordinal, claim));
+        return Some(Expansion::Volume(ordinal, claim));
     }
     let is_small = set.storage < desired_bytes(&observed.cluster);
     (is_small && can_recreate_stateful_set(observed, set)).then_some(Expansion::Set)

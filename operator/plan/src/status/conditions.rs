@@ -16,18 +16,19 @@ use crate::rollout::rejected_change;
 use crate::rules::preconditions::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;
 use crate::{
-    ConditionUpdate, Health, ObservedCluster, Plan, Pod, Reason, Step, low_limit_message,
-    reason_details, volumes,
+    ConditionUpdate, Health, ObservedCluster, Plan, PlanInput, Pod, Reason, Step,
+    low_limit_message, reason_details, volumes,
 };
 
 /// Returns all conditions of a cluster, in a fixed order.
-pub fn conditions(observed: &ObservedCluster, plan: &Plan) -> Vec<ConditionUpdate> {
+pub fn conditions<'a>(input: impl Into<PlanInput<'a>>, plan: &Plan) -> Vec<ConditionUpdate> {
+    let input @ PlanInput { observed, .. } = input.into();
     vec![
         available(observed, plan),
-        progressing(observed, plan),
+        progressing(input, plan),
         degraded(observed, plan),
         quorum_lost(observed),
-        up_to_date(observed, plan),
+        up_to_date(input, plan),
     ]
 }
 
@@ -105,15 +106,15 @@ pub fn even_members(observed: &ObservedCluster, ready: Option<&str>) -> Option<S
         .then(|| format!("{members} members are requested{}", replica_advice(members)))
 }
 
-fn progressing(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
+fn progressing(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
     let message = match &plan.step {
         // The failure is written to the status only by this step.
         Step::RevertTemplate { failed, .. } => Some(failed_rollout_message(failed)),
-        _ => reason_details(observed, plan.reason),
+        _ => reason_details(input, plan.reason),
     };
     new_condition(
         ConditionType::Progressing,
-        is_in_progress(observed, plan),
+        is_in_progress(input.observed, plan),
         plan.reason,
         message.unwrap_or_else(|| plan.reason.sentence().to_owned()),
     )
@@ -271,8 +272,9 @@ fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     }
 }
 
-fn up_to_date(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
-    if let Some(condition) = maintenance::unsatisfied_spec_condition(observed) {
+fn up_to_date(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
+    let observed = input.observed;
+    if let Some(condition) = maintenance::unsatisfied_spec_condition(input) {
         return condition;
     }
     let current = |pod: &Pod| pod.template == observed.template;

@@ -8,7 +8,8 @@ use crate::cause::first_cause;
 use crate::object_conflict::{conflict_message, has_refused_pods};
 use crate::status::operation::is_in_progress;
 use crate::{
-    ConditionUpdate, ConflictCause, ObjectConflict, ObservedCluster, Plan, Reason, reason_details,
+    ConditionUpdate, ConflictCause, ObjectConflict, ObservedCluster, Plan, PlanInput, Reason,
+    reason_details,
 };
 
 /// How far the spec of an object is fulfilled.
@@ -97,11 +98,12 @@ impl Readiness {
 
     /// Returns the readiness of a cluster from its other `conditions`: all requested members vote, serve clients and
     /// run the current spec. Maintenance, such as a defragmentation, does not change it.
-    pub fn of_cluster(
-        observed: &ObservedCluster,
+    pub fn of_cluster<'a>(
+        input: impl Into<PlanInput<'a>>,
         plan: &Plan,
         conditions: &[ConditionUpdate],
     ) -> Self {
+        let input @ PlanInput { observed, .. } = input.into();
         if observed.cluster.spec.hibernated {
             return hibernated(observed);
         }
@@ -121,7 +123,7 @@ impl Readiness {
         });
         let votes = i32::try_from(observed.voters().count());
         // Without its pods a cluster fulfils no condition, and only the response of the API server says why.
-        let refusal = has_refused_pods(observed).then(|| conflict_message(observed));
+        let refusal = has_refused_pods(observed).then(|| conflict_message(input));
         let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
         let (reason, message) = match (refusal.flatten().or(cause), unmet) {
             (Some(cause), _) => cause,
@@ -136,7 +138,7 @@ impl Readiness {
             (None, None) => (plan.reason, plan.reason.sentence().into()),
         };
         let is_rejected = |conflict: &ObjectConflict| conflict.cause != ConflictCause::Terminating;
-        let waits = observed.conflicts.iter().any(is_rejected);
+        let waits = input.conflicts().any(is_rejected);
         Self {
             progress: if !waits && is_in_progress(observed, plan) {
                 Progress::Reconciling

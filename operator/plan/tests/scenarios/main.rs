@@ -37,6 +37,7 @@ mod public_names;
 mod readiness;
 mod recovery;
 mod recreated_cluster;
+mod rejections;
 mod repeated;
 mod restart;
 mod restore;

@@ -248,22 +248,6 @@ fn claims_record_what_a_recreated_cluster_needs() {
     );
 }
 
-#[test]
-fn a_storage_class_without_expansion_is_reported() {
-    let fixed = growing(|observed| {
-        observed.claims.get_mut(&0).unwrap().expansion_error = Some("the class forbids it".into());
-    });
-    check_observed(&fixed, expect!["(AsWanted)"]);
-    let condition = find_condition(&fixed, ConditionType::UpToDate);
-    assert_eq!(condition.status, Some(false));
-    expect!["VolumeFixed: the volume of orders-0 cannot be expanded to 16Gi: the class forbids it"]
-        .assert_eq(&format!(
-            "{}: {}",
-            condition.reason.name(),
-            condition.message
-        ));
-}
-
 /// Returns three members, some of which have volumes of the requested class.
 fn with_classes(text: &str, moved: &[i32], set: &str) -> ObservedCluster {
     let mut observed = observed(text);

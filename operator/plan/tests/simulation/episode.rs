@@ -17,8 +17,8 @@ use metastore_plan::members::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
     BackupJob, ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState,
-    Member, ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, RecordedState, StartMode,
-    Step, Task, TlsRollout, VolumeContent, plan_with_rules, rollout, task,
+    Member, ObservedCluster, Ordinal, Plan, PlanInput, Pod, PodProblem, Reason, RecordedState,
+    StartMode, Step, Task, TlsRollout, VolumeContent, plan_with_rules, rollout, task,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -280,7 +280,11 @@ impl<'a> Episode<'a> {
         self.annotate_claims();
         self.world.min_available = min_available(&self.observed, None);
         let observed_at = self.world.moment();
-        let plan = plan_with_rules(self.rules, &self.observed);
+        let input = PlanInput {
+            observed: &self.observed,
+            rejections: &self.check_expansion(),
+        };
+        let plan = plan_with_rules(self.rules, input);
         if self.conditions == Conditions::Stale {
             for _ in 0..self.random.random_range(0..3) {
                 self.cause_event()?;

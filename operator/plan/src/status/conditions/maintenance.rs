@@ -8,7 +8,9 @@ use crate::certificates::tls_rollout;
 use crate::members::alarm::{
     CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption,
 };
-use crate::{AlarmKind, ConditionUpdate, ObservedCluster, Reason, cron, object_conflict, volumes};
+use crate::{
+    AlarmKind, ConditionUpdate, ObservedCluster, PlanInput, Reason, cron, object_conflict, volumes,
+};
 
 /// While an alarm is active the cluster rejects writes, even if all members are reachable.
 pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
@@ -56,7 +58,8 @@ fn no_space_message(observed: &ObservedCluster) -> &'static str {
 }
 
 /// Returns which part of the spec is not fulfilled although all pods run the desired template.
-pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
+pub(super) fn unsatisfied_spec_condition(input: PlanInput<'_>) -> Option<ConditionUpdate> {
+    let observed = input.observed;
     let unmet = |reason, message| {
         Some(new_condition(
             ConditionType::UpToDate,
@@ -68,8 +71,8 @@ pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<C
     if let Some(message) = patch_error(&observed.cluster) {
         return unmet(Reason::PodTemplateInvalid, message);
     }
-    if let Some((reason, message)) = object_conflict::conflict_message(observed)
-        .or_else(|| tls_rollout::remaining_work(observed))
+    if let Some((reason, message)) =
+        object_conflict::conflict_message(input).or_else(|| tls_rollout::remaining_work(observed))
     {
         return unmet(reason, message);
     }
@@ -83,9 +86,9 @@ pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<C
         return unmet(Reason::ReplacingVolumes, message);
     }
     let size = &observed.cluster.spec.storage.size;
-    if let Some((ordinal, claim)) = volumes::undersized_volumes(observed).next() {
+    if let Some((ordinal, _)) = volumes::undersized_volumes(observed).next() {
         let name = observed.name_of(ordinal);
-        return match &claim.expansion_error {
+        return match &input.rejections.expansion {
             Some(error) => unmet(
                 Reason::VolumeFixed,
                 format!("the volume of {name} cannot be expanded to {size}: {error}"),

@@ -1,7 +1,8 @@
 //! What the operator observes of claims, and the annotations that it writes to them.
 
 use metastore_plan::build::{SIZE_ANNOTATION, claim_annotation_patches};
-use metastore_plan::{Claim, ConflictCause, ObjectConflict};
+use metastore_plan::volumes::next_to_expand;
+use metastore_plan::{Claim, ConflictCause, ObjectConflict, Rejections};
 
 use super::Episode;
 use crate::world::Disk;
@@ -18,7 +19,6 @@ impl Episode<'_> {
             recorded_size: disk.recorded_size,
             class: disk.class.clone(),
             records_class: disk.class.is_some(),
-            expansion_error: (world.storage >= REFUSED_SIZE).then(|| "exceeded quota".into()),
             host: disk
                 .has_foreign_host
                 .then(|| "orders-0.orders-peer.live.svc.cluster.local".into()),
@@ -36,6 +36,15 @@ impl Episode<'_> {
             cause: ConflictCause::Rejected("exceeded quota".into()),
         };
         self.observed.conflicts = refused.map(conflict).collect();
+    }
+
+    /// Returns the result of the dry run that expands the next claim.
+    pub(super) fn check_expansion(&self) -> Rejections {
+        let claim = next_to_expand(&self.observed).filter(|_| self.world.storage >= REFUSED_SIZE);
+        Rejections {
+            expansion: claim.map(|_| "exceeded quota".into()),
+            ..Rejections::default()
+        }
     }
 
     pub(super) fn annotate_claims(&mut self) {

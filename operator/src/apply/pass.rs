@@ -1,0 +1,85 @@
+//! What a reconcile pass has written, and the context in which it executes its step.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::core::NamespaceResourceScope;
+use kube::{Api, Client, Resource};
+use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus};
+use metastore_plan::{
+    ClusterObject, ConditionUpdate, ObjectConflict, ObservedCluster, PlanInput, Rejections,
+};
+
+use super::status::update_status;
+use crate::observe::{Certificates, Observation};
+
+/// What has happened in a reconcile pass since the cluster was observed.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// The cluster's certificates, including those that were just issued.
+    pub(crate) tls: Certificates,
+    /// Their condition; `None` if the cluster gets none.
+    pub(crate) tls_condition: Option<ConditionUpdate>,
+    /// The StatefulSet after its template was restored.
+    pub(super) restored_set: Option<StatefulSet>,
+    pub(super) rejections: Rejections,
+}
+
+impl Outcome {
+    pub(crate) fn plan_input<'a>(&'a self, observation: &'a Observation) -> PlanInput<'a> {
+        PlanInput {
+            observed: &observation.observed,
+            rejections: &self.rejections,
+        }
+    }
+
+    /// Returns the latest known version of the StatefulSet.
+    pub(crate) fn set<'a>(&'a self, observation: &'a Observation) -> Option<&'a StatefulSet> {
+        self.restored_set.as_ref().or(observation.set.as_ref())
+    }
+
+    /// Adds the object that the step could not create or change, if there is one.
+    pub(crate) fn with_rejected_step(mut self, conflict: Option<ObjectConflict>) -> Self {
+        self.rejections.conflicts.extend(conflict);
+        self
+    }
+}
+
+/// A reconcile pass that is about to execute its step.
+pub(crate) struct Pass<'a> {
+    pub(crate) client: &'a Client,
+    /// The cluster with its latest status.
+    pub(crate) object: &'a MetaStoreCluster,
+    pub(crate) observation: &'a Observation,
+    pub(crate) outcome: &'a Outcome,
+}
+
+impl Pass<'_> {
+    pub(super) fn client(&self) -> Client {
+        self.client.clone()
+    }
+
+    pub(super) fn observed(&self) -> &ObservedCluster {
+        &self.observation.observed
+    }
+
+    pub(super) fn cluster(&self) -> &ClusterObject {
+        &self.observed().cluster
+    }
+
+    pub(super) fn set(&self) -> Option<&StatefulSet> {
+        self.outcome.set(self.observation)
+    }
+
+    /// Returns the API for objects in the cluster's namespace.
+    pub(super) fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(
+        &self,
+    ) -> Api<K> {
+        Api::namespaced(self.client(), &self.cluster().namespace)
+    }
+
+    pub(super) async fn update_status(
+        &self,
+        change: impl FnOnce(&mut MetaStoreClusterStatus),
+    ) -> kube::Result<()> {
+        update_status(self.client(), self.object, change).await
+    }
+}
