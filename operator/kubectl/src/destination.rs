@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, bail, ensure};
 use metastore_crd::{AzureContainer, ClaimDirectory, Destination, GoogleBucket, ObjectStore};
-use serde_json::{Value, json};
 
 /// How to access a bucket.
 #[derive(clap::Args, Default)]
@@ -41,12 +40,7 @@ pub(crate) fn destination_from_url(url: &str, bucket: &BucketArgs) -> anyhow::Re
         );
         Ok((secret, account))
     };
-    let mut destination = Destination {
-        s3: None,
-        gcs: None,
-        azure: None,
-        claim: None,
-    };
+    let mut destination = Destination::default();
     match scheme {
         "s3" => {
             let (credentials_secret_name, service_account_name) = credentials()?;
@@ -94,15 +88,6 @@ pub(crate) fn destination_from_url(url: &str, bucket: &BucketArgs) -> anyhow::Re
 fn split_path(text: &str) -> (String, String) {
     let (first, rest) = text.split_once('/').unwrap_or((text, ""));
     (first.to_owned(), rest.to_owned())
-}
-
-/// Returns a backup for the spec of a restore: the name of a MetaStoreBackup, or a file by its URL.
-pub(crate) fn source(backup: &str, bucket: &BucketArgs) -> anyhow::Result<Value> {
-    if backup.contains("://") {
-        Ok(json!(destination_from_url(backup, bucket)?))
-    } else {
-        Ok(json!({ "backupName": backup }))
-    }
 }
 
 #[cfg(test)]

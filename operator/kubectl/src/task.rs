@@ -5,12 +5,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use metastore_crd::{
-    ConditionType, MetaStoreTask, MetaStoreTaskSpec, RecoveryStatus, RecoveryTarget,
+    BackupSource, Compact, ConditionType, DefragmentMembers, Destination, MetaStoreTask,
+    MetaStoreTaskSpec, MoveLeader, NewestBackup, RecoverQuorum, RecoveryStatus, RecoveryTarget,
+    ReplaceMember, RestoreInPlace,
 };
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use crate::common_arguments::ClusterArgs;
-use crate::destination::{BucketArgs, source};
+use crate::destination::{BucketArgs, destination_from_url};
 use crate::follow::{Progress, TrackedObject, create_and_follow};
 use crate::kubernetes::KubeClient;
 use crate::print_line;
@@ -126,26 +129,34 @@ impl TaskCommand {
 
     /// Returns the spec of the MetaStoreTask; `uid` is the cluster's.
     fn spec(&self, uid: &str) -> anyhow::Result<MetaStoreTaskSpec> {
-        let cluster = &self.cluster_args().cluster;
-        let mut spec = match self {
+        let (cluster, confirm) = (&self.cluster_args().cluster, uid.to_owned());
+        let mut spec = empty_spec(cluster)?;
+        match self {
             Self::Defrag { members, .. } => {
                 let ordinals = members.iter().map(|member| ordinal(cluster, member));
-                let ordinals = ordinals.collect::<anyhow::Result<Vec<_>>>()?;
-                json!({ "defragment": { "ordinals": ordinals } })
+                let ordinals = ordinals.collect::<anyhow::Result<_>>()?;
+                spec.defragment = Some(DefragmentMembers { ordinals });
             }
-            Self::Compact { keep, .. } => json!({ "compact": { "keepRevisions": keep } }),
+            Self::Compact { keep, .. } => {
+                let keep_revisions = i64::from(*keep);
+                spec.compact = Some(Compact { keep_revisions });
+            }
             Self::MoveLeader { member, .. } => {
-                json!({ "moveLeader": { "ordinal": ordinal(cluster, member)? } })
+                let ordinal = ordinal(cluster, member)?;
+                spec.move_leader = Some(MoveLeader { ordinal });
             }
             Self::Replace { member, fenced, .. } => {
-                let ordinal = ordinal(cluster, member)?;
-                json!({ "replaceMember": { "ordinal": ordinal, "fenced": fenced } })
+                let (ordinal, fenced) = (ordinal(cluster, member)?, *fenced);
+                spec.replace_member = Some(ReplaceMember { ordinal, fenced });
             }
             Self::Recover { survivor, yes, .. } => {
-                let survivor = ordinal(cluster, survivor)?;
-                json!({ "recoverQuorum": { "survivor": survivor, "dryRun": !yes, "confirm": uid } })
+                spec.recover_quorum = Some(RecoverQuorum {
+                    survivor: ordinal(cluster, survivor)?,
+                    dry_run: !yes,
+                    confirm,
+                });
             }
-            Self::DetachCopy { .. } => json!({ "detachCopy": {} }),
+            Self::DetachCopy { .. } => spec.detach_copy = Some(defaults()?),
             Self::Restore {
                 backup,
                 bucket,
@@ -160,17 +171,65 @@ impl TaskCommand {
                     "this replaces all data of {cluster} with {backup}, and the cluster is unavailable meanwhile; \
                      repeat the command with --yes to continue"
                 );
-                let mut source = source(backup, bucket)?;
-                source["until"] = json!(until);
-                if *newest || before.is_some() {
-                    source["newest"] = json!({ "clusterName": cluster, "before": before });
-                }
-                json!({ "restore": { "source": source, "confirm": uid } })
+                let source = BackupSource {
+                    newest: (*newest || before.is_some()).then(|| NewestBackup {
+                        cluster_name: cluster.clone(),
+                        namespace: None,
+                        before: before.clone(),
+                    }),
+                    until: until.clone(),
+                    ..source(backup, bucket)?
+                };
+                spec.restore = Some(RestoreInPlace { source, confirm });
             }
-        };
-        spec["clusterName"] = Value::from(cluster.as_str());
-        Ok(serde_json::from_value(spec)?)
+        }
+        Ok(spec)
     }
+}
+
+/// Returns a spec without an operation. It names every field, so that the compiler points here when a kind of task is
+/// added.
+fn empty_spec(cluster: &str) -> serde_json::Result<MetaStoreTaskSpec> {
+    let defaults: MetaStoreTaskSpec = serde_json::from_value(json!({ "clusterName": cluster }))?;
+    Ok(MetaStoreTaskSpec {
+        cluster_name: defaults.cluster_name,
+        defragment: None,
+        compact: None,
+        move_leader: None,
+        replace_member: None,
+        restore: None,
+        recover_quorum: None,
+        detach_copy: None,
+        ttl_seconds_after_finished: defaults.ttl_seconds_after_finished,
+    })
+}
+
+/// Returns a part of a spec with the defaults of its CRD.
+fn defaults<T: DeserializeOwned>() -> serde_json::Result<T> {
+    serde_json::from_value(json!({}))
+}
+
+/// Returns the backup to restore: the name of a MetaStoreBackup, or a file by its URL.
+fn source(backup: &str, bucket: &BucketArgs) -> anyhow::Result<BackupSource> {
+    if !backup.contains("://") {
+        return Ok(BackupSource {
+            backup_name: Some(backup.to_owned()),
+            ..defaults()?
+        });
+    }
+    let Destination {
+        s3,
+        gcs,
+        azure,
+        claim,
+    } = destination_from_url(backup, bucket)?;
+    Ok(BackupSource {
+        s3,
+        gcs,
+        azure,
+        claim,
+        ..defaults()?
+    })
 }
 
 /// Parses the number of a member, or its name such as `orders-2`.
@@ -251,6 +310,7 @@ fn recovery_summary(recovery: &RecoveryStatus) -> Vec<String> {
 mod tests {
     use clap::Parser as _;
     use expect_test::{Expect, expect};
+    use serde_json::Value;
 
     use super::*;
     use crate::arguments::{Arguments, PluginCommand};
