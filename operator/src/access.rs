@@ -18,8 +18,6 @@ mod objects;
 mod record;
 mod secrets;
 mod store;
-#[cfg(test)]
-mod test_api;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,10 +65,8 @@ struct Context {
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    /// A request to the API server failed.
     #[error(transparent)]
     Kubernetes(#[from] kube::Error),
-    /// A request to the members failed.
     #[error("{}: {}", .0.code(), .0.message())]
     Members(#[from] tonic::Status),
     /// Authentication is not enabled without these users.

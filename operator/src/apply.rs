@@ -19,12 +19,13 @@ mod status;
 mod templates;
 mod writes;
 
+use kube::api::PatchParams;
 use metastore_plan::Step;
 
 pub(crate) use certificates::renew_operator_certificate;
 pub(crate) use crds::adopt_crds;
 pub(crate) use jobs::{change_job, create_job};
-pub(crate) use objects::{apply, ignore_not_found, precondition_uid};
+pub(crate) use objects::{apply, ignore_not_found, patch_secret, precondition_uid};
 pub(crate) use pass::{Outcome, Pass};
 pub(crate) use status::write_status;
 pub(crate) use writes::execute_writes;
@@ -32,13 +33,10 @@ pub(crate) use writes::execute_writes;
 use crate::events::error_text;
 use crate::failpoint;
 
-/// Why a step or a write failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// A request to the API server failed.
     #[error("{}", error_text(.0))]
     Kubernetes(#[from] kube::Error),
-    /// A request to the members failed.
     #[error("{}: {}", .0.code(), .0.message())]
     Members(#[from] tonic::Status),
     /// A key or certificate could not be generated or parsed.
@@ -152,7 +150,14 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
         }
         Step::DisarmAlarm { alarm } => maintenance::disarm_alarm(pass, *alarm).await?,
         Step::ExpandVolume { ordinal, claim } => {
-            claims::expand(pass.client(), cluster, *ordinal, claim).await?;
+            claims::expand(
+                pass.client(),
+                cluster,
+                *ordinal,
+                claim,
+                PatchParams::default(),
+            )
+            .await?;
         }
         Step::OrphanPods => stateful_set::orphan_pods(pass, between_writes).await?,
     }
@@ -161,46 +166,21 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
-    use axum::Router;
-    use axum::extract::Request;
     use axum::http::{Method, StatusCode};
-    use kube::Client;
-    use metastore_crd::MetaStoreCluster;
     use serde_json::json;
 
     use super::*;
     use crate::observe::{KnownObjects, Reader, cluster, observe};
-
-    const NOT_FOUND: &str = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","reason":"NotFound","code":404}"#;
-
-    /// Responds as if no object existed, and rejects all writes.
-    fn empty_api() -> Client {
-        let lists = ["pods", "claims", "tasks", "schedules", "users"];
-        let serve = move |request: Request| {
-            let is_list = lists
-                .iter()
-                .any(|kind| request.uri().path().ends_with(kind));
-            ready(match *request.method() {
-                Method::GET if is_list => (StatusCode::OK, r#"{"metadata":{},"items":[]}"#),
-                Method::GET => (StatusCode::NOT_FOUND, NOT_FOUND),
-                _ => (StatusCode::INTERNAL_SERVER_ERROR, "unexpected write"),
-            })
-        };
-        Client::new(Router::new().fallback(serve), "shop")
-    }
+    use crate::testing::{failure, fake_api, orders, read};
 
     #[tokio::test]
     async fn a_step_whose_object_is_missing_is_outdated() {
-        let object: MetaStoreCluster = serde_json::from_value(json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c" },
-            "spec": { "version": "1.0.0", "tls": { "enabled": false } },
-        }))
-        .unwrap();
-        let (client, template) = (empty_api(), "0123456789abcdef".to_owned());
+        let object = orders(json!({ "spec": { "tls": { "enabled": false } } }));
+        let client = fake_api(|method, uri, _| match method {
+            Method::GET => read(&[], uri.path()),
+            _ => failure(StatusCode::INTERNAL_SERVER_ERROR, "unexpected write"),
+        });
+        let template = "0123456789abcdef".to_owned();
         let observed = cluster(&object, "metastore");
         let reader = Reader::new(client.clone());
         let (outcome, known) = (Outcome::default(), KnownObjects::default());

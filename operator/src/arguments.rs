@@ -91,9 +91,9 @@ mod tests {
     #[test]
     fn the_help_is_unchanged() {
         // The default contains the process ID.
-        let program = Arguments::command();
+        let command = Arguments::command();
         crate::help_snapshot::check(
-            program.mut_arg("identity", |argument| argument.default_value("<name>")),
+            command.mut_arg("identity", |argument| argument.default_value("<name>")),
             concat!(env!("CARGO_MANIFEST_DIR"), "/help/metastore-operator.txt"),
         );
     }

@@ -123,17 +123,11 @@ fn with_readiness(backup: &MetaStoreBackup, mut status: BackupStatus, now: &Time
 
 /// Returns the original of a copy, if it is complete.
 async fn source_file(backup: &MetaStoreBackup, client: Client) -> kube::Result<Option<BackupFile>> {
-    match &backup.spec.copy_of {
-        Some(name) => {
-            completed_backup_file(
-                &Reader::new(client),
-                &backup.namespace().unwrap_or_default(),
-                name,
-            )
-            .await
-        }
-        None => Ok(None),
-    }
+    let Some(name) = &backup.spec.copy_of else {
+        return Ok(None);
+    };
+    let namespace = backup.namespace().unwrap_or_default();
+    completed_backup_file(&Reader::new(client), &namespace, name).await
 }
 
 async fn cluster_of(
@@ -262,16 +256,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::testing::resource;
 
     #[test]
     fn reports_the_file_before_it_is_verified() {
-        let backup: MetaStoreBackup = serde_json::from_value(json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreBackup",
-            "metadata": { "name": "monday", "uid": "6f1c2a3b-0000" },
-            "spec": { "clusterName": "orders", "destination": { "claim": { "name": "backups" } } },
-        }))
-        .unwrap();
+        let spec =
+            json!({ "clusterName": "orders", "destination": { "claim": { "name": "backups" } } });
+        let fields = json!({ "metadata": { "uid": "6f1c2a3b-0000" }, "spec": spec });
+        let backup: MetaStoreBackup = resource("monday", fields);
         let now = Time(Timestamp::UNIX_EPOCH);
         let message = r#"{"revision":7,"sizeBytes":32,"sha256":"ab","version":"3.7.0","hash":1}"#;
         let success = |message: &str| ContainerResult {
@@ -313,17 +305,10 @@ mod tests {
 
     #[test]
     fn copies_wait_for_the_original_and_are_not_verified() {
-        let copy: MetaStoreBackup = serde_json::from_value(json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreBackup",
-            "metadata": { "name": "copy" },
-            "spec": {
-                "clusterName": "orders",
-                "copyOf": "monday",
-                "destination": { "claim": { "name": "elsewhere" } },
-            },
-        }))
-        .unwrap();
+        let destination = json!({ "claim": { "name": "elsewhere" } });
+        let spec =
+            json!({ "clusterName": "orders", "copyOf": "monday", "destination": destination });
+        let copy: MetaStoreBackup = resource("copy", json!({ "spec": spec }));
         let now = Time(Timestamp::UNIX_EPOCH);
         let pending = Err(pending_message(&copy));
         let waiting = backup_status(&copy, &BackupStatus::default(), pending, &now);

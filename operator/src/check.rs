@@ -60,14 +60,11 @@ async fn missing_kinds(client: &Client, version: &str) -> anyhow::Result<Vec<Str
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
-    use axum::Router;
-    use axum::extract::Request;
     use axum::http::StatusCode;
     use serde_json::json;
 
     use super::*;
+    use crate::testing::fake_api;
 
     const KINDS: [&str; 6] = [
         "MetaStoreCluster",
@@ -83,18 +80,17 @@ mod tests {
     async fn error(alpha: Option<&[&str]>, beta: Option<&[&str]>) -> Option<String> {
         let alpha = alpha.map(|kinds| list("metastore.io/v1alpha1", kinds));
         let beta = beta.map(|kinds| list("metastore.io/v1beta1", kinds));
-        let server = move |request: Request| {
-            let list = match request.uri().path() {
+        let client = fake_api(move |_, uri, _| {
+            let list = match uri.path() {
                 "/apis/metastore.io/v1alpha1" => &alpha,
                 "/apis/metastore.io/v1beta1" => &beta,
                 path => panic!("{path}"),
             };
-            ready(match list {
+            match list {
                 Some(list) => (StatusCode::OK, list.clone()),
                 None => (StatusCode::NOT_FOUND, "404 page not found".to_owned()),
-            })
-        };
-        let client = Client::new(Router::new().fallback(server), "shop");
+            }
+        });
         let result = check_kinds(&client).await;
         result.err().map(|error| error.to_string())
     }

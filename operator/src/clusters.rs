@@ -34,7 +34,6 @@ use idle::IdleCluster;
 use rejected_step::rejected_object;
 use report::{publish_step, publish_warnings};
 
-/// Maximum pause between retries.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 struct Context {
@@ -250,7 +249,6 @@ async fn execute_and_report(
     Ok(outcome)
 }
 
-/// Returns the current time in seconds since 1970.
 fn unix_seconds() -> f64 {
     Timestamp::now().as_second() as f64
 }
@@ -273,7 +271,6 @@ impl Context {
         }
     }
 
-    /// Removes what is stored about a deleted cluster.
     fn forget_cluster(&self, namespace: &str, name: &str) {
         self.metrics.remove_cluster(namespace, name);
         self.reconcile_cache.remove(namespace, name);

@@ -103,14 +103,10 @@ pub(crate) fn task_conditions(
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::jiff::Timestamp;
     use metastore_plan::Reason;
 
     use super::*;
-
-    fn at(second: i64) -> Time {
-        Time(Timestamp::from_second(second).unwrap())
-    }
+    use crate::testing::at;
 
     #[test]
     fn transition_time_changes_only_with_the_status() {

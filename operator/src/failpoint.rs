@@ -31,6 +31,5 @@ pub(crate) fn hit(position: &str, step: &Step) {
     std::process::abort();
 }
 
-/// Does nothing: failpoints are disabled.
 #[cfg(not(feature = "failpoints"))]
 pub(crate) fn hit(_: &str, _: &Step) {}

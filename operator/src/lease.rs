@@ -19,7 +19,6 @@ const DURATION_SECONDS: u16 = 15;
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
-/// A lease, and the identity of this operator.
 pub(crate) struct Election {
     leases: Api<Lease>,
     name: String,
@@ -57,7 +56,6 @@ fn holder(lease: &LeaseSpec, now: Timestamp) -> Option<String> {
 }
 
 impl Election {
-    /// Creates an election for the lease of this name.
     pub(crate) fn new(client: Client, namespace: &str, name: String, identity: String) -> Self {
         Self {
             leases: Api::namespaced(client, namespace),
@@ -117,11 +115,7 @@ impl Election {
         if let Some(spec) = spec {
             spec.holder_identity = None;
             // If this fails, another operator takes it after its duration.
-            drop(
-                self.leases
-                    .replace(&self.name, &PostParams::default(), &lease)
-                    .await,
-            );
+            drop(self.replace(&lease).await);
         }
     }
 
@@ -148,11 +142,12 @@ impl Election {
             return Ok(false);
         }
         lease.spec = Some(self.lease_spec(&spec));
-        write_result(
-            self.leases
-                .replace(&self.name, &PostParams::default(), &lease)
-                .await,
-        )
+        write_result(self.replace(&lease).await)
+    }
+
+    async fn replace(&self, lease: &Lease) -> kube::Result<Lease> {
+        let parameters = PostParams::default();
+        self.leases.replace(&self.name, &parameters, lease).await
     }
 
     fn lease_spec(&self, former: &LeaseSpec) -> LeaseSpec {
@@ -219,17 +214,15 @@ mod tests {
 
     #[test]
     fn acquires_only_free_and_expired_leases() {
-        let seconds = Duration::from_secs;
-        assert_eq!(
-            decide(&lease("other"), "me", seconds(15)),
-            LeaseAction::Wait
-        );
-        assert_eq!(
-            decide(&lease("other"), "me", seconds(16)),
-            LeaseAction::Acquire
-        );
-        assert_eq!(decide(&lease(""), "me", seconds(0)), LeaseAction::Acquire);
-        assert_eq!(decide(&lease("me"), "me", seconds(99)), LeaseAction::Renew);
+        for (holder, seconds, expected) in [
+            ("other", 15, LeaseAction::Wait),
+            ("other", 16, LeaseAction::Acquire),
+            ("", 0, LeaseAction::Acquire),
+            ("me", 99, LeaseAction::Renew),
+        ] {
+            let action = decide(&lease(holder), "me", Duration::from_secs(seconds));
+            assert_eq!(action, expected, "{holder:?} after {seconds} s");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -36,6 +36,8 @@ mod tls;
 mod layout;
 #[cfg(test)]
 mod stopped_clock;
+#[cfg(test)]
+mod testing;
 
 #[cfg(test)]
 #[path = "../help/snapshot.rs"]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -60,26 +60,14 @@ impl MemberClient {
     /// Returns the members according to a quorum; an error if no member reaches one.
     pub(crate) async fn list(&self) -> Result<MemberListResponse, Status> {
         let request = MemberListRequest { linearizable: true };
-        self.read_any(|channel| {
-            async move {
-                let mut cluster = ClusterClient::new(channel);
-                Ok(cluster.member_list(request).await?.into_inner())
-            }
-            .boxed()
-        })
-        .await
+        let list = |channel| async move { ClusterClient::new(channel).member_list(request).await };
+        Ok(self.read_any(list).await?.into_inner())
     }
 
-    /// Returns the state of one member.
     pub(crate) async fn status(&self, url: &str) -> Result<StatusResponse, Status> {
-        self.read(url, |channel| {
-            async move {
-                let mut maintenance = MaintenanceClient::new(channel);
-                Ok(maintenance.status(StatusRequest {}).await?.into_inner())
-            }
-            .boxed()
-        })
-        .await
+        let request = StatusRequest {};
+        let status = |channel| async move { MaintenanceClient::new(channel).status(request).await };
+        Ok(self.read(url, status).await?.into_inner())
     }
 
     /// Returns the state of one member, if possible of one with an open connection.
@@ -103,54 +91,36 @@ impl MemberClient {
     }
 
     pub(crate) async fn add_learner(&self, peer_url: &str) -> Result<(), Status> {
-        let request = MemberAddRequest {
+        let request = &MemberAddRequest {
             peer_urls: vec![peer_url.to_owned()],
             is_learner: true,
         };
-        self.call_any(move |mut cluster| {
-            let request = request.clone();
-            async move { cluster.member_add(request).await.map(drop) }.boxed()
-        })
+        self.change_membership(
+            |mut cluster| async move { cluster.member_add(request.clone()).await },
+        )
         .await
     }
 
-    /// Promotes a learner to a voter.
     pub(crate) async fn promote(&self, id: u64) -> Result<(), Status> {
-        self.call_any(move |mut cluster| {
-            async move {
-                cluster
-                    .member_promote(MemberPromoteRequest { id })
-                    .await
-                    .map(drop)
-            }
-            .boxed()
-        })
-        .await
+        let request = MemberPromoteRequest { id };
+        self.change_membership(|mut cluster| async move { cluster.member_promote(request).await })
+            .await
     }
 
     pub(crate) async fn remove(&self, id: u64) -> Result<(), Status> {
-        self.call_any(move |mut cluster| {
-            async move {
-                cluster
-                    .member_remove(MemberRemoveRequest { id })
-                    .await
-                    .map(drop)
-            }
-            .boxed()
-        })
-        .await
+        let request = MemberRemoveRequest { id };
+        self.change_membership(|mut cluster| async move { cluster.member_remove(request).await })
+            .await
     }
 
-    /// Changes a member's peer URL.
     pub(crate) async fn update(&self, id: u64, peer_url: &str) -> Result<(), Status> {
-        let request = MemberUpdateRequest {
+        let request = &MemberUpdateRequest {
             id,
             peer_urls: vec![peer_url.to_owned()],
         };
-        self.call_any(move |mut cluster| {
-            let request = request.clone();
-            async move { cluster.member_update(request).await.map(drop) }.boxed()
-        })
+        self.change_membership(
+            |mut cluster| async move { cluster.member_update(request.clone()).await },
+        )
         .await
     }
 
@@ -174,21 +144,18 @@ impl MemberClient {
 
     /// Returns a client for users and roles on a reachable member, and whether authentication is enabled.
     pub(crate) async fn auth(&self) -> Result<(AuthClient<Channel>, AuthStatusResponse), Status> {
-        self.read_any(|channel| {
-            async move {
-                let mut auth = AuthClient::new(channel);
-                let status = auth.auth_status(AuthStatusRequest {}).await?.into_inner();
-                Ok((auth, status))
-            }
-            .boxed()
+        self.read_any(|channel| async move {
+            let mut auth = AuthClient::new(channel);
+            let status = auth.auth_status(AuthStatusRequest {}).await?.into_inner();
+            Ok((auth, status))
         })
         .await
     }
 
     /// Sends a read-only request to the members one by one until one responds, first to those with an open connection.
-    async fn read_any<T>(
+    async fn read_any<T, F: Future<Output = Result<T, Status>>>(
         &self,
-        request: impl Fn(Channel) -> BoxFuture<'static, Result<T, Status>>,
+        request: impl Fn(Channel) -> F,
     ) -> Result<T, Status> {
         let mut last = Status::unavailable("no member has a pod");
         let mut urls: Vec<_> = self.urls.iter().collect();
@@ -204,10 +171,10 @@ impl MemberClient {
 
     /// Sends a read-only request to a member over its open connection. If that fails, the request is repeated over a new
     /// connection, which then stays open.
-    async fn read<T>(
+    async fn read<T, F: Future<Output = Result<T, Status>>>(
         &self,
         url: &str,
-        request: impl Fn(Channel) -> BoxFuture<'static, Result<T, Status>>,
+        request: impl Fn(Channel) -> F,
     ) -> Result<T, Status> {
         let identity = self.identity.as_ref().map(|identity| identity.hash);
         if let Some(channel) = self.connections.get(url, identity) {
@@ -223,22 +190,19 @@ impl MemberClient {
         Ok(response)
     }
 
-    /// Tries the members one by one until one responds for the cluster; a rejection is also a response.
-    async fn call_any<T>(
+    async fn change_membership<T, F: Future<Output = Result<T, Status>>>(
         &self,
-        request: impl Fn(ClusterClient<Channel>) -> BoxFuture<'static, Result<T, Status>>,
-    ) -> Result<T, Status> {
-        self.call_each(REQUEST_TIMEOUT, |channel| {
-            request(ClusterClient::new(channel))
-        })
-        .await
+        request: impl Fn(ClusterClient<Channel>) -> F,
+    ) -> Result<(), Status> {
+        let request = |channel| request(ClusterClient::new(channel));
+        self.call_each(REQUEST_TIMEOUT, request).await.map(drop)
     }
 
     /// Tries the members one by one until one responds for the cluster; a rejection is also a response.
-    async fn call_each<T>(
+    async fn call_each<T, F: Future<Output = Result<T, Status>>>(
         &self,
         timeout: Duration,
-        request: impl Fn(Channel) -> BoxFuture<'static, Result<T, Status>>,
+        request: impl Fn(Channel) -> F,
     ) -> Result<T, Status> {
         let mut last = Status::unavailable("no member has a pod");
         for url in &self.urls {
@@ -258,7 +222,6 @@ impl MemberClient {
         self.connect_for(url, REQUEST_TIMEOUT).await
     }
 
-    /// Returns a connection with this request timeout.
     async fn connect_for(&self, url: &str, timeout: Duration) -> Result<Channel, Status> {
         let unavailable = |error: &dyn Error| Status::unavailable(format!("{url}: {error}"));
         // This library connects with plaintext, and the connector adds TLS.
@@ -332,7 +295,7 @@ mod tests {
         let now = std::time::SystemTime::now();
         let ca = crate::tls::issue_ca("operator", now).unwrap();
         let identity = ClientIdentity {
-            authorities: ca.certificate.clone(),
+            ca_bundle: ca.certificate.clone(),
             certificate: ca.certificate,
             key: ca.key,
         };

@@ -17,11 +17,9 @@ use prometheus::{
 
 use clusters::ClusterMetrics;
 
-/// All metrics of the operator.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     registry: Registry,
-    /// Metrics about the state of clusters.
     pub(crate) clusters: ClusterMetrics,
     lease: IntGauge,
     durations: HistogramVec,
@@ -31,7 +29,6 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Creates all metrics.
     pub(crate) fn new() -> prometheus::Result<Self> {
         let registry = Registry::new();
         let durations = HistogramOpts::new(
@@ -69,17 +66,12 @@ impl Metrics {
             )?,
             registry,
         };
-        metrics.registry.register(Box::new(metrics.lease.clone()))?;
-        metrics
-            .registry
-            .register(Box::new(metrics.durations.clone()))?;
-        metrics
-            .registry
-            .register(Box::new(metrics.failures.clone()))?;
-        metrics
-            .registry
-            .register(Box::new(metrics.successes.clone()))?;
-        metrics.registry.register(Box::new(metrics.steps.clone()))?;
+        let registry = &metrics.registry;
+        registry.register(Box::new(metrics.lease.clone()))?;
+        registry.register(Box::new(metrics.durations.clone()))?;
+        registry.register(Box::new(metrics.failures.clone()))?;
+        registry.register(Box::new(metrics.successes.clone()))?;
+        registry.register(Box::new(metrics.steps.clone()))?;
         Ok(metrics)
     }
 
@@ -104,14 +96,12 @@ impl Metrics {
             .observe(time.as_secs_f64());
     }
 
-    /// Records a successful reconcile pass.
     pub(crate) fn reconcile_succeeded(&self, namespace: &str, name: &str, now_seconds: f64) {
         self.successes
             .with_label_values(&[namespace, name])
             .set(now_seconds);
     }
 
-    /// Records a failed reconcile pass.
     pub(crate) fn reconcile_failed(&self, namespace: &str, name: &str, reason: &str) {
         self.failures
             .with_label_values(&[namespace, name, reason])
@@ -124,7 +114,6 @@ impl Metrics {
             .inc();
     }
 
-    /// Removes the metrics of a deleted cluster.
     pub(crate) fn remove_cluster(&self, namespace: &str, name: &str) {
         remove_series(&self.successes, namespace, name);
         remove_series(&self.failures, namespace, name);
@@ -133,15 +122,14 @@ impl Metrics {
     }
 
     fn encode(&self) -> String {
-        let mut page = Vec::new();
-        match TextEncoder::new().encode(&self.registry.gather(), &mut page) {
-            Ok(()) => String::from_utf8_lossy(&page).into_owned(),
+        let mut text = Vec::new();
+        match TextEncoder::new().encode(&self.registry.gather(), &mut text) {
+            Ok(()) => String::from_utf8_lossy(&text).into_owned(),
             Err(error) => format!("# {error}\n"),
         }
     }
 }
 
-/// Removes all series of a cluster from a metric.
 fn remove_series<T: MetricVecBuilder>(metric: &MetricVec<T>, namespace: &str, name: &str) {
     let families = metric.collect();
     for series in families.iter().flat_map(|family| family.get_metric()) {
@@ -157,10 +145,10 @@ fn remove_series<T: MetricVecBuilder>(metric: &MetricVec<T>, namespace: &str, na
 /// Serves `/metrics` and `/healthz` until the process exits.
 pub(crate) async fn serve(address: SocketAddr, metrics: Metrics) -> anyhow::Result<()> {
     let listener = listener::listen(address)?;
-    let pages = Router::new()
+    let endpoints = Router::new()
         .route("/metrics", get(move || async move { metrics.encode() }))
         .route("/healthz", get(|| async { "ok\n" }));
-    Ok(axum::serve(listener, pages).await?)
+    Ok(axum::serve(listener, endpoints).await?)
 }
 
 #[cfg(test)]
@@ -177,9 +165,9 @@ mod tests {
             metrics.count_step("shop", name, "Updating");
         }
         metrics.remove_cluster("shop", "orders");
-        let page = metrics.encode();
-        assert!(!page.contains("orders"), "{page}");
-        assert_eq!(page.matches(r#"name="users""#).count(), 4, "{page}");
+        let text = metrics.encode();
+        assert!(!text.contains("orders"), "{text}");
+        assert_eq!(text.matches(r#"name="users""#).count(), 4, "{text}");
     }
 
     #[test]
@@ -195,8 +183,8 @@ mod tests {
         metrics.reconcile_succeeded("shop", "orders", 300.0);
         metrics.reconcile_started("shop", "orders", 400.0);
         assert_eq!(last.get(), 300.0);
-        let page = metrics.encode();
+        let text = metrics.encode();
         let duration = r#"metastore_operator_reconcile_duration_seconds_sum{namespace="shop"} 6"#;
-        assert!(page.contains(duration), "{page}");
+        assert!(text.contains(duration), "{text}");
     }
 }

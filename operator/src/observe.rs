@@ -65,8 +65,6 @@ pub(crate) use certificates::{
     CLIENT_TRUST, Certificates, ISSUER_ANNOTATIONS, is_issued_by, operator_identity, requeue_after,
     rotation_request,
 };
-#[cfg(test)]
-pub(crate) use cluster::default_cluster;
 pub(crate) use cluster::{cluster, created, ordinal, reachable_members, recorded_state};
 pub(crate) use conflicts::identity;
 pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
@@ -92,7 +90,6 @@ use pods::pod_states;
 use token_key::{TokenKeyState, token_key_state};
 use workload::Workload;
 
-/// Version of the operator.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The observed state of a cluster, with details that the plan does not need but its execution and the status do.
@@ -102,7 +99,6 @@ pub(crate) struct Observation {
     pub(crate) observed: ObservedCluster,
     /// The StatefulSet, whose version is needed to change it.
     pub(crate) set: Option<StatefulSet>,
-    /// Client for the members.
     pub(crate) members: MemberClient,
     /// The cluster ID, if a quorum responds.
     pub(crate) cluster_id: Option<u64>,
@@ -114,7 +110,6 @@ pub(crate) struct Observation {
     pub(crate) tasks: Vec<MetaStoreTask>,
     /// The objects that every pass maintains, as the plan needs them.
     pub(crate) objects: ObservedObjects,
-    /// Summary of the cluster's backup schedules.
     pub(crate) backups: ScheduleSummary,
 }
 
@@ -229,9 +224,9 @@ async fn observe_template(
     quorum: Option<&MemberClient>,
 ) {
     cluster.has_enabled_auth = password_port::has_enabled_auth(cluster, set, pods, quorum).await;
-    let present = set.map(|set| stateful_set_state(set).template);
+    let current = set.map(|set| stateful_set_state(set).template);
     cluster.has_fixed_init_resources =
-        rollout::has_fixed_init_resources(cluster, present.as_deref(), &record.rollout);
+        rollout::has_fixed_init_resources(cluster, current.as_deref(), &record.rollout);
 }
 
 /// Returns the state of the objects that every pass maintains, and adds conflicts to `observed`.
@@ -242,7 +237,7 @@ async fn observe_objects(
     tls: &Certificates,
 ) -> kube::Result<ObservedObjects> {
     let request = rotation_request(object);
-    let (cas, conflicts) = ca_rotation::observe_cas(observed, &tls.authorities, request).await;
+    let (cas, conflicts) = ca_rotation::observe_cas(observed, &tls.cas, request).await;
     let mut lacks_token_key = false;
     if !observed.cluster.spec.paused && blocking_reason(&*observed).is_none() {
         match token_key_state(reader, &observed.cluster).await? {

@@ -51,7 +51,6 @@ impl From<&MetaStoreCluster> for MemberInputs {
 #[derive(PartialEq, Eq)]
 pub(crate) struct AccessInputs {
     uid: Option<String>,
-    /// Generation of the spec.
     generation: Option<i64>,
     /// Incarnation of the data, which an in-place restore replaces together with all users.
     incarnation: Option<i64>,
@@ -85,7 +84,6 @@ pub(crate) enum Trigger<Idle> {
     Resync(Arc<Idle>),
 }
 
-/// The last pass of a cluster.
 struct LastPass<Inputs, Idle> {
     /// When the next pass is due.
     due: Instant,
@@ -190,28 +188,14 @@ mod tests {
     use metastore_crd::IssuerStatus;
 
     use super::*;
+    use crate::testing::{condition, from_json, orders};
+
+    type AccessCache = ReconcileCache<AccessInputs, u8>;
+    type MemberCache = ReconcileCache<MemberInputs, u8>;
 
     fn cluster(generation: i64, member: &str, lag: i64) -> MetaStoreCluster {
-        let cluster = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop", "generation": generation },
-            "spec": { "version": "1.0.0" },
-            "status": { "members": [{ "name": member, "lag": lag }] },
-        });
-        serde_json::from_value(cluster).unwrap()
-    }
-
-    /// Returns the time until a pass is due; `None` if it starts now.
-    fn time_until_due<Inputs>(
-        cache: &ReconcileCache<Inputs, u8>,
-        cluster: &MetaStoreCluster,
-        now: Instant,
-    ) -> Option<Duration>
-    where
-        Inputs: PartialEq + for<'a> From<&'a MetaStoreCluster>,
-    {
-        cache.start(cluster, now).err()
+        let status = json!({ "members": [{ "name": member, "lag": lag }] });
+        orders(json!({ "metadata": { "generation": generation }, "status": status }))
     }
 
     fn change<Inputs>(cache: &ReconcileCache<Inputs, u8>, urgency: Urgency)
@@ -225,152 +209,90 @@ mod tests {
 
     #[test]
     fn ignores_volatile_status_fields() {
-        let (cache, started) = (
-            ReconcileCache::<AccessInputs, u8>::default(),
-            Instant::now(),
-        );
-        let later = started + Duration::from_secs(10);
-        let remaining = Some(Duration::from_secs(20));
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-0", 0), started),
-            None
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-0", 7), later),
-            remaining
-        );
-        assert_eq!(
-            time_until_due(
-                &cache,
-                &cluster(1, "orders-0", 0),
-                started + RESYNC_INTERVAL
-            ),
-            None
-        );
+        let (cache, started) = (AccessCache::default(), Instant::now());
+        let wait = |lag, later| {
+            cache
+                .start(&cluster(1, "orders-0", lag), started + later)
+                .err()
+        };
+        let seconds = Duration::from_secs;
+        assert_eq!(wait(0, Duration::ZERO), None);
+        assert_eq!(wait(7, seconds(10)), Some(seconds(20)));
+        assert_eq!(wait(0, RESYNC_INTERVAL), None);
     }
 
     #[test]
     fn new_members_a_new_spec_and_changed_users_are_reconciled_immediately() {
-        let (cache, now) = (
-            ReconcileCache::<AccessInputs, u8>::default(),
-            Instant::now(),
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-0", 0), now),
-            None
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-1", 0), now),
-            None
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(2, "orders-1", 0), now),
-            None
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(2, "orders-1", 0), now),
-            Some(RESYNC_INTERVAL)
-        );
+        let (cache, now) = (AccessCache::default(), Instant::now());
+        let wait = |generation, member| cache.start(&cluster(generation, member, 0), now).err();
+        assert_eq!(wait(1, "orders-0"), None);
+        assert_eq!(wait(1, "orders-1"), None);
+        assert_eq!(wait(2, "orders-1"), None);
+        assert_eq!(wait(2, "orders-1"), Some(RESYNC_INTERVAL));
         change(&cache, Urgency::Now);
-        assert_eq!(
-            time_until_due(&cache, &cluster(2, "orders-1", 0), now),
-            None
-        );
+        assert_eq!(wait(2, "orders-1"), None);
     }
 
     /// Otherwise clients could restart before their new certificates exist.
     #[test]
     fn each_phase_of_a_change_of_the_issuer_reconciles_the_users_immediately() {
-        let (cache, now) = (
-            ReconcileCache::<AccessInputs, u8>::default(),
-            Instant::now(),
-        );
-        let in_phase = |phase| {
+        let (cache, now) = (AccessCache::default(), Instant::now());
+        let wait = |phase| {
             let mut cluster = cluster(1, "orders-0", 0);
             let status = cluster.status.get_or_insert_default();
             status.certificate_issuer = Some(IssuerStatus {
                 phase,
                 ..IssuerStatus::default()
             });
-            cluster
+            cache.start(&cluster, now).err()
         };
         let last = Some(IssuerPhase::ReplaceClientCertificates);
         for phase in [None, Some(IssuerPhase::TrustBoth), last] {
-            assert_eq!(time_until_due(&cache, &in_phase(phase), now), None);
+            assert_eq!(wait(phase), None);
         }
-        let remaining = time_until_due(&cache, &in_phase(last), now);
-        assert_eq!(remaining, Some(RESYNC_INTERVAL));
+        assert_eq!(wait(last), Some(RESYNC_INTERVAL));
     }
 
     #[test]
     fn members_are_reconciled_when_due_or_after_a_stable_field_changes() {
-        let (cache, now) = (
-            ReconcileCache::<MemberInputs, u8>::default(),
-            Instant::now(),
-        );
+        let (cache, now) = (MemberCache::default(), Instant::now());
+        let wait = |member, lag, time| cache.start(&cluster(1, member, lag), time).err();
         let second = Duration::from_secs(1);
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-0", 0), now),
-            None
-        );
+        assert_eq!(wait("orders-0", 0, now), None);
         cache.finish(&cluster(1, "orders-0", 0), now + second, None);
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-0", 7), now),
-            Some(second)
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-0", 7), now + second),
-            None
-        );
-        assert_eq!(
-            time_until_due(&cache, &cluster(1, "orders-1", 7), now + second),
-            None
-        );
+        assert_eq!(wait("orders-0", 7, now), Some(second));
+        assert_eq!(wait("orders-0", 7, now + second), None);
+        assert_eq!(wait("orders-1", 7, now + second), None);
     }
 
     #[test]
     fn ignores_condition_messages() {
-        let with_condition = |reason: &str, message: &str| {
+        let (cache, now) = (MemberCache::default(), Instant::now());
+        let wait = |reason: &str, message: &str| {
             let mut cluster = cluster(1, "orders-0", 0);
-            let condition = json!({
-                "type": "UpToDate", "status": "False", "reason": reason, "message": message,
-                "lastTransitionTime": "2026-12-01T03:00:00Z",
-            });
-            let status = cluster.status.get_or_insert_default();
-            status.conditions = vec![serde_json::from_value(condition).unwrap()];
-            cluster
+            let mut condition = condition("UpToDate", "False", reason);
+            condition["message"] = json!(message);
+            cluster.status.get_or_insert_default().conditions = vec![from_json(condition)];
+            cache.start(&cluster, now).err()
         };
-        let (cache, now) = (
-            ReconcileCache::<MemberInputs, u8>::default(),
-            Instant::now(),
-        );
-        let refused = with_condition("ObjectRefused", "request 1 is refused");
-        assert_eq!(time_until_due(&cache, &refused, now), None);
-        let again = with_condition("ObjectRefused", "request 2 is refused");
-        assert_eq!(time_until_due(&cache, &again, now), Some(RESYNC_INTERVAL));
-        let done = with_condition("AsWanted", "request 2 is refused");
-        assert_eq!(time_until_due(&cache, &done, now), None);
+        assert_eq!(wait("ObjectRefused", "request 1"), None);
+        assert_eq!(wait("ObjectRefused", "request 2"), Some(RESYNC_INTERVAL));
+        assert_eq!(wait("AsWanted", "request 2"), None);
     }
 
     #[test]
     fn a_change_during_a_pass_causes_another_pass() {
-        let (cache, now) = (
-            ReconcileCache::<MemberInputs, u8>::default(),
-            Instant::now(),
-        );
+        let (cache, now) = (MemberCache::default(), Instant::now());
         let orders = cluster(1, "orders-0", 0);
-        assert_eq!(time_until_due(&cache, &orders, now), None);
+        assert!(cache.start(&orders, now).is_ok());
         change(&cache, Urgency::Now);
         cache.finish(&orders, now + RESYNC_INTERVAL, Some(Arc::new(1)));
-        assert_eq!(time_until_due(&cache, &orders, now), None);
+        assert!(cache.start(&orders, now).is_ok());
     }
 
     #[test]
     fn a_resync_receives_the_result_of_the_last_idle_pass() {
-        let (cache, mut now) = (
-            ReconcileCache::<MemberInputs, u8>::default(),
-            Instant::now(),
-        );
+        let (cache, mut now) = (MemberCache::default(), Instant::now());
         let orders = cluster(1, "orders-0", 0);
         // A change between the start and the end of the pass counts.
         let mut run = |cluster: &MetaStoreCluster, idle: Option<u8>, changed: bool| {

@@ -91,7 +91,6 @@ pub(crate) fn raise_file_limit() {
     }
 }
 
-/// Returns a controller for these objects.
 pub(crate) fn new_controller<K>(client: &Client, arguments: &Arguments) -> Controller<K>
 where
     K: kube::Resource<Scope = NamespaceResourceScope, DynamicType = ()>

@@ -356,13 +356,8 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
 }
 
 fn ordinal_of(observation: &Observation, id: u64) -> Option<i32> {
-    observation
-        .observed
-        .members
-        .iter()
-        .flatten()
-        .find(|member| member.id == id)
-        .map(|member| member.ordinal)
+    let mut members = observation.observed.members.iter().flatten();
+    Some(members.find(|member| member.id == id)?.ordinal)
 }
 
 #[cfg(test)]
@@ -371,10 +366,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    fn at(second: i64) -> Time {
-        Time(Timestamp::from_second(second).unwrap())
-    }
+    use crate::testing::{at, orders};
 
     #[test]
     fn writes_volatile_fields_after_thirty_seconds() {
@@ -387,15 +379,8 @@ mod tests {
                 "time": at(second),
             })
         };
-        let object = |fields: serde_json::Value| -> MetaStoreCluster {
-            let object = json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": { "name": "orders", "managedFields": fields },
-                "spec": { "version": "1.0.0" },
-            });
-            serde_json::from_value(object).unwrap()
-        };
+        let object =
+            |fields: serde_json::Value| orders(json!({ "metadata": { "managedFields": fields } }));
         // A user who changes the spec does not write the status.
         let changed = object(json!([
             managed_field("status", 100),
@@ -408,35 +393,27 @@ mod tests {
 
     #[test]
     fn updates_the_last_write_time_with_the_revision() {
-        let at = |second| Time(Timestamp::from_second(second).unwrap());
-        let migrating = |report| {
-            RestoreProgress::Migrating(MigrationPod {
+        let after = |before: &Option<MigrationStatus>, report, second| {
+            let pod = MigrationPod {
                 report,
                 ..MigrationPod::default()
-            })
+            };
+            let progress = RestoreProgress::Migrating(pod);
+            migration_status(before.as_ref(), Some(&progress), &at(second))
         };
         let expected = |revision, second| MigrationStatus {
             revision: Some(revision),
             last_write_time: Some(at(second)),
         };
-        let first = migration_status(
-            None,
-            Some(&migrating(MigrationReport::Replicating(7))),
-            &at(1),
-        );
+        let first = after(&None, MigrationReport::Replicating(7), 1);
         assert_eq!(first, Some(expected(7, 1)));
         for report in [
             MigrationReport::Replicating(7),
             MigrationReport::SourceUnreachable,
         ] {
-            let same = migration_status(first.as_ref(), Some(&migrating(report)), &at(2));
-            assert_eq!(same, first);
+            assert_eq!(after(&first, report, 2), first);
         }
-        let later = migration_status(
-            first.as_ref(),
-            Some(&migrating(MigrationReport::Replicating(8))),
-            &at(3),
-        );
+        let later = after(&first, MigrationReport::Replicating(8), 3);
         assert_eq!(later, Some(expected(8, 3)));
         assert_eq!(migration_status(later.as_ref(), None, &at(4)), None);
     }

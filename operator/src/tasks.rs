@@ -25,7 +25,6 @@ const REQUEUE_INTERVAL: Duration = Duration::from_secs(60);
 /// When a finished task is checked again whose end its cluster has not recorded yet.
 const RECORD_PERIOD: Duration = Duration::from_secs(5);
 
-/// Runs the controller for tasks until the process shuts down.
 pub(crate) async fn run_controller(client: Client, arguments: &Arguments) {
     let tasks = new_controller::<MetaStoreTask>(&client, arguments);
     let controller = tasks.run(reconcile, error_policy, Arc::new(client));
@@ -60,11 +59,8 @@ async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Resul
         return Ok(Action::await_change());
     }
     if let Some(condition) = rejection(&task, cluster) {
-        write_status(
-            Client::clone(&client),
-            &finished_task(&task, condition, &now),
-        )
-        .await?;
+        let finished = finished_task(&task, condition, &now);
+        write_status(Client::clone(&client), &finished).await?;
     }
     Ok(Action::requeue(REQUEUE_INTERVAL))
 }
@@ -76,7 +72,6 @@ fn seconds_until_deletion(task: &MetaStoreTask, now: &Time) -> Option<u64> {
     Some(u64::try_from(expiry - now.0.as_second()).unwrap_or(0))
 }
 
-/// Returns the task as finished with this condition.
 fn finished_task(task: &MetaStoreTask, condition: ConditionUpdate, now: &Time) -> MetaStoreTask {
     let mut task = task.clone();
     let generation = task.metadata.generation.unwrap_or_default();

@@ -1,5 +1,4 @@
-//! Keys and certificates: CAs, their rotation, and TLS handshakes that check a member. Does not depend on: Kubernetes'
-//! API, except for the form of a Secret.
+//! Keys and certificates: CAs, their rotation, and TLS handshakes that check a member.
 
 mod ca;
 mod issue;
@@ -7,7 +6,7 @@ mod leaf;
 mod probe;
 mod validity;
 
-pub(crate) use ca::CertificateAuthority;
+pub(crate) use ca::Ca;
 #[cfg(test)]
 pub(crate) use issue::issue_ca;
 pub(crate) use issue::{PemKeyPair, Subject, common_name, issue_leaf, not_after};

@@ -1,8 +1,8 @@
 //! Archives the changes of a cluster since a backup continuously.
 //!
-//! `metastore follow` writes them into local files, and this program uploads each file. After a restart it first
+//! `metastore follow` writes them into local files, and this command uploads each file. After a restart it first
 //! downloads the newest file. `metastore follow` continues after the last change in it, so that no change is missing
-//! however often the program is interrupted.
+//! however often the command is interrupted.
 
 use std::fs;
 use std::path::Path;
@@ -28,7 +28,6 @@ const HEARTBEAT_FILE: &str = "stored";
 const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(120);
 /// Timeout for the upload of a file, including retries. A broken connection fails much earlier.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
-/// Pause before the next attempt to upload.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Exit code of `metastore follow` if it cannot continue and a new snapshot is needed.
 const EXIT_HISTORY_LOST: i32 = 3;

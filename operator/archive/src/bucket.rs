@@ -9,7 +9,7 @@
 //! For S3, other variables contain what the arguments do not: AWS_REGION, AWS_DEFAULT_REGION, AWS_ENDPOINT_URL_S3 and
 //! AWS_ENDPOINT_URL.
 //!
-//! Without credentials the program fails, unless the pod has a cloud identity of its own: it must never use the permissions of its
+//! Without credentials the command fails, unless the pod has a cloud identity of its own: it must never use the permissions of its
 //! node, which the user who requests a backup may not have.
 
 mod aws;
@@ -143,13 +143,13 @@ fn connector(service: &BucketArgs) -> anyhow::Result<BucketConnector> {
         return Ok(BucketConnector::new(Vec::new()));
     };
     let pem = std::fs::read(file).with_context(|| file.display().to_string())?;
-    let authorities = Certificate::from_pem_bundle(&pem)?;
+    let cas = Certificate::from_pem_bundle(&pem)?;
     ensure!(
-        !authorities.is_empty(),
+        !cas.is_empty(),
         "{} contains no certificate",
         file.display()
     );
-    Ok(BucketConnector::new(authorities))
+    Ok(BucketConnector::new(cas))
 }
 
 fn gcs_store(

@@ -11,18 +11,15 @@ use tokio::io::AsyncWriteExt as _;
 use crate::compression::unpack;
 use crate::location::{BackupLocation, LocationArgs};
 
-/// Environment variable that is set if there is no change archive. Other versions of this program ignore an unknown
+/// Environment variable that is set if there is no change archive. Other versions of this binary ignore an unknown
 /// variable, but would reject an unknown argument.
 pub(crate) const WITHOUT_CHANGES_ENV: &str = "METASTORE_WITHOUT_CHANGES";
 const DIRECTORY_SUFFIX: &str = ".changes";
-/// Suffixes of backup files.
 const BACKUP_SUFFIXES: [&str; 2] = [".db.gz", ".db"];
-/// Suffix of compressed files.
 const COMPRESSED_SUFFIX: &str = ".gz";
 /// Number of concurrent requests: most files are small.
 const MAX_CONCURRENT_DOWNLOADS: usize = 16;
 
-/// The directory.
 pub(crate) struct ChangeArchive(BackupLocation);
 
 impl ChangeArchive {

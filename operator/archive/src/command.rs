@@ -43,7 +43,7 @@ enum ArchiveCommand {
     Migrate(migrate::MigrateArgs),
     /// Restore a backup next to the data of a cluster's first member; without a volume, only test it.
     Prepare(prepare::PrepareArgs),
-    /// Give the data of a stopped member a new identity, next to its present data.
+    /// Give the data of a stopped member a new identity, next to its current data.
     Detach(detach::DetachArgs),
     /// Download a backup and its change archive.
     #[command(alias = "bring")]
@@ -123,23 +123,23 @@ mod tests {
 
     #[test]
     fn the_former_names_of_commands_work() {
-        let program = Arguments::command();
+        let arguments = Arguments::command();
         for (name, former_name) in [
             ("restore", "fetch"),
             ("migrate", "take-over"),
             ("download", "bring"),
             ("upload", "put"),
         ] {
-            let command = program.find_subcommand(former_name).unwrap();
+            let command = arguments.find_subcommand(former_name).unwrap();
             assert_eq!(command.get_name(), name);
         }
     }
 
     #[test]
     fn download_and_remove_accept_without_changes_from_the_environment() {
-        let program = Arguments::command();
+        let arguments = Arguments::command();
         for command in ["download", "remove"] {
-            let command = program.find_subcommand(command).unwrap();
+            let command = arguments.find_subcommand(command).unwrap();
             let mut variables = command.get_arguments().filter_map(Arg::get_env);
             assert!(variables.any(|name| name == "METASTORE_WITHOUT_CHANGES"));
         }

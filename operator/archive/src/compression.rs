@@ -27,7 +27,7 @@ const ORIGIN_PREFIX: &str = "MetaStore backup of ";
 pub(crate) struct BackupOrigin {
     /// Namespace and name of the cluster, separated by a slash.
     pub(crate) cluster: String,
-    /// Time in seconds since 1970. All data are older.
+    /// Time in seconds since the Unix epoch. All data is older.
     pub(crate) time: u32,
 }
 
@@ -50,7 +50,6 @@ impl BackupOrigin {
 pub(crate) struct FileDigest {
     /// Its SHA-256 in hexadecimal.
     pub(crate) sha256: String,
-    /// Its size in bytes.
     pub(crate) bytes: u64,
 }
 
@@ -90,9 +89,7 @@ pub(crate) async fn compress(
 pub(crate) enum Decompressor {
     /// Too few bytes have been received to detect the format.
     Undetected(Vec<u8>),
-    /// The stream is not compressed.
     Plain,
-    /// The stream is compressed.
     Gzip(GzDecoder<Vec<u8>>),
 }
 
@@ -153,7 +150,6 @@ pub(crate) async fn unpack(file: &[u8], to: &mut (impl AsyncWrite + Unpin)) -> i
     to.write_all(&decompressor.finish()?).await
 }
 
-/// Returns a finished hash in hexadecimal.
 pub(crate) fn to_hex(hash: Sha256) -> String {
     let digest = hash.finalize();
     digest.iter().map(|byte| format!("{byte:02x}")).collect()

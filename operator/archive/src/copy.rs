@@ -63,7 +63,6 @@ fn downloaded_backup(scratch: &Path) -> LocationArgs {
     local_location(&scratch.join(DOWNLOADED_FILE))
 }
 
-/// Returns the location of a local file.
 fn local_location(file: &Path) -> LocationArgs {
     LocationArgs {
         place: file.display().to_string(),
@@ -79,7 +78,6 @@ async fn copy(from: &LocationArgs, to: &LocationArgs) -> anyhow::Result<FileDige
     Ok(digest)
 }
 
-/// Does not copy the change archive.
 async fn copy_without_changes(
     from: &LocationArgs,
     to: &LocationArgs,

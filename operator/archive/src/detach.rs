@@ -1,4 +1,4 @@
-//! Gives the data on a copied volume a new identity, next to the present data, as [`crate::prepare`] does for a backup. No member
+//! Gives the data on a copied volume a new identity, next to the current data, as [`crate::prepare`] does for a backup. No member
 //! starts for that, so nothing connects to the cluster from which the volume was copied.
 
 use std::path::{Path, PathBuf};
@@ -7,13 +7,13 @@ use crate::metastore;
 use crate::prepare::pending_directory;
 use crate::restore::{DATA_DIR, volume_id};
 
-/// Give the data of a stopped member a new identity, next to its present data.
+/// Give the data of a stopped member a new identity, next to its current data.
 #[derive(clap::Args)]
 pub(crate) struct DetachArgs {
     /// The member's volume.
     #[arg(long)]
     volume: PathBuf,
-    /// Number of the new data.
+    /// Incarnation of the new data.
     #[arg(long)]
     incarnation: i64,
     /// Flags of `metastore snapshot restore`.

@@ -23,7 +23,7 @@ pub(crate) struct FindArgs {
     /// Namespace and name of the cluster that was backed up, separated by a slash.
     #[arg(long)]
     origin: String,
-    /// Ignore backups that were taken after this time, in seconds since 1970.
+    /// Ignore backups that were taken after this time, in seconds since the Unix epoch.
     #[arg(long)]
     before: Option<i64>,
     /// Report unreadable files that were skipped in a second line of the result.

@@ -27,7 +27,7 @@ use tokio::time::{Sleep, sleep, timeout};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without any transferred data after which a request fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Size of the pieces in which data are sent. Even a slow connection transfers one within [`IDLE_TIMEOUT`].
+/// Size of the pieces in which data is sent. Even a slow connection transfers one within [`IDLE_TIMEOUT`].
 const PIECE_BYTES: usize = 64 * 1024;
 /// Number of retries of a request. Even if each attempt times out, its signature is still valid in the last one.
 const MAX_RETRIES: usize = 5;
@@ -35,7 +35,6 @@ const MAX_RETRIES: usize = 5;
 /// continue it, and a connection can break after hours.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
-/// Returns how failed requests are retried.
 pub(crate) fn retry_config() -> RetryConfig {
     RetryConfig {
         backoff: BackoffConfig {
@@ -52,15 +51,15 @@ pub(crate) fn retry_config() -> RetryConfig {
 #[derive(Debug)]
 pub(crate) struct BucketConnector {
     /// CA certificates that are trusted in addition to the public ones.
-    authorities: Vec<Certificate>,
+    cas: Vec<Certificate>,
     idle_timeout: Duration,
 }
 
 impl BucketConnector {
     /// Returns a connector that trusts these CA certificates in addition to the public ones.
-    pub(crate) fn new(authorities: Vec<Certificate>) -> Self {
+    pub(crate) fn new(cas: Vec<Certificate>) -> Self {
         Self {
-            authorities,
+            cas,
             idle_timeout: IDLE_TIMEOUT,
         }
     }
@@ -79,8 +78,8 @@ impl HttpConnector for BucketConnector {
             .no_brotli()
             .no_zstd()
             .no_deflate();
-        for authority in &self.authorities {
-            client = client.add_root_certificate(authority.clone());
+        for ca in &self.cas {
+            client = client.add_root_certificate(ca.clone());
         }
         let client = client
             .build()
@@ -141,7 +140,7 @@ fn check_region(response: &Response) -> Result<(), HttpError> {
     }
 }
 
-/// Waits for a response, unless no data have been sent for `idle_timeout`.
+/// Waits for a response, unless no data has been sent for `idle_timeout`.
 async fn wait_for_response<T>(
     response: impl Future<Output = T>,
     sent: &AtomicU64,
@@ -162,7 +161,7 @@ async fn wait_for_response<T>(
 }
 
 fn idle_error(idle_timeout: Duration) -> HttpError {
-    let message = format!("no data were transferred for {idle_timeout:?}");
+    let message = format!("no data was transferred for {idle_timeout:?}");
     let error = io::Error::new(io::ErrorKind::TimedOut, message);
     HttpError::new(HttpErrorKind::Timeout, error)
 }
@@ -199,7 +198,7 @@ fn has_io_error(error: &reqwest::Error) -> bool {
 
 /// Returns the body for `reqwest`, which counts in `sent` the bytes that are sent.
 fn request_body(body: HttpRequestBody, sent: &Arc<AtomicU64>) -> reqwest::Body {
-    // Other bodies than uploaded data are small, and their length must be known.
+    // Bodies other than uploads are small, and their length must be known.
     match body.as_bytes().cloned() {
         Some(bytes) => bytes.into(),
         None => reqwest::Body::wrap(UploadBody {
@@ -297,7 +296,7 @@ mod tests {
                 ..RetryConfig::default()
             })
             .with_http_connector(BucketConnector {
-                authorities: Vec::new(),
+                cas: Vec::new(),
                 idle_timeout,
             })
             .build()
@@ -351,7 +350,7 @@ mod tests {
         for error in [upload_error, head_error] {
             let error = error.to_string();
             assert!(
-                error.contains("no data were transferred for 100ms"),
+                error.contains("no data was transferred for 100ms"),
                 "{error}"
             );
         }

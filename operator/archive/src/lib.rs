@@ -1,4 +1,4 @@
-//! Works with backups in the pods of Jobs, together with the program `metastore`:
+//! Works with backups in the pods of Jobs, together with the binary `metastore`:
 //!
 //! ```text
 //! metastore-archive save       creates a backup from a member's snapshot
@@ -18,8 +18,8 @@
 //! The operator's Jobs call `restore`, `migrate`, `download` and `upload` by their former names, because the image can be
 //! of an earlier version.
 //!
-//! The result or the error is written as the container's termination message, which the operator reads. Does not depend on:
-//! Kubernetes, or any property of the cluster except its protocol.
+//! The result or the error is written as the container's termination message, which the operator reads. This crate must not
+//! depend on Kubernetes, or on any property of the cluster except its protocol.
 
 mod archive_changes;
 mod backup;

@@ -21,7 +21,6 @@ use crate::compression::{BackupOrigin, Decompressor, FileDigest, compress, to_he
 
 /// Size of an uploaded part. Buckets allow 10,000 parts: 156 GiB.
 const PART_BYTES: usize = 16 * 1024 * 1024;
-/// Number of parts that are uploaded concurrently.
 const MAX_CONCURRENT_PARTS: usize = 2;
 /// Suffix of backups that contain their origin.
 const BACKUP_SUFFIX: &str = ".db.gz";
@@ -51,7 +50,7 @@ pub(crate) struct BackupLocation {
 /// The file of a backup in a directory.
 pub(crate) struct ListedBackup {
     pub(crate) name: String,
-    /// Time when it was written according to the storage, in seconds since 1970.
+    /// Time when it was written according to the storage, in seconds since the Unix epoch.
     pub(crate) modified: i64,
     /// Its origin if it contains one, or why it cannot be read.
     pub(crate) origin: Result<Option<BackupOrigin>, String>,
@@ -216,7 +215,6 @@ impl BackupLocation {
         Ok(object.bytes().await.with_context(reading)?.into())
     }
 
-    /// Returns the location of a file in this directory.
     pub(crate) fn child(&self, name: &str) -> Self {
         Self {
             store: self.store.clone(),
@@ -225,7 +223,6 @@ impl BackupLocation {
         }
     }
 
-    /// Returns the names of the files in this directory.
     pub(crate) async fn names(&self) -> anyhow::Result<Vec<String>> {
         let files: Vec<_> = self
             .store

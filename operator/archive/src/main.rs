@@ -1,4 +1,4 @@
-//! The program `metastore-archive`.
+//! The binary `metastore-archive`.
 
 use std::process::ExitCode;
 

@@ -157,7 +157,6 @@ impl Member {
         Ok(hash.into_inner())
     }
 
-    /// Compacts the history before a revision.
     pub(crate) async fn compact(&self, revision: i64) -> anyhow::Result<()> {
         let request = CompactionRequest {
             revision,

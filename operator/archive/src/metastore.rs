@@ -1,4 +1,4 @@
-//! Runs the program `metastore`, which reads and writes snapshots.
+//! Runs the binary `metastore`, which reads and writes snapshots.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -10,8 +10,8 @@ use tokio::process::Command;
 
 use crate::member::ClusterArgs;
 
-/// Name of the program, which is in the same image.
-pub(crate) const PROGRAM: &str = "metastore";
+/// It is in the same image.
+pub(crate) const BINARY: &str = "metastore";
 /// Its flags for a client's certificates, each with the name of the file in a directory with certificates.
 pub(crate) const TLS_FLAGS: [(&str, &str); 3] = [
     ("--cacert", "ca.crt"),
@@ -22,7 +22,7 @@ pub(crate) const TLS_FLAGS: [(&str, &str); 3] = [
 /// Returns the command `metastore follow`, which archives the changes after a revision into files in `directory`,
 /// each within `every` seconds.
 pub(crate) fn follow(cluster: &ClusterArgs, after: i64, every: u32, directory: &Path) -> Command {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(BINARY);
     command
         .arg("follow")
         .arg(format!("--from={}", cluster.members.join(",")))
@@ -38,7 +38,7 @@ pub(crate) fn follow(cluster: &ClusterArgs, after: i64, every: u32, directory: &
     command
 }
 
-/// Copies the program's stderr to this one. Returns the last line.
+/// Copies the stderr of a child process to that of this one. Returns the last line.
 pub(crate) async fn forward_stderr(from: impl AsyncRead + Unpin) -> String {
     let (mut lines, mut last) = (BufReader::new(from).lines(), String::new());
     while let Ok(Some(line)) = lines.next_line().await {
@@ -51,7 +51,6 @@ pub(crate) async fn forward_stderr(from: impl AsyncRead + Unpin) -> String {
 /// Output of `metastore snapshot status`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct SnapshotStatus {
-    /// The newest revision.
     pub(crate) revision: i64,
     /// etcd's storage version.
     pub(crate) version: String,
@@ -78,7 +77,7 @@ pub(crate) async fn save(data: &Path, file: &Path) -> anyhow::Result<()> {
 }
 
 async fn run(verb: &str, arguments: &[&OsStr]) -> anyhow::Result<Vec<u8>> {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(BINARY);
     command.args(["snapshot", verb]).args(arguments);
     let output = command.output().await.context("starting metastore")?;
     if !output.status.success() {

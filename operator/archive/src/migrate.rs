@@ -1,6 +1,6 @@
 //! Migrates the data of another cluster, which remains in use, into the volume from which a new cluster is
 //! bootstrapped. `metastore migrate` copies them until its clients have been stopped there. Its output is added to this
-//! program's log.
+//! process's log.
 //!
 //! This can be interrupted and repeated at any point. It uses the same marker files as [`crate::restore`].
 
@@ -10,7 +10,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, bail};
 use tokio::process::Command;
 
-use crate::metastore::{PROGRAM, TLS_FLAGS, forward_stderr};
+use crate::metastore::{BINARY, TLS_FLAGS, forward_stderr};
 use crate::restore::{DATA_DIR, is_restored, volume_id, write_marker};
 
 /// Migrate the data of another cluster, which remains in use, into the volume of a new cluster's first member.
@@ -30,13 +30,13 @@ pub(crate) struct MigrateArgs {
     flags: Vec<String>,
 }
 
-/// Returns the volume's ID when the data are complete.
+/// Returns the volume's ID when the data is complete.
 pub(crate) async fn migrate(args: &MigrateArgs) -> anyhow::Result<String> {
     let volume = &args.volume;
     let id = volume_id(volume)?;
     if !is_restored(volume, &args.cluster)? {
         write_marker(volume, &args.cluster).context("writing the volume's marker")?;
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(BINARY);
         command.arg("migrate").args(&args.flags);
         command.arg("--data-dir").arg(volume.join(DATA_DIR));
         command.args(args.tls.as_deref().map(certificates).unwrap_or_default());
@@ -54,7 +54,7 @@ fn certificates(directory: &Path) -> Vec<String> {
         .collect()
 }
 
-/// Runs the program until it exits, and copies its output.
+/// Runs the command until it exits, and copies its output.
 async fn run_to_completion(mut command: Command) -> anyhow::Result<()> {
     let mut process = command
         .stdin(Stdio::null())
@@ -79,8 +79,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
         std::fs::write(directory.join("ca.crt"), "").unwrap();
-        let authority = format!("--cacert={}/ca.crt", directory.display());
-        assert_eq!(certificates(directory), [authority]);
+        let ca = format!("--cacert={}/ca.crt", directory.display());
+        assert_eq!(certificates(directory), [ca]);
         for file in ["tls.crt", "tls.key"] {
             std::fs::write(directory.join(file), "").unwrap();
         }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_output_line_of_a_failed_program_is_its_error() {
+    async fn the_last_output_line_of_a_failed_process_is_its_error() {
         let mut command = Command::new("sh");
         command.args([
             "-c",

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use crate::backup::BackupArgs;
 use crate::restore;
 
-/// Prefix of the restored data's directory, followed by their number: the same as in
+/// Prefix of the restored data's directory, followed by its incarnation: the same as in
 /// `operator/volume/src/incarnation.rs`.
 const RESTORED_DIR_PREFIX: &str = "data.restored-";
 /// File that exists as soon as a data directory is complete.
@@ -24,7 +24,7 @@ pub(crate) struct PrepareArgs {
     /// The member's volume.
     #[arg(long)]
     volume: Option<PathBuf>,
-    /// Number of the restored data.
+    /// Incarnation of the restored data.
     #[arg(long)]
     incarnation: i64,
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) async fn prepare_restore(args: &PrepareArgs, scratch: &Path) -> anyho
     }
 }
 
-/// Returns the directory for the data with this number, after making room for them; `None` if they are complete already.
+/// Returns the directory for the data of this incarnation, after making room for it; `None` if it is complete already.
 pub(crate) fn pending_directory(
     volume: &Path,
     incarnation: i64,

@@ -1,6 +1,6 @@
 //! Restores a backup into the volume from which a new cluster is bootstrapped.
 //!
-//! This can be interrupted and repeated at any point: a volume is filled only once, and data of another cluster are not
+//! This can be interrupted and repeated at any point: a volume is filled only once, and data of another cluster is not
 //! changed.
 
 use std::fs::{self, File};
@@ -48,7 +48,6 @@ pub(crate) async fn restore_into_volume(
     Ok(id)
 }
 
-/// Returns the volume's own ID.
 pub(crate) fn volume_id(volume: &Path) -> anyhow::Result<String> {
     let id = fs::read_to_string(volume.join(VOLUME_ID_FILE)).context("the volume's id")?;
     Ok(id.trim().to_owned())
@@ -67,18 +66,18 @@ pub(crate) fn is_restored(volume: &Path, cluster: &str) -> anyhow::Result<bool> 
     let uid = cluster.split('/').next().unwrap_or_default();
     ensure!(
         marker == cluster || !marker.starts_with(&format!("{uid}/")),
-        "the volume contains the complete data of the source that `bootstrap` named before. To continue with them, name that source \
-         again. If they are not needed, delete the volume's claim and this Job"
+        "the volume contains the complete data of the source that `bootstrap` named before. To continue with it, name that source \
+         again. If it is not needed, delete the volume's claim and this Job"
     );
     ensure!(
         marker == cluster || marker == uid,
-        "the volume contains data of another cluster, perhaps a deleted one with the same name. To continue with them, delete the new \
-         cluster, and create it without `bootstrap`. If they are not needed, delete the volume's claim"
+        "the volume contains data of another cluster, perhaps a deleted one with the same name. To continue with it, delete the new \
+         cluster, and create it without `bootstrap`. If it is not needed, delete the volume's claim"
     );
     Ok(true)
 }
 
-/// The marker is durable before any data are written.
+/// The marker is durable before any data is written.
 pub(crate) fn write_marker(volume: &Path, cluster: &str) -> io::Result<()> {
     let mut file = File::create(volume.join(RESTORED_MARKER))?;
     file.write_all(cluster.as_bytes())?;
@@ -95,7 +94,7 @@ mod tests {
         let volume = tempfile::tempdir().unwrap();
         let volume = volume.path();
         assert!(!is_restored(volume, "new").unwrap());
-        // Interrupted before the data were complete.
+        // Interrupted before the data was complete.
         write_marker(volume, "new").unwrap();
         assert!(!is_restored(volume, "new").unwrap());
         fs::create_dir_all(volume.join("data/member")).unwrap();

@@ -20,7 +20,7 @@ use crate::metastore::{SnapshotStatus, snapshot_status};
 
 /// File in the scratch directory with the description of the written backup, for `verify`.
 const RESULT_FILE: &str = "saved.json";
-/// Environment variable with the cluster. Other versions of this program ignore an unknown variable, but would reject an
+/// Environment variable with the cluster. Other versions of this binary ignore an unknown variable, but would reject an
 /// unknown argument.
 const ORIGIN_ENV: &str = "METASTORE_ORIGIN";
 /// Requests the hash of the newest revision, which is never compacted.
@@ -47,7 +47,6 @@ pub(crate) struct SaveArgs {
 pub(crate) struct SavedBackup {
     /// Newest revision in the file.
     pub(crate) revision: i64,
-    /// Size of the file.
     size_bytes: u64,
     /// SHA-256 of the file in hexadecimal.
     pub(crate) sha256: String,
@@ -75,7 +74,6 @@ impl SavedBackup {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct KeysHash {
-    /// The revision.
     pub(crate) revision: i64,
     /// The hash, as returned by `HashKV`.
     pub(crate) hash: u32,

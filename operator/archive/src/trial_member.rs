@@ -1,4 +1,4 @@
-//! A temporary member that is restored from a backup in order to verify it. Only this program can reach it.
+//! A temporary member that is restored from a backup in order to verify it. Only this process can reach it.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::ClientTlsConfig;
 
 use crate::member::{Member, tls_config};
-use crate::metastore::{PROGRAM, restore};
+use crate::metastore::{BINARY, restore};
 
 const CLIENTS: &str = "https://127.0.0.1:2379";
 const PEERS: &str = "http://127.0.0.1:2380";
@@ -25,7 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The temporary member. It is stopped when this value is dropped.
 pub(crate) struct TrialMember {
-    /// The connection to it.
     pub(crate) member: Member,
     _process: Child,
 }
@@ -42,7 +41,7 @@ impl TrialMember {
         restore(backup, &data, &flags).await?;
         make_certificates(scratch).context("creating certificates for the temporary member")?;
         let file = |flag: &str, name: &str| format!("--{flag}={}", scratch.join(name).display());
-        let process = Command::new(PROGRAM)
+        let process = Command::new(BINARY)
             .args(flags)
             .arg(file("data-dir", "trial"))
             .arg(format!("--listen-peer-urls={PEERS}"))
@@ -60,7 +59,6 @@ impl TrialMember {
     }
 }
 
-/// Waits until the member responds.
 async fn wait_ready(mut process: Child, scratch: &Path) -> anyhow::Result<TrialMember> {
     let tls = tls_config(scratch)?.domain_name("localhost");
     let started = Instant::now();
@@ -95,14 +93,11 @@ async fn connect_if_leader(tls: &ClientTlsConfig) -> anyhow::Result<Member> {
 /// Creates one certificate for both sides. Its common name is root, which the member requires if the backup has
 /// authentication enabled.
 pub(crate) fn make_certificates(directory: &Path) -> anyhow::Result<()> {
-    let authority_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    fs::write(
-        directory.join("ca.crt"),
-        authority.self_signed(&authority_key)?.pem(),
-    )?;
+    let ca_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let mut ca = CertificateParams::default();
+    ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    fs::write(directory.join("ca.crt"), ca.self_signed(&ca_key)?.pem())?;
 
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut leaf = CertificateParams::new(["localhost".to_owned()])?;
@@ -114,7 +109,7 @@ pub(crate) fn make_certificates(directory: &Path) -> anyhow::Result<()> {
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
-    let issuer = Issuer::new(authority, authority_key);
+    let issuer = Issuer::new(ca, ca_key);
     fs::write(
         directory.join("tls.crt"),
         leaf.signed_by(&key, &issuer)?.pem(),

@@ -1,4 +1,4 @@
-//! Variables of the program: credentials, region, endpoint and proxy. A socket of the test stands for the service.
+//! Variables of the binary: credentials, region, endpoint and proxy. A socket of the test stands for the service.
 
 // A panic is how a test fails.
 #![allow(clippy::unwrap_used)]
@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::thread;
 
-/// Runs the program with these flags and variables to delete a backup. Returns the request that the socket receives.
+/// Runs the binary with these flags and variables to delete a backup. Returns the request that the socket receives.
 fn request(listener: TcpListener, flags: &[&str], variables: &[(&str, &str)]) -> String {
     let service = thread::spawn(move || {
         let (mut socket, _) = listener.accept().unwrap();

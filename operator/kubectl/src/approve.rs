@@ -17,7 +17,6 @@ use crate::follow::{Progress, TrackedObject, follow};
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;
 
-/// Approves the rollout and prints its progress.
 pub(crate) async fn approve(
     kubernetes: &KubeClient,
     cluster_args: &ClusterArgs,
@@ -112,25 +111,16 @@ impl TrackedObject for MetaStoreCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{cluster, condition};
 
     #[test]
     fn a_rollout_ends_when_all_members_run_it_or_one_fails() {
         let succeeded = |reason: &str, last: &str| {
-            let progress = json!({
-                "type": "Progressing",
-                "status": "False",
-                "reason": reason,
-                "message": reason,
-                "lastTransitionTime": "2026-12-01T03:00:00Z",
-            });
-            let cluster: MetaStoreCluster = serde_json::from_value(json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": { "name": "orders", "annotations": { APPROVE_ROLLOUT.name: "1f9c02ab" } },
-                "spec": { "version": "1.0.0" },
-                "status": { "rollout": { "template": last }, "conditions": [progress] },
-            }))
-            .unwrap();
+            let progress = condition("Progressing", "False", reason, reason);
+            let status = json!({ "rollout": { "template": last }, "conditions": [progress] });
+            let mut cluster = cluster(status);
+            let approval = (APPROVE_ROLLOUT.name.to_owned(), "1f9c02ab".to_owned());
+            cluster.annotations_mut().extend([approval]);
             cluster.progress().succeeded
         };
         let (former, new) = ("0123456789abcdef", "1f9c02ab89abcdef");

@@ -36,7 +36,6 @@ pub(crate) struct BackupArgs {
     no_verify: bool,
 }
 
-/// Creates a backup and prints its progress.
 pub(crate) async fn create_backup(
     kubernetes: &KubeClient,
     args: &BackupArgs,
@@ -62,7 +61,6 @@ pub(crate) async fn create_backup(
     create_and_follow(kubernetes, &backup, &args.cluster_args).await
 }
 
-/// Returns the destination of the cluster's backup schedule.
 fn default_destination(
     cluster: &str,
     schedules: &[MetaStoreBackupSchedule],
@@ -105,19 +103,13 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::testing::{condition, resource};
 
     fn schedule(cluster: &str, claim: &str) -> MetaStoreBackupSchedule {
-        serde_json::from_value(json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreBackupSchedule",
-            "metadata": { "name": claim },
-            "spec": {
-                "clusterName": cluster,
-                "schedule": "0 3 * * *",
-                "destination": { "claim": { "name": claim } },
-            },
-        }))
-        .unwrap()
+        let destination = json!({ "claim": { "name": claim } });
+        let spec =
+            json!({ "clusterName": cluster, "schedule": "0 3 * * *", "destination": destination });
+        resource(spec, Value::Null)
     }
 
     #[test]
@@ -132,34 +124,20 @@ mod tests {
 
     #[test]
     fn a_backup_is_complete_after_its_verification() {
-        let condition = |type_: &str, status: &str, message: &str| {
-            json!({
-                "type": type_,
-                "status": status,
-                "reason": "AsWanted",
-                "message": message,
-                "lastTransitionTime": "2026-12-01T03:00:00Z",
-            })
-        };
         let progress = |verified: &str, completed: Value| {
             let conditions = [
-                condition("Succeeded", "True", "the file is written"),
-                condition("Verified", verified, "it is right"),
+                condition("Succeeded", "True", "AsWanted", "the file is written"),
+                condition("Verified", verified, "AsWanted", "the hashes match"),
             ];
-            let backup: MetaStoreBackup = serde_json::from_value(json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreBackup",
-                "metadata": { "name": "monday" },
-                "spec": { "clusterName": "orders", "destination": { "claim": { "name": "daily" } } },
-                "status": {
-                    "conditions": conditions,
-                    "completedAt": completed,
-                    "location": "claim://daily/monday.db",
-                    "revision": 7,
-                },
-            }))
-            .unwrap();
-            backup.progress()
+            let spec =
+                json!({ "clusterName": "orders", "destination": { "claim": { "name": "daily" } } });
+            let status = json!({
+                "conditions": conditions,
+                "completedAt": completed,
+                "location": "claim://daily/monday.db",
+                "revision": 7,
+            });
+            resource::<MetaStoreBackup>(spec, status).progress()
         };
         assert_eq!(progress("Unknown", Value::Null).succeeded, None);
         let verified = progress("True", json!("2026-12-01T03:01:00Z"));

@@ -26,7 +26,6 @@ pub(crate) struct BucketArgs {
     virtual_hosted_style: bool,
 }
 
-/// Returns the location of a URL.
 pub(crate) fn destination_from_url(url: &str, bucket: &BucketArgs) -> anyhow::Result<Destination> {
     let invalid_url =
         || format!("{url} is no URL such as s3://bucket/directory or claim://name/directory");

@@ -19,7 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a running operator has updated the status.
 const NO_STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Progress of a requested operation.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     /// Its result, if it has finished.

@@ -34,7 +34,6 @@ impl KubeClient {
         })
     }
 
-    /// Returns the API of a kind.
     pub(crate) fn api<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -42,7 +41,6 @@ impl KubeClient {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Returns the API of a kind in all namespaces.
     pub(crate) fn all_namespaces<K: Resource<DynamicType = ()>>(&self) -> Api<K> {
         Api::all(self.client.clone())
     }

@@ -1,6 +1,6 @@
 //! `kubectl metastore`: common operations on clusters of MetaStore.
 //!
-//! Every change is an object or annotation for the operator. This program writes it and prints the progress. It
+//! Every change is an object or annotation for the operator. The plugin writes it and prints the progress. It
 //! therefore has the permissions of its user, and interrupting it does not stop the operation. It does not connect to
 //! members.
 
@@ -19,6 +19,8 @@ mod task;
 #[cfg(test)]
 #[path = "../../help/snapshot.rs"]
 mod help_snapshot;
+#[cfg(test)]
+mod testing;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;

@@ -39,7 +39,7 @@ pub(crate) fn warn_if_unobserved(cluster: &MetaStoreCluster) {
         .and_then(|status| status.observed_generation);
     if observed != cluster.metadata.generation {
         eprintln!(
-            "warning: no operator has observed the present spec of {} yet: is one running, and does it manage this namespace?",
+            "warning: no operator has observed the current spec of {} yet: is one running, and does it manage this namespace?",
             cluster.name_any()
         );
     }

@@ -13,7 +13,6 @@ use crate::follow::{Progress, follow_with};
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::print_line;
 
-/// Requests the restart and prints its progress.
 pub(crate) async fn restart(
     kubernetes: &KubeClient,
     cluster_args: &ClusterArgs,
@@ -68,6 +67,7 @@ fn progress(cluster: &MetaStoreCluster, former: &RestartStatus) -> Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::cluster;
 
     #[test]
     fn a_restart_ends_when_all_new_pods_are_ready() {
@@ -77,14 +77,8 @@ mod tests {
         };
         let succeeded = |request: &str, pods: &[&str], ready: &str| {
             let restart = json!({ "request": request, "pods": pods });
-            let cluster = json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": { "name": "orders" },
-                "spec": { "version": "1.0.0" },
-                "status": { "ready": ready, "rollout": { "restart": restart } },
-            });
-            progress(&serde_json::from_value(cluster).unwrap(), &former).succeeded
+            let status = json!({ "ready": ready, "rollout": { "restart": restart } });
+            progress(&cluster(status), &former).succeeded
         };
         assert_eq!(succeeded("monday", &[], "3/3"), None);
         assert_eq!(succeeded("friday", &["6f1c"], "3/3"), None);

@@ -172,30 +172,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-
-    /// Returns a cluster with this status.
-    fn cluster(status: &Value) -> MetaStoreCluster {
-        let cluster = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders" },
-            "spec": { "version": "1.0.0" },
-            "status": status,
-        });
-        serde_json::from_value(cluster).unwrap()
-    }
+    use crate::testing::{cluster, condition};
 
     #[test]
-    fn the_status_page_has_members_alarms_and_conditions() {
-        let condition = |type_: &str, status: &str, reason: &str, message: &str| {
-            json!({
-                "type": type_,
-                "status": status,
-                "reason": reason,
-                "message": message,
-                "lastTransitionTime": "2026-12-01T03:00:00Z",
-            })
-        };
+    fn the_status_has_members_alarms_and_conditions() {
         let leader = json!({
             "name": "orders-0",
             "role": "Leader",
@@ -210,7 +190,7 @@ mod tests {
             "member": "orders-0",
             "startedAt": "2026-12-04T02:59:15Z",
         });
-        let orders = cluster(&json!({
+        let orders = cluster(json!({
             "ready": "1/2",
             "version": "1.0.0",
             "endpoints": "https://orders.shop.svc:2379",
@@ -247,9 +227,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_was_never_reconciled_has_a_status_page() {
-        let page = format_cluster(&cluster(&Value::Null), Timestamp::UNIX_EPOCH);
+    fn a_cluster_that_was_never_reconciled_has_a_status() {
+        let text = format_cluster(&cluster(Value::Null), Timestamp::UNIX_EPOCH);
         let start = "cluster     orders\nstatus      -\nready       -\n";
-        assert!(page.starts_with(start), "{page}");
+        assert!(text.starts_with(start), "{text}");
     }
 }

@@ -314,102 +314,82 @@ mod tests {
 
     use super::*;
     use crate::arguments::{Arguments, PluginCommand};
+    use crate::testing::{condition, resource};
 
-    /// Returns the spec for a command line, or the error.
-    fn check(line: &str, expected: Expect) {
+    /// Returns the operation in the spec for a command line, or the error.
+    fn operation(line: &str) -> String {
         let arguments = ["kubectl-metastore"].into_iter().chain(line.split(' '));
         let PluginCommand::Task(task) = Arguments::try_parse_from(arguments).unwrap().command
         else {
             panic!("{line} is no task");
         };
-        let text = match task.spec("6f1c") {
-            Ok(spec) => json!(spec).to_string(),
-            Err(error) => error.to_string(),
+        let mut spec = match task.spec("6f1c") {
+            Ok(spec) => json!(spec),
+            Err(error) => return error.to_string(),
         };
-        expected.assert_eq(&text);
+        let fields = spec.as_object_mut().unwrap();
+        assert_eq!(fields.remove("clusterName").unwrap(), "orders", "{line}");
+        assert_eq!(
+            fields.remove("ttlSecondsAfterFinished").unwrap(),
+            604_800,
+            "{line}"
+        );
+        spec.to_string()
+    }
+
+    fn check(lines: &[&str], expected: Expect) {
+        let operations: Vec<_> = lines.iter().map(|line| operation(line)).collect();
+        expected.assert_eq(&operations.join("\n"));
     }
 
     #[test]
     fn commands_create_tasks() {
         check(
-            "defrag orders",
-            expect![[
-                r#"{"clusterName":"orders","defragment":{},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "defrag orders --member orders-1 --member 2",
-            expect![[
-                r#"{"clusterName":"orders","defragment":{"ordinals":[1,2]},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "compact orders --keep 7",
-            expect![[
-                r#"{"clusterName":"orders","compact":{"keepRevisions":7},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "move-leader orders orders-2 --namespace shop",
-            expect![[
-                r#"{"clusterName":"orders","moveLeader":{"ordinal":2},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "replace orders 1 --fenced",
-            expect![[
-                r#"{"clusterName":"orders","replaceMember":{"fenced":true,"ordinal":1},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "detach-copy orders",
-            expect![[
-                r#"{"clusterName":"orders","detachCopy":{"revisionBump":1000000000},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "replace orders invoices-1",
-            expect![
-                "invoices-1 is no member of orders: use a name or number such as orders-0 or 0"
+            &[
+                "defrag orders",
+                "defrag orders --member orders-1 --member 2",
+                "compact orders --keep 7",
+                "move-leader orders orders-2 --namespace shop",
+                "replace orders 1 --fenced",
+                "detach-copy orders",
+                "replace orders invoices-1",
             ],
+            expect![[r#"
+                {"defragment":{}}
+                {"defragment":{"ordinals":[1,2]}}
+                {"compact":{"keepRevisions":7}}
+                {"moveLeader":{"ordinal":2}}
+                {"replaceMember":{"fenced":true,"ordinal":1}}
+                {"detachCopy":{"revisionBump":1000000000}}
+                invoices-1 is no member of orders: use a name or number such as orders-0 or 0"#]],
         );
     }
 
     #[test]
     fn a_restore_requires_confirmation() {
         check(
-            "restore orders monday",
-            expect![
-                "this replaces all data of orders with monday, and the cluster is unavailable meanwhile; repeat the command with --yes to continue"
+            &[
+                "restore orders monday",
+                "restore orders monday --yes",
+                "restore orders claim://backups/orders/monday.db --yes",
             ],
-        );
-        check(
-            "restore orders monday --yes",
-            expect![[
-                r#"{"clusterName":"orders","restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000}},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "restore orders claim://backups/orders/monday.db --yes",
-            expect![[
-                r#"{"clusterName":"orders","restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders/monday.db"},"revisionBump":1000000000}},"ttlSecondsAfterFinished":604800}"#
-            ]],
+            expect![[r#"
+                this replaces all data of orders with monday, and the cluster is unavailable meanwhile; repeat the command with --yes to continue
+                {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000}}}
+                {"restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders/monday.db"},"revisionBump":1000000000}}}"#]],
         );
     }
 
     #[test]
     fn the_newest_backup_of_the_cluster_is_restored_from_a_directory() {
         check(
-            "restore orders claim://backups/orders --newest --yes",
-            expect![[
-                r#"{"clusterName":"orders","restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders"},"newest":{"clusterName":"orders"},"revisionBump":1000000000}},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "restore orders claim://backups/orders --before 2026-12-18T11:59:00+02:00 --yes",
-            expect![[
-                r#"{"clusterName":"orders","restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders"},"newest":{"before":"2026-12-18T09:59:00Z","clusterName":"orders"},"revisionBump":1000000000}},"ttlSecondsAfterFinished":604800}"#
-            ]],
+            &[
+                "restore orders claim://backups/orders --newest --yes",
+                "restore orders claim://backups/orders --before 2026-12-18T11:59:00+02:00 --yes",
+            ],
+            expect![[r#"
+                {"restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders"},"newest":{"clusterName":"orders"},"revisionBump":1000000000}}}
+                {"restore":{"confirm":"6f1c","source":{"claim":{"name":"backups","path":"orders"},"newest":{"before":"2026-12-18T09:59:00Z","clusterName":"orders"},"revisionBump":1000000000}}}"#]],
         );
         assert!(parse_time("2026-12-18T09:59:00").is_err());
     }
@@ -417,16 +397,10 @@ mod tests {
     #[test]
     fn recover_is_a_dry_run_without_confirmation() {
         check(
-            "recover orders orders-2",
-            expect![[
-                r#"{"clusterName":"orders","recoverQuorum":{"confirm":"6f1c","dryRun":true,"survivor":2},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "recover orders 2 --yes",
-            expect![[
-                r#"{"clusterName":"orders","recoverQuorum":{"confirm":"6f1c","dryRun":false,"survivor":2},"ttlSecondsAfterFinished":604800}"#
-            ]],
+            &["recover orders orders-2", "recover orders 2 --yes"],
+            expect![[r#"
+                {"recoverQuorum":{"confirm":"6f1c","dryRun":true,"survivor":2}}
+                {"recoverQuorum":{"confirm":"6f1c","dryRun":false,"survivor":2}}"#]],
         );
         let mut recovery = RecoveryStatus {
             survivor: "orders-2".into(),
@@ -449,16 +423,13 @@ mod tests {
     #[test]
     fn changes_are_restored_up_to_a_time_or_a_revision() {
         check(
-            "restore orders monday --until 2026-12-18T11:59:00+02:00 --yes",
-            expect![[
-                r#"{"clusterName":"orders","restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"time":"2026-12-18T09:59:00Z"}}},"ttlSecondsAfterFinished":604800}"#
-            ]],
-        );
-        check(
-            "restore orders monday --until 81234 --yes",
-            expect![[
-                r#"{"clusterName":"orders","restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"revision":81234}}},"ttlSecondsAfterFinished":604800}"#
-            ]],
+            &[
+                "restore orders monday --until 2026-12-18T11:59:00+02:00 --yes",
+                "restore orders monday --until 81234 --yes",
+            ],
+            expect![[r#"
+                {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"time":"2026-12-18T09:59:00Z"}}}}
+                {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"revision":81234}}}}"#]],
         );
         // A time without a zone is ambiguous.
         for text in ["monday", "2026-12-18T09:59:00"] {
@@ -469,26 +440,17 @@ mod tests {
     #[test]
     fn task_progress_contains_messages_and_the_result() {
         let progress = |status: Value| {
-            let mut task = json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreTask",
-                "metadata": { "name": "orders-defragment" },
-                "spec": { "clusterName": "orders", "defragment": {} },
-            });
-            task["status"] = status;
-            serde_json::from_value::<MetaStoreTask>(task)
-                .unwrap()
-                .progress()
+            let spec = json!({ "clusterName": "orders", "defragment": {} });
+            resource::<MetaStoreTask>(spec, status).progress()
         };
         assert_eq!(progress(Value::Null), Progress::default());
         let conditions = |status: &str| {
-            json!([{
-                "type": "Succeeded",
-                "status": status,
-                "reason": "Requested",
-                "message": "left to do: orders-0",
-                "lastTransitionTime": "2026-12-01T03:00:00Z",
-            }])
+            [condition(
+                "Succeeded",
+                status,
+                "Requested",
+                "left to do: orders-0",
+            )]
         };
         let messages = vec!["left to do: orders-0".to_owned()];
         let pending = progress(json!({ "conditions": conditions("Unknown") }));

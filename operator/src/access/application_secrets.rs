@@ -191,7 +191,6 @@ impl ApplicationSecrets {
     }
 }
 
-/// Returns the name of the ConfigMap with the record of a cluster.
 fn record_name(cluster: &str) -> String {
     format!("{cluster}-user-secrets")
 }
@@ -290,14 +289,11 @@ pub(super) fn permission_condition(namespace: &str, error: &str) -> ConditionUpd
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
-    use axum::Router;
     use axum::http::StatusCode;
     use serde_json::Value;
 
     use super::*;
-    use crate::access::test_api::api_with;
+    use crate::testing::{api_with, failure, fake_api, resource};
 
     /// Returns the MetaStoreUser `shop/orders-ann`, whose application is in the namespace `billing`.
     fn user() -> MetaStoreUser {
@@ -306,13 +302,7 @@ mod tests {
             "certificateSecretName": "app-tls",
             "certificateSecretNamespace": "billing",
         });
-        let user = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreUser",
-            "metadata": { "name": "orders-ann", "namespace": "shop" },
-            "spec": spec,
-        });
-        serde_json::from_value(user).unwrap()
+        resource("orders-ann", json!({ "spec": spec }))
     }
 
     /// Returns the Secret `billing/app-tls`. `consent` is the value of its annotation.
@@ -414,9 +404,7 @@ mod tests {
     #[tokio::test]
     async fn an_earlier_role_does_not_allow_to_list_records() {
         let clusters = async |status: StatusCode| {
-            let failure = json!({ "kind": "Status", "status": "Failure", "code": status.as_u16() });
-            let server = Router::new().fallback(move || ready((status, failure.to_string())));
-            recorded_clusters(&Api::all(Client::new(server, "shop"))).await
+            recorded_clusters(&Api::all(fake_api(move |_, _, _| failure(status, "")))).await
         };
         let without_permission = clusters(StatusCode::FORBIDDEN).await;
         assert!(without_permission.unwrap().is_empty());
@@ -428,8 +416,8 @@ mod tests {
     async fn after_deletion(consent: &str) -> Vec<Value> {
         let (client, written) = api_with(&[secret(consent), record_map()]);
         let mut stored = record(&client).await;
-        let present = ["orders-ann".to_owned()].into();
-        stored.remove_former(&present).await.unwrap();
+        let existing = ["orders-ann".to_owned()].into();
+        stored.remove_former(&existing).await.unwrap();
         assert_eq!(written.lock().len(), 0);
         stored.remove_former(&BTreeSet::new()).await.unwrap();
         assert!(stored.is_empty());

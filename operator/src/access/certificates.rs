@@ -19,7 +19,7 @@ use super::issuance::{Error, Issuance, Issuer};
 use super::objects::{AccessObjects, UserCertificates};
 use crate::observe::{self, CLIENT_TRUST, Caches, Reader};
 use crate::secret::text_value;
-use crate::tls::{CertificateAuthority, not_after};
+use crate::tls::{Ca, not_after};
 
 impl UserCertificates {
     /// Issues the requested certificates that are missing, and renews those that expire soon or have another CA than the cluster.
@@ -45,7 +45,7 @@ impl UserCertificates {
         let objects = AccessObjects::read(&reader, namespace, name).await?;
         stored.remove_former(&objects.user_object_names()).await?;
         let cluster = &current.with_issuer_for_clients();
-        let authority = if issues_certificates(&cluster.spec) {
+        let ca = if issues_certificates(&cluster.spec) {
             certificates.read_ca(&reader, cluster).await?
         } else {
             None
@@ -63,7 +63,7 @@ impl UserCertificates {
             client,
             reader,
             cluster,
-            authority: authority.as_ref(),
+            ca: ca.as_ref(),
             trust: trust.as_ref(),
         };
         for user in &objects.users {
@@ -131,13 +131,13 @@ impl UserCertificates {
         &mut self,
         reader: &Reader,
         cluster: &ClusterObject,
-    ) -> kube::Result<Option<CertificateAuthority>> {
+    ) -> kube::Result<Option<Ca>> {
         let (namespace, name) = (&cluster.namespace, ca_secret(cluster, false));
         let secret = reader.get::<Secret>(namespace, &name).await?;
         let version = secret.as_ref().and_then(|secret| secret.resource_version());
         self.versions.insert((namespace.clone(), name), version);
         let owned = secret.filter(|secret| is_owned_by(cluster, &secret.metadata));
-        Ok(owned.and_then(|secret| CertificateAuthority::read(&secret, false)))
+        Ok(owned.and_then(|secret| Ca::read(&secret, false)))
     }
 
     /// Returns the Secret of a user's certificate, if it exists.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ObjectMeta, Patch, PatchParams};
-use kube::{Api, Client, Resource as _, ResourceExt as _};
+use kube::{Client, Resource as _, ResourceExt as _};
 use metastore_crd::MetaStoreUser;
 use metastore_plan::access::{inactive_condition, not_ready_condition, secret_missing_condition};
 use metastore_plan::build::{
@@ -16,12 +16,11 @@ use metastore_plan::{ClusterObject, ConditionUpdate, Reason};
 use serde_json::{Value, json};
 
 use super::application_secrets::{ApplicationSecrets, check_consent};
-use crate::apply::apply;
+use crate::apply::{apply, patch_secret};
 use crate::observe::{Reader, api_and_name, is_issued_by, missing_secret};
 use crate::secret::{has_values, new_secret, text_value};
 use crate::tls::{
-    CertificateAuthority, NAMES_ANNOTATION, TLS_SECRET_TYPE, common_name, is_still_valid,
-    new_certificate,
+    Ca, NAMES_ANNOTATION, TLS_SECRET_TYPE, common_name, is_still_valid, new_certificate,
 };
 
 /// Annotation with which cert-manager names the `Certificate` of a Secret.
@@ -31,7 +30,6 @@ const CERTIFICATE_NAME_ANNOTATION: &str = "cert-manager.io/certificate-name";
 pub(super) enum Error {
     /// The condition of the user.
     Unready(ConditionUpdate),
-    /// A request to the API server failed.
     Kubernetes(kube::Error),
 }
 
@@ -48,7 +46,7 @@ pub(super) struct Issuer<'a> {
     /// The cluster with the issuer that clients use.
     pub(super) cluster: &'a ClusterObject,
     /// The operator's CA, if it issues the certificates and exists.
-    pub(super) authority: Option<&'a CertificateAuthority>,
+    pub(super) ca: Option<&'a Ca>,
     /// The CAs that clients trust instead of those of the issuer, while the issuer is being changed.
     pub(super) trust: Option<&'a String>,
 }
@@ -90,7 +88,7 @@ impl Issuance<'_> {
     /// Returns a new certificate of the operator's CA; `None` if the current one is valid.
     fn sign(&self) -> Result<Option<Secret>, Error> {
         let (desired, cluster, now) = (&self.desired, self.issuer.cluster, SystemTime::now());
-        let Some(ca) = self.issuer.authority else {
+        let Some(ca) = self.issuer.ca else {
             let message = missing_secret(&ca_secret(cluster, false));
             return Err(Error::Unready(secret_missing_condition(&message)));
         };
@@ -218,14 +216,9 @@ impl Issuance<'_> {
         let owners: Vec<_> = owners.chain(self.user.owner_ref(&())).collect();
         let version = issued.resource_version();
         let metadata = json!({ "resourceVersion": version, "ownerReferences": owners });
-        let patch = Patch::Merge(json!({ "metadata": metadata }));
-        let namespace = &self.issuer.cluster.namespace;
-        let secrets: Api<Secret> = Api::namespaced(self.issuer.client.clone(), namespace);
-        let parameters = PatchParams::default();
-        secrets
-            .patch(&issued.name_any(), &parameters, &patch)
-            .await
-            .map(drop)
+        let patch = json!({ "metadata": metadata });
+        let (client, namespace) = (self.issuer.client.clone(), &self.issuer.cluster.namespace);
+        patch_secret(client, namespace, &issued.name_any(), &patch).await
     }
 
     /// Stores the certificate in the Secret that the user requests.
@@ -257,7 +250,6 @@ impl Issuance<'_> {
         Ok(())
     }
 
-    /// Returns the name of the Secret that the user requests.
     fn secret_name(&self) -> &str {
         let name = self.user.spec.certificate_secret_name.as_deref();
         name.unwrap_or_default()
@@ -273,14 +265,12 @@ impl Issuance<'_> {
         }
     }
 
-    /// Returns whether an object belongs to the user.
     fn is_owner(&self, metadata: &ObjectMeta) -> bool {
         let mut owners = metadata.owner_references.iter().flatten();
         owners.any(|owner| Some(&owner.uid) == self.user.metadata.uid.as_ref())
     }
 }
 
-/// Returns a Secret with other trusted CAs.
 fn with_trust(mut secret: Secret, trust: &str) -> Secret {
     let trust = ByteString(trust.as_bytes().to_vec());
     let data = secret.data.get_or_insert_default();
@@ -302,43 +292,32 @@ mod tests {
 
     use super::*;
     use crate::access::certificates::renewal_time;
-    use crate::access::test_api::api_with;
-    use crate::observe;
-
-    fn cluster(tls: &Value) -> ClusterObject {
-        let object = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c" },
-            "spec": { "version": "1.0.0", "tls": tls },
-        });
-        observe::cluster(&serde_json::from_value(object).unwrap(), "")
-    }
+    use crate::testing::{
+        api_with, cert_manager_cluster, client_ca, default_cluster, issued_secret, resource,
+    };
 
     fn user() -> MetaStoreUser {
-        let object = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreUser",
-            "metadata": { "name": "orders-ann", "namespace": "shop", "uid": "7a2d" },
-            "spec": { "clusterName": "orders", "userName": "ann", "certificateSecretName": "app-tls" },
-        });
-        serde_json::from_value(object).unwrap()
+        let spec = json!({ "clusterName": "orders", "userName": "ann", "certificateSecretName": "app-tls" });
+        resource(
+            "orders-ann",
+            json!({ "metadata": { "uid": "7a2d" }, "spec": spec }),
+        )
     }
 
     /// Issues the certificate of [`user`], and returns what was written, or the reason of the user's condition.
     async fn issue(
         cluster: &ClusterObject,
-        authority: Option<&CertificateAuthority>,
+        ca: Option<&Ca>,
         existing: Option<Secret>,
         trust: Option<&String>,
     ) -> (Vec<Value>, Option<Reason>) {
-        issue_for(&user(), cluster, authority, (existing, None), trust).await
+        issue_for(&user(), cluster, ca, (existing, None), trust).await
     }
 
     async fn issue_for(
         user: &MetaStoreUser,
         cluster: &ClusterObject,
-        authority: Option<&CertificateAuthority>,
+        ca: Option<&Ca>,
         (existing, issued): (Option<Secret>, Option<Secret>),
         trust: Option<&String>,
     ) -> (Vec<Value>, Option<Reason>) {
@@ -347,7 +326,7 @@ mod tests {
             client: &client,
             reader: Reader::new(client.clone()),
             cluster,
-            authority,
+            ca,
             trust,
         };
         let issuance = Issuance {
@@ -371,8 +350,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_certificate_belongs_to_its_user_and_is_issued_once() {
-        let (cluster, now) = (cluster(&json!({})), SystemTime::now());
-        let ca = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
+        let (cluster, now) = (default_cluster(), SystemTime::now());
+        let ca = client_ca(now);
         let (written, reason) = issue(&cluster, None, None, None).await;
         assert_eq!((written.len(), reason), (0, Some(Reason::SecretMissing)));
 
@@ -406,10 +385,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_certificate_in_another_namespace_is_stored_in_the_existing_secret() {
-        let (cluster, mut user) = (cluster(&json!({})), user());
+        let (cluster, mut user) = (default_cluster(), user());
         user.spec.certificate_secret_namespace = Some("billing".into());
-        let ca = CertificateAuthority::create("orders-ca", false, None, SystemTime::now());
-        let ca = &ca.unwrap();
+        let ca = &client_ca(SystemTime::now());
         let missing = issue_for(&user, &cluster, Some(ca), (None, None), None).await;
         assert_eq!(missing, (Vec::new(), Some(Reason::SecretMissing)));
 
@@ -435,21 +413,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_secret_of_another_owner_is_not_replaced() {
-        let ca = CertificateAuthority::create("orders-ca", false, None, SystemTime::now());
-        let ca = ca.unwrap();
-        let issuers = json!({ "clientIssuer": { "name": "web" }, "peerIssuer": { "name": "web" } });
+        let ca = client_ca(SystemTime::now());
         let metadata = json!({ "name": "app-tls", "labels": { "metastore.io/cluster": "orders" } });
         let existing: Secret = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
-        for tls in [json!({}), json!({ "certManager": issuers })] {
-            let result = issue(&cluster(&tls), Some(&ca), Some(existing.clone()), None).await;
+        for cluster in [default_cluster(), cert_manager_cluster()] {
+            let result = issue(&cluster, Some(&ca), Some(existing.clone()), None).await;
             assert_eq!(result, (Vec::new(), Some(Reason::ObjectInTheWay)));
         }
     }
 
     #[tokio::test]
     async fn a_restored_secret_gets_its_owner_back_only_with_the_certificate_of_the_user() {
-        let ca = CertificateAuthority::create("orders-ca", false, None, SystemTime::now());
-        let (ca, cluster) = (ca.unwrap(), cluster(&json!({})));
+        let (ca, cluster) = (client_ca(SystemTime::now()), default_cluster());
         let (mut written, _) = issue(&cluster, Some(&ca), None, None).await;
         let mut restored: Secret = serde_json::from_value(written.remove(0)).unwrap();
         restored.metadata.owner_references = None;
@@ -459,14 +434,8 @@ mod tests {
 
         let mut other = user();
         other.spec.user_name = Some("bob".into());
-        let result = issue_for(
-            &other,
-            &cluster,
-            Some(&ca),
-            (Some(restored.clone()), None),
-            None,
-        )
-        .await;
+        let secrets = (Some(restored.clone()), None);
+        let result = issue_for(&other, &cluster, Some(&ca), secrets, None).await;
         assert_eq!(result, (Vec::new(), Some(Reason::ObjectInTheWay)));
         // A certificate with the same name that the operator has not issued.
         restored.metadata.annotations = None;
@@ -476,8 +445,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_certificate_that_cert_manager_has_not_issued_yet_is_missing() {
-        let issuers = json!({ "clientIssuer": { "name": "web" }, "peerIssuer": { "name": "web" } });
-        let cluster = cluster(&json!({ "certManager": issuers }));
+        let cluster = cert_manager_cluster();
         let (written, reason) = issue(&cluster, None, None, None).await;
         assert_eq!(reason, Some(Reason::SecretMissing));
         assert_eq!(written[0]["kind"], "Certificate");
@@ -487,21 +455,11 @@ mod tests {
     /// Otherwise the user would seem to have its certificate, which members reject after the change of the issuer.
     #[tokio::test]
     async fn a_certificate_of_a_former_issuer_of_cert_manager_is_not_copied() {
-        let issuers = json!({ "clientIssuer": { "name": "web" }, "peerIssuer": { "name": "web" } });
-        let (cluster, user) = (cluster(&json!({ "certManager": issuers })), user());
+        let (cluster, user) = (cert_manager_cluster(), user());
         let issue = async |issuer: &str| {
-            let annotations = json!({
-                "cert-manager.io/issuer-name": issuer,
-                "cert-manager.io/issuer-kind": "Issuer",
-                "cert-manager.io/issuer-group": "cert-manager.io",
-            });
-            let owners = [user.owner_ref(&()).unwrap()];
-            let metadata = json!({ "name": "app-tls-issued", "annotations": annotations, "ownerReferences": owners });
-            let mut issued: Secret =
-                serde_json::from_value(json!({ "metadata": metadata })).unwrap();
-            let files = ["tls.crt", "tls.key", "ca.crt"];
-            let files = files.map(|file| (file.to_owned(), ByteString(b"any".to_vec())));
-            issued.data = Some(files.into());
+            let mut issued = issued_secret(issuer, "any");
+            issued.metadata.name = Some("app-tls-issued".into());
+            issued.owner_references_mut().extend(user.owner_ref(&()));
             let (written, reason) =
                 issue_for(&user, &cluster, None, (None, Some(issued)), None).await;
             let kinds = written.iter().map(|object| object["kind"].to_string());

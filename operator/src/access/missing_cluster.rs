@@ -139,7 +139,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::access::test_api::api_with;
+    use crate::testing::api_with;
 
     /// Otherwise applications would lose their certificates while the members still serve them.
     #[tokio::test]

@@ -23,7 +23,6 @@ use super::store::CallErrors;
 use crate::conditions::readiness_conditions;
 use crate::observe::Reader;
 
-/// The client certificates of a cluster's users.
 #[derive(Default)]
 pub(super) struct UserCertificates {
     /// Why a user has no certificate, by the name of its object.
@@ -34,7 +33,6 @@ pub(super) struct UserCertificates {
     pub(super) renew_at: Option<SystemTime>,
 }
 
-/// The users and roles of a cluster.
 pub(super) struct AccessObjects {
     pub(super) users: Vec<MetaStoreUser>,
     /// Objects without effect, because an older one has the same user name.
@@ -113,7 +111,6 @@ impl AccessObjects {
         desired
     }
 
-    /// Updates the condition of each object.
     pub(super) async fn update_conditions(
         &self,
         client: Client,
@@ -129,7 +126,7 @@ impl AccessObjects {
                 ROOT_NAME => inactive_condition(Reason::NameReserved),
                 _ => role_condition(&role.spec.permissions, rejection),
             };
-            write_condition(client.clone(), &AccessObject::from(role), condition).await?;
+            write_condition(&client, role.into(), condition).await?;
         }
         for user in &self.users {
             let name = user.user_name();
@@ -144,15 +141,10 @@ impl AccessObjects {
             let error = self.certificates.errors.get(&user.name_any());
             let error = error.filter(|_| condition.status == Some(true)).cloned();
             let condition = error.unwrap_or(condition);
-            write_condition(client.clone(), &AccessObject::from(user), condition).await?;
+            write_condition(&client, user.into(), condition).await?;
         }
         for user in &self.duplicates {
-            write_condition(
-                client.clone(),
-                &AccessObject::from(user),
-                inactive_condition(Reason::NameTaken),
-            )
-            .await?;
+            write_condition(&client, user.into(), inactive_condition(Reason::NameTaken)).await?;
         }
         Ok(())
     }
@@ -167,10 +159,10 @@ impl AccessObjects {
         for user in self.users.iter().chain(&self.duplicates) {
             let error = self.certificates.errors.get(&user.name_any());
             let condition = error.unwrap_or(condition).clone();
-            write_condition(client.clone(), &AccessObject::from(user), condition).await?;
+            write_condition(&client, user.into(), condition).await?;
         }
         for role in &self.roles {
-            write_condition(client.clone(), &AccessObject::from(role), condition.clone()).await?;
+            write_condition(&client, role.into(), condition.clone()).await?;
         }
         Ok(())
     }
@@ -261,8 +253,8 @@ impl<'a> From<&'a MetaStoreRole> for AccessObject<'a> {
 
 /// Writes the condition `Ready`, and those that result from it, if they have changed.
 async fn write_condition(
-    client: Client,
-    object: &AccessObject<'_>,
+    client: &Client,
+    object: AccessObject<'_>,
     condition: ConditionUpdate,
 ) -> kube::Result<()> {
     let (before, metadata) = (object.status.cloned().unwrap_or_default(), object.metadata);
@@ -276,7 +268,7 @@ async fn write_condition(
         return Ok(());
     }
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
-    let objects: Api<DynamicObject> = Api::namespaced_with(client, namespace, &object.kind);
+    let objects: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &object.kind);
     let patch = json!({ "status": after });
     let name = metadata.name.as_deref().unwrap_or_default();
     objects
@@ -288,17 +280,12 @@ async fn write_condition(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{condition, resource};
 
     fn user(name: &str, user_name: Option<&str>, created: &str) -> MetaStoreUser {
-        let metadata = json!({ "name": name, "creationTimestamp": created });
+        let metadata = json!({ "creationTimestamp": created });
         let spec = json!({ "clusterName": "orders", "userName": user_name });
-        let user = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreUser",
-            "metadata": metadata,
-            "spec": spec,
-        });
-        serde_json::from_value(user).unwrap()
+        resource(name, json!({ "metadata": metadata, "spec": spec }))
     }
 
     #[test]
@@ -321,13 +308,7 @@ mod tests {
         let is_applied = |observed: i64, ready: &str| {
             let mut user = user("ann", None, "2026-01-01T00:00:00Z");
             user.metadata.generation = Some(2);
-            let condition = json!({
-                "type": "Ready",
-                "status": ready,
-                "reason": "AsWanted",
-                "message": "",
-                "lastTransitionTime": "2026-01-01T00:00:00Z",
-            });
+            let condition = condition("Ready", ready, "AsWanted");
             let status = json!({ "observedGeneration": observed, "conditions": [condition] });
             user.status = serde_json::from_value(status).unwrap();
             AccessObject::from(&user).is_applied()

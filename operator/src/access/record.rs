@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::apply::apply;
 
 const RECORD_KEY: &str = "record";
-/// Key of the number of the members' data at that time; absent until the first in-place restore.
+/// Key of the incarnation of the members' data at that time; absent until the first in-place restore.
 const INCARNATION_KEY: &str = "incarnation";
 
 fn name(cluster: &ClusterObject) -> String {
@@ -59,7 +59,6 @@ fn incarnation(object: &MetaStoreCluster) -> Option<String> {
     Some(number.to_string())
 }
 
-/// Writes the record if it has changed.
 pub(super) async fn write_if_changed(
     (client, object, cluster): (Client, &MetaStoreCluster, &ClusterObject),
     before: &AccessRecord,

@@ -25,7 +25,6 @@ const PASSWORD: &str = "password";
 pub(super) struct Logins {
     /// Logins by user; an error says what is wrong with the Secret.
     pub(super) by_user: BTreeMap<String, Result<LoginMethod, String>>,
-    /// Passwords by user.
     pub(super) passwords: BTreeMap<String, String>,
     /// Versions of all these Secrets, by name; `None` for one that does not exist.
     pub(super) versions: BTreeMap<String, Option<String>>,
@@ -150,25 +149,16 @@ fn require_owned(cluster: &ClusterObject, secret: Secret) -> Result<Secret, Stri
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::ByteString;
-    use kube::api::ObjectMeta;
     use metastore_plan::names::CLUSTER_LABEL;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::observe;
+    use crate::testing::{self, cluster_with, from_json, resource};
 
     fn secret(version: &str, password: &str) -> Secret {
-        let data = BTreeMap::from([(PASSWORD.to_owned(), ByteString(password.into()))]);
         Secret {
-            metadata: ObjectMeta {
-                name: Some("ann".into()),
-                uid: Some("1f".into()),
-                resource_version: Some(version.into()),
-                ..ObjectMeta::default()
-            },
-            data: Some(data),
-            ..Secret::default()
+            metadata: from_json(json!({ "name": "ann", "uid": "1f", "resourceVersion": version })),
+            ..testing::secret(&[(PASSWORD, password)])
         }
     }
 
@@ -202,13 +192,7 @@ mod tests {
     fn user_objects_do_not_determine_the_login_of_root() {
         let user = |name: &str, user: Option<&str>| -> MetaStoreUser {
             let spec = json!({ "clusterName": "orders", "userName": user });
-            let user = json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreUser",
-                "metadata": { "name": name },
-                "spec": spec,
-            });
-            serde_json::from_value(user).unwrap()
+            resource(name, json!({ "spec": spec }))
         };
         let users = [
             user(ROOT_NAME, None),
@@ -221,13 +205,7 @@ mod tests {
 
     #[test]
     fn a_secret_of_another_owner_is_not_used_for_root() {
-        let object = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c" },
-            "spec": { "version": "1.0.0", "auth": { "enabled": true } },
-        });
-        let cluster = observe::cluster(&serde_json::from_value(object).unwrap(), "metastore");
+        let cluster = cluster_with(json!({ "auth": { "enabled": true } }));
         let check = |labels: Value| {
             let secret = json!({ "metadata": { "name": "orders-root", "labels": labels } });
             require_owned(&cluster, serde_json::from_value(secret).unwrap())

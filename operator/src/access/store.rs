@@ -23,7 +23,6 @@ use crate::members::MemberClient;
 /// Client for the members' users and roles.
 pub(super) struct AccessClient {
     client: AuthClient<Channel>,
-    /// Whether authentication is enabled.
     pub(super) enabled: bool,
     /// Grows with every change of users and roles.
     pub(super) revision: u64,
@@ -49,7 +48,6 @@ impl AccessClient {
         })
     }
 
-    /// Reads all users and roles.
     pub(super) async fn read(&mut self) -> Result<ActualAccess, Status> {
         let mut access = ActualAccess {
             enabled: self.enabled,
@@ -71,7 +69,6 @@ impl AccessClient {
         Ok(access)
     }
 
-    /// Enables authentication.
     pub(super) async fn enable(&mut self) -> Result<(), Status> {
         self.client
             .auth_enable(AuthEnableRequest {})
@@ -79,7 +76,6 @@ impl AccessClient {
             .map(drop)
     }
 
-    /// Disables authentication.
     pub(super) async fn disable(&mut self) -> Result<(), Status> {
         self.client
             .auth_disable(AuthDisableRequest {})

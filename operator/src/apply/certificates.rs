@@ -7,7 +7,7 @@
 use std::time::SystemTime;
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::ClusterObject;
@@ -26,7 +26,7 @@ use crate::observe::{
     rotation_request,
 };
 use crate::secret::new_secret;
-use crate::tls::{CertificateAuthority, TLS_SECRET_TYPE, new_certificate};
+use crate::tls::{Ca, TLS_SECRET_TYPE, new_certificate};
 
 /// Issuer that the annotation of a certificate names which the operator has issued or copied.
 const OPERATOR: &str = "metastore-operator";
@@ -46,7 +46,7 @@ pub(crate) async fn renew_operator_certificate(
     let Some(desired) = outdated.next() else {
         return Ok(());
     };
-    if tls.authority(desired.peer).is_none() {
+    if tls.ca(desired.peer).is_none() {
         return Ok(());
     }
     match issue_certificate(client, cluster, tls, &desired).await {
@@ -59,7 +59,6 @@ pub(crate) async fn renew_operator_certificate(
     }
 }
 
-/// Creates the peer CA or the client CA.
 pub(super) async fn create_ca(
     client: Client,
     object: &MetaStoreCluster,
@@ -69,7 +68,7 @@ pub(super) async fn create_ca(
 ) -> Result<(), Error> {
     let name = ca_secret(cluster, peer);
     let requested = rotation_request(object);
-    let first = CertificateAuthority::create(&name, peer, requested, SystemTime::now())?;
+    let first = Ca::create(&name, peer, requested, SystemTime::now())?;
     let data = [
         ("tls.crt", first.signer.certificate.clone()),
         ("tls.key", first.signer.key.clone()),
@@ -79,8 +78,7 @@ pub(super) async fn create_ca(
     let api: Api<Secret> = Api::namespaced(client, &cluster.namespace);
     // This fails if the name is taken, or if another operator created the CA meanwhile, which the next pass then finds.
     let secret = api.create(&PostParams::default(), &secret).await?;
-    tls.authorities
-        .extend(CertificateAuthority::read(&secret, peer));
+    tls.cas.extend(Ca::read(&secret, peer));
     Ok(())
 }
 
@@ -91,7 +89,7 @@ pub(super) async fn issue_certificate(
     tls: &mut Certificates,
     desired: &Certificate,
 ) -> Result<(), Error> {
-    let Some(issuer) = tls.authority(desired.peer) else {
+    let Some(issuer) = tls.ca(desired.peer) else {
         let name = ca_secret(cluster, desired.peer);
         let is_rejected = tls.conflicts.iter().any(|conflict| conflict.name == name);
         return if is_rejected {
@@ -120,12 +118,10 @@ pub(super) async fn rotate_ca(
     tls: &Certificates,
     (peer, phase): (bool, RotationPhase),
 ) -> Result<(), Error> {
-    let authority = tls.authority(peer).cloned().ok_or(Error::Outdated)?;
-    let name = authority.name.clone();
-    let next = authority.with_phase(phase, rotation_request(object), SystemTime::now())?;
-    let secrets: Api<Secret> = Api::namespaced(client, &cluster.namespace);
-    let (parameters, patch) = (PatchParams::default(), Patch::Merge(next.patch()));
-    secrets.patch(&name, &parameters, &patch).await?;
+    let ca = tls.ca(peer).cloned().ok_or(Error::Outdated)?;
+    let name = ca.name.clone();
+    let next = ca.with_phase(phase, rotation_request(object), SystemTime::now())?;
+    patch_secret(client, &cluster.namespace, &name, &next.patch()).await?;
     tracing::info!(
         cluster = cluster.name,
         authority = name,
@@ -139,11 +135,11 @@ pub(super) async fn rotate_ca(
 /// certificates.
 pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
     let (tls, namespace) = (&pass.outcome.tls, &pass.cluster().namespace);
-    let other = tls.other.iter().flat_map(|other| &other.authorities);
-    let former: Vec<_> = tls.authorities.iter().chain(other).collect();
+    let other = tls.other.iter().flat_map(|other| &other.cas);
+    let former: Vec<_> = tls.cas.iter().chain(other).collect();
     for former in former {
         let (name, requested) = (&former.name, rotation_request(pass.object));
-        let next = CertificateAuthority::create(name, former.peer, requested, SystemTime::now())?;
+        let next = Ca::create(name, former.peer, requested, SystemTime::now())?;
         patch_secret(pass.client(), namespace, name, &next.patch()).await?;
     }
     Ok(())
@@ -207,21 +203,16 @@ async fn release_secret(client: Client, cluster: &ClusterObject, name: &str) -> 
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
-    use axum::Router;
-    use axum::extract::Request;
-    use axum::http::{Method, StatusCode};
     use metastore_plan::{ConflictCause, ObjectConflict};
 
     use super::*;
-    use crate::observe::default_cluster;
+    use crate::testing::{api_with, default_cluster};
 
     #[tokio::test]
     async fn a_certificate_without_a_ca_is_outdated_unless_the_ca_was_rejected() {
         let cluster = default_cluster();
         let desired = certificates(&cluster).remove(0);
-        let (client, mut tls) = (Client::new(Router::new(), "shop"), Certificates::default());
+        let (client, mut tls) = (api_with(&[]).0, Certificates::default());
         let result = issue_certificate(client.clone(), &cluster, &mut tls, &desired).await;
         assert!(matches!(result, Err(Error::Outdated)), "{result:?}");
         tls.conflicts.push(ObjectConflict {
@@ -236,20 +227,11 @@ mod tests {
     /// The user may request cert-manager before the bootstrap, or before a change to the operator's CA has started.
     #[tokio::test]
     async fn cert_manager_replaces_certificates_of_the_operator() {
-        const MISSING: &str = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","reason":"NotFound","code":404}"#;
-        let server = |request: Request| {
-            ready(if *request.method() == Method::PATCH {
-                (StatusCode::OK, r#"{"metadata":{}}"#)
-            } else {
-                (StatusCode::NOT_FOUND, MISSING)
-            })
-        };
-        let client = Client::new(Router::new().fallback(server), "shop");
-        let cluster = default_cluster();
+        let (client, cluster) = (api_with(&[]).0, default_cluster());
         let (desired, mut tls) = (certificates(&cluster).remove(0), Certificates::default());
         let name = ca_secret(&cluster, desired.peer);
-        let ca = CertificateAuthority::create(&name, desired.peer, None, SystemTime::now());
-        tls.authorities.push(ca.unwrap());
+        let ca = Ca::create(&name, desired.peer, None, SystemTime::now());
+        tls.cas.push(ca.unwrap());
         let result = issue_certificate(client, &cluster, &mut tls, &desired).await;
         result.unwrap();
         let annotations = tls.secrets[&desired.secret].annotations();

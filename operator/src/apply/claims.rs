@@ -32,27 +32,6 @@ pub(super) async fn delete_volume(
     ignore_not_found(pods.delete(&name, &precondition_uid(&pod.uid)).await)
 }
 
-/// Expands a volume to the size in the spec.
-pub(super) async fn expand(
-    client: Client,
-    cluster: &ClusterObject,
-    ordinal: Ordinal,
-    claim: &str,
-) -> kube::Result<()> {
-    expand_claim(client, cluster, ordinal, claim, false).await
-}
-
-/// Checks with a dry run whether a claim can be expanded. A dry run also considers quotas and policies, which the storage
-/// class does not show, and needs no cluster-wide permission.
-pub(super) async fn check_expansion(
-    client: Client,
-    cluster: &ClusterObject,
-    ordinal: Ordinal,
-    claim: &str,
-) -> kube::Result<()> {
-    expand_claim(client, cluster, ordinal, claim, true).await
-}
-
 /// Changes the metadata of a claim.
 pub(super) async fn patch(
     client: Client,
@@ -71,22 +50,19 @@ pub(super) async fn patch(
         .map(drop)
 }
 
-/// Expands a claim to the size in the spec, or only checks whether that is allowed.
-async fn expand_claim(
+/// Expands a claim to the size in the spec, or checks with a dry run whether that is allowed. That also considers quotas and
+/// policies, which the storage class does not show, and needs no cluster-wide permission.
+pub(super) async fn expand(
     client: Client,
     cluster: &ClusterObject,
     ordinal: Ordinal,
     uid: &str,
-    dry_run: bool,
+    parameters: PatchParams,
 ) -> kube::Result<()> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client, &cluster.namespace);
     let size = json!({ "requests": { "storage": cluster.spec.storage.size } });
     let annotations = json!({ SIZE_ANNOTATION: cluster.spec.storage.size });
     let patch = json!({ "metadata": { "uid": uid, "annotations": annotations }, "spec": { "resources": size } });
-    let parameters = PatchParams {
-        dry_run,
-        ..PatchParams::default()
-    };
     let name = format!("data-{}-{ordinal}", cluster.name);
     claims
         .patch(&name, &parameters, &Patch::Merge(patch))

@@ -35,7 +35,6 @@ async fn rejection_of_pod(client: &Client, job: &Value) -> kube::Result<Option<S
     creation_rejection(client, &next_job_pod(&job.metadata, template)).await
 }
 
-/// Executes a change of a Job.
 pub(crate) async fn change_job(
     client: Client,
     namespace: &str,

@@ -13,7 +13,6 @@ use super::pass::Pass;
 use super::status::update_status;
 use crate::observe::revision_status;
 
-/// Defragments a member.
 pub(super) async fn defragment(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), Error> {
     let name = pass.observed().name_of(ordinal);
     let url = client_url(pass.cluster(), &name);
@@ -28,7 +27,6 @@ pub(super) async fn defragment(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), 
     Ok(record_in_status(pass, write).await?)
 }
 
-/// Compacts the history.
 pub(super) async fn compact(pass: &Pass<'_>, revision: i64) -> Result<(), Error> {
     pass.observation.members.compact(revision).await?;
     let at = Timestamp::now().as_second();
@@ -38,11 +36,8 @@ pub(super) async fn compact(pass: &Pass<'_>, revision: i64) -> Result<(), Error>
 }
 
 pub(super) async fn disarm_alarm(pass: &Pass<'_>, alarm: Alarm) -> Result<(), Error> {
-    Ok(pass
-        .observation
-        .members
-        .disarm_alarm(alarm_member(alarm))
-        .await?)
+    let members = &pass.observation.members;
+    Ok(members.disarm_alarm(alarm_member(alarm)).await?)
 }
 
 /// Records the result, even if another client has changed the object meanwhile: otherwise the step would be repeated.

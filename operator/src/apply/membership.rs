@@ -14,7 +14,6 @@ use super::Error;
 use super::objects::apply;
 use super::pass::Pass;
 
-/// Adds the member of an ordinal as a learner.
 pub(super) async fn add_learner(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), Error> {
     let observed = pass.observed();
     let url = peer_url(&observed.cluster, &observed.name_of(ordinal));

@@ -78,8 +78,7 @@ pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result
     Ok(stored.metadata)
 }
 
-/// Changes a Secret with a merge patch.
-pub(super) async fn patch_secret(
+pub(crate) async fn patch_secret(
     client: Client,
     namespace: &str,
     name: &str,
@@ -101,7 +100,6 @@ pub(crate) fn precondition_uid(uid: &str) -> DeleteParams {
     }
 }
 
-/// Treats an object that does not exist as success.
 pub(crate) fn ignore_not_found<T>(result: kube::Result<T>) -> kube::Result<()> {
     match result {
         Ok(_) => Ok(()),
@@ -112,49 +110,35 @@ pub(crate) fn ignore_not_found<T>(result: kube::Result<T>) -> kube::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
     use std::sync::Arc;
 
-    use axum::Router;
-    use axum::extract::Request;
     use axum::http::{Method, StatusCode};
     use metastore_plan::build::monitoring_objects;
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::observe;
+    use crate::testing::{cluster_with, fake_api, not_found, ok};
 
     /// Returns what is created when monitoring is enabled, depending on whether the API server knows the kinds of the
     /// Prometheus operator.
     async fn created_kinds(knows_prometheus: bool) -> Vec<String> {
         let log = Arc::new(Mutex::new(Vec::new()));
         let written = log.clone();
-        let server = move |request: Request| {
-            let path = request.uri().path();
-            let is_known = knows_prometheus || !path.contains("monitoring.coreos.com");
-            let is_write = request.method() == Method::PATCH;
-            if is_known && is_write {
-                let kind = path.rsplit('/').nth(1).unwrap_or_default();
-                written.lock().push(kind.to_owned());
-            }
+        let client = fake_api(move |method, uri, _| {
+            let path = uri.path();
             // The API server reports an unknown kind in plain text, and a missing object as a Status.
-            ready(match (is_known, is_write) {
-                (false, _) => (StatusCode::NOT_FOUND, "404 page not found"),
-                (true, true) => (StatusCode::OK, r#"{"metadata":{}}"#),
-                (true, false) => (
-                    StatusCode::NOT_FOUND,
-                    r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","reason":"NotFound","code":404}"#,
-                ),
-            })
-        };
-        let client = Client::new(Router::new().fallback(server), "shop");
-        let object = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c" },
-            "spec": { "version": "1.0.0", "monitoring": { "enabled": true } },
+            if !knows_prometheus && path.contains("monitoring.coreos.com") {
+                return (StatusCode::NOT_FOUND, "404 page not found".into());
+            }
+            if method != Method::PATCH {
+                return not_found();
+            }
+            written
+                .lock()
+                .extend(path.rsplit('/').nth(1).map(str::to_owned));
+            ok(&json!({ "metadata": {} }))
         });
-        let cluster = observe::cluster(&serde_json::from_value(object).unwrap(), "metastore");
+        let cluster = cluster_with(json!({ "monitoring": { "enabled": true } }));
         for object in monitoring_objects(&cluster, "") {
             apply_if_known(client.clone(), &object).await.unwrap();
         }

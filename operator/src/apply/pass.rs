@@ -1,12 +1,17 @@
 //! What a reconcile pass has written, and the context in which it executes its step.
 
+use std::fmt::Debug;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::serde::de::DeserializeOwned;
+use kube::api::{Patch, PatchParams};
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource};
 use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus};
 use metastore_plan::{
     ClusterObject, ConditionUpdate, ObjectConflict, ObservedCluster, PlanInput, Rejections,
 };
+use serde_json::Value;
 
 use super::status::update_status;
 use crate::observe::{Certificates, Observation};
@@ -69,11 +74,21 @@ impl Pass<'_> {
         self.outcome.set(self.observation)
     }
 
-    /// Returns the API for objects in the cluster's namespace.
     pub(super) fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(
         &self,
     ) -> Api<K> {
         Api::namespaced(self.client(), &self.cluster().namespace)
+    }
+
+    /// Changes an object in the cluster's namespace with a merge patch.
+    pub(super) async fn patch<K>(&self, name: &str, patch: Value) -> kube::Result<()>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+        K: Clone + Debug + DeserializeOwned,
+    {
+        let (api, parameters) = (self.api::<K>(), PatchParams::default());
+        api.patch(name, &parameters, &Patch::Merge(patch)).await?;
+        Ok(())
     }
 
     pub(super) async fn update_status(

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
-use kube::api::{DeleteParams, EvictParams, Patch, PatchParams};
+use kube::api::{DeleteParams, EvictParams};
 use metastore_plan::build::{
     ASSIGNED_VOLUME_ANNOTATION, INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, initial_cluster,
 };
@@ -31,14 +31,7 @@ pub(super) async fn assign_volume(
         INITIAL_CLUSTER_ANNOTATION: initial_cluster(observed, &members),
         INITIAL_CLUSTER_STATE: state,
     }}});
-    let pods: Api<Pod> = pass.api();
-    pods.patch(
-        &observed.name_of(ordinal),
-        &PatchParams::default(),
-        &Patch::Merge(patch),
-    )
-    .await
-    .map(drop)
+    pass.patch::<Pod>(&observed.name_of(ordinal), patch).await
 }
 
 /// Evicts a pod, so that it restarts from the current template.
@@ -60,8 +53,6 @@ pub(super) async fn force_delete(pass: &Pass<'_>, ordinal: Ordinal, pod: &str) -
         grace_period_seconds: Some(0),
         ..precondition_uid(pod)
     };
-    ignore_not_found(
-        pods.delete(&pass.observed().name_of(ordinal), &parameters)
-            .await,
-    )
+    let name = pass.observed().name_of(ordinal);
+    ignore_not_found(pods.delete(&name, &parameters).await)
 }

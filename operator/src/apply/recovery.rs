@@ -1,7 +1,6 @@
 //! Steps of a recovery from one survivor.
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Patch, PatchParams};
 use metastore_plan::Ordinal;
 use metastore_plan::build::{isolation_pod, isolation_pod_name};
 use serde_json::json;
@@ -34,10 +33,7 @@ pub(super) async fn create_isolation_pod(pass: &Pass<'_>, survivor: Ordinal) -> 
 pub(super) async fn start_isolation_pod(pass: &Pass<'_>, pod: &str) -> kube::Result<()> {
     let patch = json!({ "metadata": { "uid": pod }, "spec": { "schedulingGates": null } });
     let name = isolation_pod_name(pass.cluster());
-    pass.api::<Pod>()
-        .patch(&name, &PatchParams::default(), &Patch::Merge(patch))
-        .await
-        .map(drop)
+    pass.patch::<Pod>(&name, patch).await
 }
 
 /// Records that the survivor is the only member.

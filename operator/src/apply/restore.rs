@@ -1,15 +1,13 @@
 //! Steps of a restore or a migration: into a new cluster, or in place of the data of a running one.
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
-use kube::api::{Patch, PatchParams};
 use kube::core::Status;
-use metastore_crd::{MetaStoreClusterStatus, VolumeStatus};
-use metastore_plan::RestoreProgress;
+use metastore_crd::{BackupSource, MetaStoreClusterStatus, MetaStoreTask, VolumeStatus};
 use metastore_plan::build::INCARNATION_ANNOTATION;
 use metastore_plan::build::backup_jobs::{first_claim, restore_job, restore_trial_job};
 use metastore_plan::names::SWITCH_OVER_ANNOTATION;
 use metastore_plan::volumes::copied::is_copy;
+use metastore_plan::{BackupFile, InPlaceRestore, RestoreProgress};
 use serde_json::{Value, json};
 
 use super::jobs::create_job;
@@ -34,27 +32,14 @@ pub(super) fn operator_user(pass: &Pass<'_>) -> kube::Result<String> {
 
 /// Notifies the migration pod that the source's clients are stopped.
 pub(super) async fn switch_over(pass: &Pass<'_>, pod: &str) -> kube::Result<()> {
-    let pods: Api<Pod> = pass.api();
     let patch = json!({ "metadata": { "annotations": { SWITCH_OVER_ANNOTATION: "true" } } });
-    let parameters = PatchParams::default();
-    pods.patch(pod, &parameters, &Patch::Merge(patch))
-        .await
-        .map(drop)
+    pass.patch::<Pod>(pod, patch).await
 }
 
 /// Creates the Job that tests whether a backup can replace the cluster's data.
 pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let (observed, operator) = (pass.observed(), operator_user(pass)?);
-    let progress = observed
-        .in_place_restore
-        .as_ref()
-        .map(|restore| &restore.trial);
-    let (Some((task, restore)), Some(RestoreProgress::Ready(backup))) =
-        (restore_task(&pass.observation.tasks), progress)
-    else {
-        return Err(Error::Outdated);
-    };
-    let source = (&restore.source, backup);
+    let (task, source) = ready_backup(pass, |restore| &restore.trial)?;
     let job = restore_trial_job(observed, task, source, incarnation, &operator);
     Ok(create_job(pass.client(), &observed.cluster, &job).await?)
 }
@@ -63,21 +48,26 @@ pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(),
 /// missing.
 pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let (observed, operator) = (pass.observed(), operator_user(pass)?);
-    let progress = observed
-        .in_place_restore
-        .as_ref()
-        .map(|restore| &restore.restoration);
-    let (Some((task, restore)), Some(RestoreProgress::Ready(backup))) =
-        (restore_task(&pass.observation.tasks), progress)
-    else {
-        return Err(Error::Outdated);
-    };
+    let (task, source) = ready_backup(pass, |restore| &restore.restoration)?;
     let is_missing = !observed.claims.contains_key(&0);
     let claim = is_missing.then(|| first_claim(&observed.cluster));
-    let source = (&restore.source, backup);
     let job = restore_job(observed, task, source, incarnation, &operator);
     let objects: Vec<Value> = claim.into_iter().chain([job]).collect();
     Ok(apply_all(pass, &objects).await?)
+}
+
+/// Returns the task of an in-place restore and its backup, if the Job with this `progress` can start.
+fn ready_backup<'a>(
+    pass: &'a Pass<'_>,
+    progress: fn(&InPlaceRestore) -> &RestoreProgress,
+) -> Result<(&'a MetaStoreTask, (&'a BackupSource, &'a BackupFile)), Error> {
+    let progress = pass.observed().in_place_restore.as_ref().map(progress);
+    match (restore_task(&pass.observation.tasks), progress) {
+        (Some((task, restore)), Some(RestoreProgress::Ready(backup))) => {
+            Ok((task, (&restore.source, backup)))
+        }
+        _ => Err(Error::Outdated),
+    }
 }
 
 async fn apply_all(pass: &Pass<'_>, objects: &[Value]) -> kube::Result<()> {

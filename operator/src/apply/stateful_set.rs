@@ -1,7 +1,7 @@
 //! Changes of the StatefulSet.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use metastore_plan::build::{HALTED_ANNOTATION, set_halted_pod, set_incarnation, stateful_set};
 use metastore_plan::{ObservedCluster, Ordinal};
@@ -24,7 +24,6 @@ pub(super) async fn create(pass: &Pass<'_>, replicas: i32) -> kube::Result<()> {
     apply(pass.client(), &set).await
 }
 
-/// Changes the number of pods.
 pub(super) async fn scale(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
     patch(pass, json!({ "replicas": replicas })).await
 }
@@ -73,12 +72,8 @@ pub(super) fn with_template(
 /// Changes the spec of the StatefulSet, unless another client has changed it since it was observed.
 pub(super) async fn patch(pass: &Pass<'_>, spec: Value) -> Result<(), Error> {
     let set = pass.set().ok_or(Error::Outdated)?;
-    let sets: Api<StatefulSet> = pass.api();
     let patch = json!({ "metadata": { "resourceVersion": set.resource_version() }, "spec": spec });
-    let parameters = PatchParams::default();
-    sets.patch(&set.name_any(), &parameters, &Patch::Merge(patch))
-        .await?;
-    Ok(())
+    Ok(pass.patch::<StatefulSet>(&set.name_any(), patch).await?)
 }
 
 /// Makes the pod of an ordinal wait before its next start of its member, or none. Running pods are unaffected.

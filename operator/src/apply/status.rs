@@ -29,11 +29,7 @@ pub(super) async fn update_status(
     change: impl FnOnce(&mut MetaStoreClusterStatus),
 ) -> kube::Result<()> {
     let mut object = object.clone();
-    change(
-        object
-            .status
-            .get_or_insert_with(MetaStoreClusterStatus::default),
-    );
+    change(object.status.get_or_insert_default());
     write_status(client, &object).await.map(drop)
 }
 

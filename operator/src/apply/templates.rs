@@ -158,7 +158,7 @@ fn name(cluster: &ClusterObject, template: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::default_cluster;
+    use crate::testing::default_cluster;
 
     #[test]
     fn a_stored_template_requests_no_restart() {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::PostParams;
+use kube::api::{PatchParams, PostParams};
 use kube::{Api, Client};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::build::{ca_secret, client_secret, trust_secret};
@@ -115,7 +115,8 @@ async fn execute_write(
             Ok(patch_secret(client, &cluster.namespace, secret, patch).await?)
         }
         Write::CheckExpansion { ordinal, claim } => {
-            Ok(claims::check_expansion(client, cluster, *ordinal, claim).await?)
+            let dry_run = PatchParams::default().dry_run();
+            Ok(claims::expand(client, cluster, *ordinal, claim, dry_run).await?)
         }
         Write::RestoreTemplate(source) => {
             outcome.restored_set = restore_template(client, observation, *source, known).await?;
@@ -145,7 +146,6 @@ async fn write_certificate(
     }
 }
 
-/// Returns a new key for JWTs.
 pub(super) fn random_token_key() -> String {
     Alphanumeric.sample_string(&mut rand::rng(), TOKEN_KEY_LENGTH)
 }

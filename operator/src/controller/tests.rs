@@ -43,7 +43,7 @@ const LOG_LINES: usize = 30;
 /// Longer than the time between two passes, so that each cluster has one.
 const IDLE_WINDOW: Duration = RESYNC_INTERVAL.saturating_add(Duration::from_secs(2));
 const MAX_MEMORY_MIB: u64 = 256;
-/// Upper limit of the processor time, as a share of a core. It is far above the documented figure, because this program is
+/// Upper limit of the processor time, as a share of a core. It is far above the documented figure, because this binary is
 /// hardly optimised and the machine may be busy.
 const MAX_PROCESSOR_SHARE: f64 = 0.5;
 

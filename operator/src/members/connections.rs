@@ -68,7 +68,6 @@ impl ConnectionPool {
         self.open.lock().contains_key(url)
     }
 
-    /// Closes the connection to a member.
     pub(super) fn close(&self, url: &str) {
         self.open.lock().remove(url);
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -18,7 +17,6 @@ const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Error of a compaction to a revision that has been compacted already.
 const COMPACTED_ERROR: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// Returns whether a call ended because of its timeout.
 fn is_deadline_exceeded(status: &Status) -> bool {
     matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded)
 }
@@ -49,14 +47,10 @@ impl MemberClient {
             revision,
             physical: true,
         };
-        let result = self
-            .call_each(MAINTENANCE_TIMEOUT, move |channel| {
-                async move { KvClient::new(channel).compact(request).await.map(drop) }.boxed()
-            })
-            .await;
-        match result {
+        let compact = |channel| async move { KvClient::new(channel).compact(request).await };
+        match self.call_each(MAINTENANCE_TIMEOUT, compact).await {
             Err(status) if status.message() == COMPACTED_ERROR => Ok(()),
-            result => result,
+            result => result.map(drop),
         }
     }
 
@@ -67,14 +61,8 @@ impl MemberClient {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        self.call_each(REQUEST_TIMEOUT, move |channel| {
-            async move {
-                let mut maintenance = MaintenanceClient::new(channel);
-                maintenance.alarm(request).await.map(drop)
-            }
-            .boxed()
-        })
-        .await
+        let disarm = |channel| async move { MaintenanceClient::new(channel).alarm(request).await };
+        self.call_each(REQUEST_TIMEOUT, disarm).await.map(drop)
     }
 }
 

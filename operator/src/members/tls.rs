@@ -25,7 +25,7 @@ use crate::tls::client_config;
 pub(crate) struct ClientIdentity {
     pub(crate) certificate: String,
     pub(crate) key: String,
-    pub(crate) authorities: String,
+    pub(crate) ca_bundle: String,
 }
 
 /// An identity, with the TLS configuration that all connections to a cluster share.
@@ -68,8 +68,7 @@ impl TlsClient {
 
     fn new_connector(&self) -> Result<TlsConnector, tokio_rustls::rustls::Error> {
         let identity = &self.identity;
-        let mut config =
-            client_config(&identity.authorities, &identity.certificate, &identity.key)?;
+        let mut config = client_config(&identity.ca_bundle, &identity.certificate, &identity.key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         // Connections stay open, so stored sessions would only need memory.
         config.resumption = Resumption::disabled();

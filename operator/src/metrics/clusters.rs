@@ -17,7 +17,6 @@ use crate::observe::Observation;
 const STATES: [&str; 5] = ["leader", "follower", "learner", "unreachable", "silent"];
 /// The state of an unreachable member, and its former name. Each has a series of its own.
 const UNREACHABLE: [&str; 2] = ["unreachable", "silent"];
-/// Conditions of a cluster that are exported.
 const CONDITIONS: [ConditionType; 7] = [
     ConditionType::Available,
     ConditionType::Progressing,
@@ -28,7 +27,6 @@ const CONDITIONS: [ConditionType; 7] = [
     ConditionType::CertificatesReady,
 ];
 
-/// The state of a cluster that the metrics report.
 #[derive(Default)]
 struct ClusterState {
     /// Number of members in each of [`STATES`]; `None` before the cluster is observed.
@@ -36,7 +34,7 @@ struct ClusterState {
     /// Whether each of [`CONDITIONS`] is true.
     conditions: [Option<bool>; CONDITIONS.len()],
     certificates: Vec<CertificateValidity>,
-    /// Completion time of the newest scheduled backup, in seconds since 1970.
+    /// Completion time of the newest scheduled backup, in Unix time.
     newest_backup: Option<i64>,
     /// Time by which the next one must have succeeded.
     backup_deadline: Option<i64>,
@@ -196,7 +194,6 @@ impl Collector for ClusterMetrics {
 }
 
 impl ClusterMetrics {
-    /// Creates and registers the metrics.
     pub(super) fn register(registry: &Registry) -> prometheus::Result<Self> {
         let descriptions = METRICS.iter().map(ClusterMetric::description);
         let metrics = Self {
@@ -212,7 +209,6 @@ impl ClusterMetrics {
         change(self.clusters.lock().entry(cluster).or_default());
     }
 
-    /// Sets the metrics of a cluster that was observed.
     pub(crate) fn set_members(&self, object: &MetaStoreCluster, observation: &Observation) {
         let counts = STATES.map(|state| members_in_state(&observation.observed, state));
         self.update(object, |state| {
@@ -236,7 +232,6 @@ impl ClusterMetrics {
         self.update(object, |state| state.certificates = certificates.to_vec());
     }
 
-    /// Removes the metrics of a deleted cluster.
     pub(super) fn remove_cluster(&self, namespace: &str, name: &str) {
         let cluster = (namespace.to_owned(), name.to_owned());
         self.clusters.lock().remove(&cluster);
@@ -287,23 +282,14 @@ mod tests {
 
     use super::super::Metrics;
     use super::*;
+    use crate::testing::{condition, orders};
 
     const RULES: &str =
         include_str!("../../../charts/metastore-operator/templates/monitoring.yaml");
 
     fn cluster(hibernated: bool, type_: &str, status: &str) -> MetaStoreCluster {
-        let condition = json!({
-            "type": type_, "status": status, "reason": "X", "message": "",
-            "lastTransitionTime": "2026-01-01T00:00:00Z",
-        });
-        serde_json::from_value(json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders" },
-            "spec": { "version": "1.0.0", "hibernated": hibernated },
-            "status": { "conditions": [condition] },
-        }))
-        .unwrap()
+        let status = json!({ "conditions": [condition(type_, status, "X")] });
+        orders(json!({ "spec": { "hibernated": hibernated }, "status": status }))
     }
 
     fn certificate(secret: &str) -> CertificateValidity {
@@ -339,19 +325,19 @@ mod tests {
         metrics
             .clusters
             .set_certificates(&orders, &certificates[1..]);
-        let page = metrics.encode();
+        let text = metrics.encode();
         for name in ["expiry_timestamp_seconds", "lifetime_seconds"] {
             let name = format!("metastore_operator_certificate_{name}");
-            let series: Vec<_> = page
+            let series: Vec<_> = text
                 .lines()
                 .filter(|line| line.starts_with(&name))
                 .collect();
-            assert_eq!(series.len(), 1, "{page}");
-            assert!(series[0].contains(r#"secret="server""#), "{page}");
+            assert_eq!(series.len(), 1, "{text}");
+            assert!(series[0].contains(r#"secret="server""#), "{text}");
         }
         assert!(
-            page.contains("} 4000\n") && page.contains("} 3000\n"),
-            "{page}"
+            text.contains("} 4000\n") && text.contains("} 3000\n"),
+            "{text}"
         );
     }
 
@@ -359,7 +345,7 @@ mod tests {
     fn exports_every_metric_that_alerts_use() {
         let metrics = Metrics::new().unwrap();
         let orders = cluster(false, "Available", "True");
-        metrics.reconcile_started("", "orders", 1.0);
+        metrics.reconcile_started("shop", "orders", 1.0);
         metrics.clusters.set_conditions(&orders);
         metrics
             .clusters
@@ -368,12 +354,12 @@ mod tests {
             state.members = Some(STATES.map(|_| 1.0));
             state.backup_deadline = Some(1);
         });
-        let page = metrics.encode();
+        let text = metrics.encode();
         let words = RULES.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names = words.filter(|word| word.starts_with("metastore_operator_"));
         assert!(names.clone().count() > 5);
         for name in names {
-            assert!(page.contains(&format!("# TYPE {name} ")), "{name}");
+            assert!(text.contains(&format!("# TYPE {name} ")), "{name}");
         }
     }
 

@@ -47,8 +47,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::observe::default_cluster;
     use crate::observe::pods::pod_states;
+    use crate::testing::default_cluster;
 
     /// Returns the foreign hosts of members with the IDs 0, 1, … whose peer URLs have these domains.
     fn foreign(domains: &[&str]) -> ForeignHosts {

@@ -42,7 +42,6 @@ impl VerifiedStatefulSets {
     }
 }
 
-/// An object as the operator has applied it.
 struct AppliedObject {
     /// Hash of what was applied.
     content: String,
@@ -70,7 +69,6 @@ impl AppliedObjects {
         self.0.lock().insert(key(object), applied);
     }
 
-    /// Removes the records of a deleted cluster.
     pub(crate) fn remove_cluster(&self, namespace: &str, cluster: &str) {
         let is_part = |name: &str| {
             let suffix = name.strip_prefix(cluster);

@@ -54,8 +54,8 @@ mod tests {
     use metastore_plan::build::stateful_set;
 
     use super::*;
-    use crate::observe::default_cluster;
     use crate::observe::kinds::Watched as _;
+    use crate::testing::default_cluster;
 
     fn set(has_assigned_ids: bool) -> StatefulSet {
         let cluster = ClusterObject {

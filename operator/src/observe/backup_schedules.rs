@@ -9,7 +9,7 @@ use metastore_plan::{ClusterObject, ConditionUpdate};
 use super::cluster::created;
 use super::reader::Reader;
 
-/// Summary of a cluster's backup schedules. Times are seconds since 1970.
+/// Summary of a cluster's backup schedules. Times are Unix times.
 pub(crate) struct ScheduleSummary {
     /// The condition; `None` without a schedule.
     pub(crate) condition: Option<ConditionUpdate>,

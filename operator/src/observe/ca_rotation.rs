@@ -13,7 +13,7 @@ use metastore_plan::names::OPERATOR_USER;
 use metastore_plan::writes::ObservedCa;
 use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
 
-use crate::tls::{CertificateAuthority, PemKeyPair, Subject, TlsProber, host_and_port, issue_leaf};
+use crate::tls::{Ca, PemKeyPair, Subject, TlsProber, host_and_port, issue_leaf};
 
 const PROBE_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -21,22 +21,22 @@ const PROBE_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3600);
 /// is the current rotation request.
 pub(super) async fn observe_cas(
     observed: &ObservedCluster,
-    authorities: &[CertificateAuthority],
+    existing: &[Ca],
     request: Option<&String>,
 ) -> (Vec<ObservedCa>, Vec<ObjectConflict>) {
     let (mut cas, mut conflicts) = (Vec::new(), Vec::new());
-    for authority in authorities {
+    for ca in existing {
         let now = SystemTime::now();
-        let state = authority.rotation_state(request, now);
+        let state = ca.rotation_state(request, now);
         let unconfirmed = match state.phase {
             RotationPhase::Stable => Vec::new(),
             _ if state.waits_for_clients() || observed.cluster.spec.paused => Vec::new(),
             phase => {
-                let results = probe_members(observed, authority, now).await;
+                let results = probe_members(observed, ca, now).await;
                 let results = results.unwrap_or_else(|error| {
                     conflicts.push(ObjectConflict {
                         kind: "Secret".into(),
-                        name: ca_secret(&observed.cluster, authority.peer),
+                        name: ca_secret(&observed.cluster, ca.peer),
                         cause: ConflictCause::Rejected(error),
                     });
                     BTreeMap::new()
@@ -45,8 +45,8 @@ pub(super) async fn observe_cas(
             }
         };
         cas.push(ObservedCa {
-            peer: authority.peer,
-            until: seconds(now + state.remaining_client_lifetime),
+            peer: ca.peer,
+            until: unix_seconds(now + state.remaining_client_lifetime),
             state,
             unconfirmed,
         });
@@ -54,8 +54,7 @@ pub(super) async fn observe_cas(
     (cas, conflicts)
 }
 
-/// Returns seconds since 1970.
-fn seconds(time: SystemTime) -> i64 {
+fn unix_seconds(time: SystemTime) -> i64 {
     let time = Timestamp::try_from(time).unwrap_or_default();
     time.as_second()
 }
@@ -63,10 +62,10 @@ fn seconds(time: SystemTime) -> i64 {
 /// Checks how each member with a pod responds to certificates of both CAs.
 async fn probe_members(
     observed: &ObservedCluster,
-    authority: &CertificateAuthority,
+    ca: &Ca,
     now: SystemTime,
 ) -> Result<BTreeMap<Ordinal, TlsProbeResults>, String> {
-    let Some(other) = &authority.other else {
+    let Some(other) = &ca.other else {
         return Ok(BTreeMap::new());
     };
     let new_prober = |issuer: &PemKeyPair| -> Result<TlsProber, String> {
@@ -76,12 +75,12 @@ async fn probe_members(
             lifetime: PROBE_CERTIFICATE_LIFETIME,
         };
         let pair = issue_leaf(subject, issuer, now).map_err(|error| error.to_string())?;
-        let prober = TlsProber::new(&authority.signer.certificate, &pair);
+        let prober = TlsProber::new(&ca.signer.certificate, &pair);
         prober.map_err(|error| error.to_string())
     };
-    let (signer, other) = (new_prober(&authority.signer)?, new_prober(other)?);
+    let (signer, other) = (new_prober(&ca.signer)?, new_prober(other)?);
     let (signer, other) = (&signer, &other);
-    let url = if authority.peer { peer_url } else { client_url };
+    let url = if ca.peer { peer_url } else { client_url };
     let mut probes = Vec::new();
     for ordinal in observed.pods.keys() {
         let url = url(&observed.cluster, &observed.name_of(*ordinal));

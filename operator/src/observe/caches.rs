@@ -57,9 +57,7 @@ pub(crate) struct Caches {
     accounts: Cache<CompactCache<PartialObjectMeta<ServiceAccount>>>,
     budgets: Cache<CompactCache<PartialObjectMeta<PodDisruptionBudget>>>,
     policies: Cache<CompactCache<PartialObjectMeta<NetworkPolicy>>>,
-    /// The open connections to members.
     pub(super) connections: ConnectionPool,
-    /// The members' pods that do not exist.
     pub(super) missing_pods: MissingPods,
 }
 
@@ -211,7 +209,6 @@ fn is_ready<K: Watched>(cache: &Store<K>) -> bool {
     ready.is_some_and(|ready| ready.is_ok())
 }
 
-/// The reflectors that fill the caches.
 struct Reflectors<'a> {
     client: &'a Client,
     /// The namespace to watch; all if empty.
@@ -312,23 +309,16 @@ fn changed_object<'a, K>(
 #[cfg(test)]
 mod tests {
     use futures::stream;
-    use metastore_crd::MetaStoreCluster;
     use serde_json::json;
 
     use super::*;
+    use crate::testing::orders;
 
     /// Otherwise the controller would compare the former cluster, and miss the change.
     #[tokio::test]
     async fn a_change_that_a_new_list_shows_is_reported_when_the_cache_has_it() {
-        let cluster = |name: &str, version: &str| -> MetaStoreCluster {
-            let metadata = json!({ "name": name, "namespace": "shop", "resourceVersion": version });
-            serde_json::from_value(json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": metadata,
-                "spec": { "version": "1.0.0" },
-            }))
-            .unwrap()
+        let cluster = |name: &str, version: &str| {
+            orders(json!({ "metadata": { "name": name, "resourceVersion": version } }))
         };
         let events = [
             watcher::Event::Apply(cluster("orders", "1")),

@@ -25,7 +25,7 @@ use metastore_plan::{ClusterObject, ConditionUpdate, ExpiredCertificates, Object
 use super::reader::Reader;
 use crate::members::ClientIdentity;
 use crate::secret::text_value;
-use crate::tls::{CertificateAuthority, is_still_valid, not_after, share_certificate, validities};
+use crate::tls::{Ca, is_still_valid, not_after, share_certificate, validities};
 
 /// Key of the CAs that clients trust, including the operator, in the Secret with the CAs of both issuers.
 pub(crate) const CLIENT_TRUST: &str = "client.crt";
@@ -42,7 +42,7 @@ const ROTATION_REQUEUE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct Certificates {
     /// The CAs that the operator has created, with their keys.
-    pub(crate) authorities: Vec<CertificateAuthority>,
+    pub(crate) cas: Vec<Ca>,
     /// The existing Secrets with certificates, by name.
     pub(crate) secrets: BTreeMap<String, Secret>,
     /// The versions of all Secrets that were read, by name; `None` for one that did not exist.
@@ -56,7 +56,6 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    /// Reads the Secrets with certificates and CAs.
     pub(crate) async fn read(reader: &Reader, cluster: &ClusterObject) -> kube::Result<Self> {
         let mut certificates = Self::read_issuer(reader, cluster).await?;
         if let Some(other) = cluster.with_other_issuer() {
@@ -90,8 +89,8 @@ impl Certificates {
                 let (name, secret) = read(ca_secret(cluster, peer)).await?;
                 result.versions.insert(name, version(secret.as_ref()));
                 let owned = secret.filter(|secret| is_owned_by(cluster, &secret.metadata));
-                let authority = owned.and_then(|secret| CertificateAuthority::read(&secret, peer));
-                result.authorities.extend(authority);
+                let ca = owned.and_then(|secret| Ca::read(&secret, peer));
+                result.cas.extend(ca);
             }
         }
         names_to_read.extend(trust_secret(cluster));
@@ -106,18 +105,15 @@ impl Certificates {
         Ok(result)
     }
 
-    /// Returns the client CA or the peer CA.
-    pub(crate) fn authority(&self, peer: bool) -> Option<&CertificateAuthority> {
-        self.authorities
-            .iter()
-            .find(|authority| authority.peer == peer)
+    pub(crate) fn ca(&self, peer: bool) -> Option<&Ca> {
+        self.cas.iter().find(|ca| ca.peer == peer)
     }
 
     /// Returns whether a certificate is correct and need not be renewed yet. While the cluster is paused, only an
     /// expiring one is renewed.
     pub(crate) fn is_current(&self, cluster: &ClusterObject, desired: &Certificate) -> bool {
         let secret = self.secrets.get(&desired.secret);
-        let Some((secret, issuer)) = secret.zip(self.authority(desired.peer)) else {
+        let Some((secret, issuer)) = secret.zip(self.ca(desired.peer)) else {
             return false;
         };
         let is_paused = cluster.spec.paused && desired.secret != secrets(cluster).operator;
@@ -280,7 +276,7 @@ pub(super) fn identity(secret: &Secret, trust: Option<&Secret>) -> ClientIdentit
     ClientIdentity {
         certificate: part("tls.crt"),
         key: part("tls.key"),
-        authorities: both.unwrap_or_else(|| part("ca.crt")),
+        ca_bundle: both.unwrap_or_else(|| part("ca.crt")),
     }
 }
 
@@ -331,22 +327,9 @@ fn secret_error(secret: Option<&Secret>, now: SystemTime) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::ByteString;
-    use serde_json::json;
-
     use super::*;
-    use crate::observe;
+    use crate::testing::{cert_manager_cluster, issued_secret, secret};
     use crate::tls::issue_ca;
-
-    fn secret(parts: &[(&str, &str)]) -> Secret {
-        let part = |(name, text): &(&str, &str)| {
-            ((*name).to_owned(), ByteString(text.as_bytes().to_vec()))
-        };
-        Secret {
-            data: Some(parts.iter().map(part).collect::<BTreeMap<_, _>>()),
-            ..Secret::default()
-        }
-    }
 
     #[test]
     fn describes_errors_of_certificate_secrets() {
@@ -359,11 +342,7 @@ mod tests {
         assert_eq!(error(Some(&secret(&invalid))), "has an invalid tls.crt");
 
         let certificate = issue_ca("other", now).unwrap().certificate;
-        let valid = secret(&[
-            ("tls.crt", &certificate),
-            ("tls.key", "x"),
-            ("ca.crt", &certificate),
-        ]);
+        let valid = issued_secret("web", &certificate);
         assert_eq!(error(Some(&valid)), "");
         let later = now + Duration::from_secs(4000 * 24 * 3600);
         assert_eq!(
@@ -375,28 +354,10 @@ mod tests {
     /// Otherwise members would get certificates of a former issuer, which are never renewed.
     #[test]
     fn reports_certificates_of_another_issuer_as_unissued() {
-        let issuers = json!({ "clientIssuer": { "name": "web" }, "peerIssuer": { "name": "web" } });
-        let object = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop" },
-            "spec": { "version": "1.0.0", "tls": { "certManager": issuers } },
-        });
-        let cluster = observe::cluster(&serde_json::from_value(object).unwrap(), "");
+        let cluster = cert_manager_cluster();
         let certificate = issue_ca("any", SystemTime::now()).unwrap().certificate;
         let unissued = |issuer: &str| {
-            let mut filled = secret(&[
-                ("tls.crt", &certificate),
-                ("tls.key", "x"),
-                ("ca.crt", &certificate),
-            ]);
-            let annotations = [
-                ("cert-manager.io/issuer-name", issuer),
-                ("cert-manager.io/issuer-kind", "Issuer"),
-                ("cert-manager.io/issuer-group", "cert-manager.io"),
-            ];
-            let annotations = annotations.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            filled.metadata.annotations = Some(annotations.into());
+            let filled = issued_secret(issuer, &certificate);
             let desired = certificates(&cluster).into_iter();
             let stored = Certificates {
                 secrets: desired

@@ -79,7 +79,7 @@ pub(super) fn is_same_spec(object: &MetaStoreCluster) -> bool {
     status.and_then(|status| status.observed_generation) == object.metadata.generation
 }
 
-/// Returns the creation time of an object, in seconds since 1970.
+/// Returns the creation time of an object, in Unix time.
 pub(crate) fn created(object: &impl kube::Resource) -> i64 {
     let time = object.creation_timestamp();
     time.map_or(0, |time| time.0.as_second())
@@ -90,7 +90,7 @@ pub(crate) fn ordinal(name: &str, prefix: &str) -> Option<Ordinal> {
     name.strip_prefix(prefix)?.strip_prefix('-')?.parse().ok()
 }
 
-/// Returns the number of the data that a pod uses, according to its annotations.
+/// Returns the incarnation of the data that a pod uses, according to its annotations.
 pub(super) fn incarnation(annotations: &BTreeMap<String, String>) -> i64 {
     let number = annotations.get(INCARNATION_ANNOTATION);
     number.and_then(|number| number.parse().ok()).unwrap_or(0)
@@ -109,23 +109,12 @@ pub(crate) fn reachable_members(cluster: &MetaStoreCluster) -> Vec<String> {
     members.map(|member| member.name.clone()).collect()
 }
 
-/// Returns a cluster with default settings, for tests.
-#[cfg(test)]
-pub(crate) fn default_cluster() -> ClusterObject {
-    let object = serde_json::json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreCluster",
-        "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c" },
-        "spec": { "version": "1.0.0" },
-    });
-    cluster(&serde_json::from_value(object).unwrap(), "metastore")
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::testing::orders;
 
     #[test]
     fn parses_ordinals_after_the_whole_name() {
@@ -135,15 +124,9 @@ mod tests {
 
     #[test]
     fn hibernated_clusters_have_no_reachable_members() {
-        let cluster = |hibernated: bool| -> MetaStoreCluster {
-            serde_json::from_value(json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": { "name": "orders" },
-                "spec": { "version": "1.0.0", "hibernated": hibernated },
-                "status": { "members": [{ "name": "orders-0" }] },
-            }))
-            .unwrap()
+        let status = json!({ "members": [{ "name": "orders-0" }] });
+        let cluster = |hibernated: bool| {
+            orders(json!({ "spec": { "hibernated": hibernated }, "status": status }))
         };
         assert_eq!(reachable_members(&cluster(false)), ["orders-0"]);
         assert!(reachable_members(&cluster(true)).is_empty());

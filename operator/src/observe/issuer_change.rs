@@ -39,7 +39,7 @@ pub(super) async fn observe_issuer_change(
     let Some((other, other_tls)) = cluster.with_other_issuer().zip(tls.other.as_deref()) else {
         return;
     };
-    objects.other_cas = other_tls.authorities.iter().map(|ca| ca.peer).collect();
+    objects.other_cas = other_tls.cas.iter().map(|ca| ca.peer).collect();
     objects
         .current_certificates
         .extend(other_tls.current(&other));
@@ -113,14 +113,14 @@ pub(crate) fn copied_client_certificate(
     let certificate = text_value(source, "tls.crt")?;
     not_after(&certificate).filter(|end| *end > SystemTime::now())?;
     let trust = trust_secret(cluster).filter(|_| cluster.issuer_change.trusts_both());
-    let authorities = match trust {
+    let ca_bundle = match trust {
         Some(trust) => text_value(tls.secrets.get(&trust)?, CLIENT_TRUST)?,
         None => text_value(source, "ca.crt")?,
     };
     Some([
         ("tls.crt", certificate),
         ("tls.key", text_value(source, "tls.key")?),
-        ("ca.crt", authorities),
+        ("ca.crt", ca_bundle),
     ])
 }
 

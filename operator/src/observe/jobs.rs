@@ -40,7 +40,6 @@ pub(crate) async fn job_state(
     Ok(Some(state))
 }
 
-/// Returns the existing pods of a Job.
 pub(crate) async fn pods_of(
     reader: &Reader,
     namespace: &str,
@@ -73,7 +72,7 @@ async fn pending_cause(reader: &Reader, job: &Job, pods: &[Pod]) -> kube::Result
         return match spec.filter(|_| now - created(job) >= START_GRACE_SECONDS) {
             Some(spec) => {
                 let pod = next_pod(&job.metadata, spec.template.clone());
-                reader.pod_rejection(&pod).await
+                reader.rejection(&pod).await
             }
             None => Ok(None),
         };

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use metastore_plan::PodProblem;
 use metastore_plan::names::MEMBER_CONTAINER;
 
-/// Seconds for which a pod must be ready before it counts as stable: some programs crash shortly after they become
+/// Seconds for which a pod must be ready before it counts as stable: some members crash shortly after they become
 /// ready.
 const MIN_READY_SECONDS: i64 = 15;
 /// Seconds after which a missing image, Secret or similar counts as a failure.
@@ -27,12 +27,11 @@ const MAX_MESSAGE_CHARS: usize = 300;
 const CRASH_LOOP_BACK_OFF: &str = "CrashLoopBackOff";
 /// Containers that read a member's volume. A user may have added other containers.
 const VOLUME_CONTAINERS: [&str; 3] = ["volume", "identity", "metastore"];
-/// Their exit code if the data are corrupt: `server/src/serve/corruption.rs`.
+/// Their exit code if the data is corrupt: `server/src/serve/corruption.rs`.
 const EXIT_DATA_CORRUPT: i32 = 65;
 
-/// Returns whether a pod is ready.
 pub(crate) fn is_ready(pod: &Pod) -> bool {
-    readiness(pod).is_some_and(|condition| condition.status == "True")
+    condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
 }
 
 /// Returns whether it has been ready for so long that it is unlikely to crash soon.
@@ -71,11 +70,7 @@ pub(crate) fn failure_reason(pod: &Pod, deadline: i64, now: Timestamp) -> Option
 
 /// Returns what prevents a pod from starting: it cannot be scheduled, or a container lacks a dependency.
 pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
-    let conditions = pod.status.iter().flat_map(|status| &status.conditions);
-    let mut unschedulable = conditions
-        .flatten()
-        .filter(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
-    let unschedulable = unschedulable.find_map(|condition| condition.message.clone());
+    let unschedulable = scheduling_error(pod).map(str::to_owned);
     let missing = || {
         containers(pod)
             .find_map(|container| missing_dependency(container, DEPENDENCY_GRACE_SECONDS))
@@ -84,19 +79,12 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     Some(text.chars().take(MAX_MESSAGE_CHARS).collect())
 }
 
-/// Returns what prevents a pod from running at present, as far as its status shows it.
+/// Returns what prevents a pod from running now, as far as its status shows it.
 pub(super) fn problem(pod: &Pod, now: Timestamp) -> Option<PodProblem> {
     if is_ready(pod) {
         return None;
     }
-    let mut conditions = pod
-        .status
-        .iter()
-        .flat_map(|status| &status.conditions)
-        .flatten();
-    let unschedulable = conditions
-        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
-        .and_then(|condition| condition.message.as_deref())
+    let unschedulable = scheduling_error(pod)
         .filter(|_| is_stuck_pending(pod, now))
         // The scheduler appends why preemption does not help.
         .map(|text| shorten(text.split(" preemption:").next().unwrap_or(text)));
@@ -104,6 +92,11 @@ pub(super) fn problem(pod: &Pod, now: Timestamp) -> Option<PodProblem> {
     unschedulable
         .map(PodProblem::Unschedulable)
         .or_else(of_container)
+}
+
+fn scheduling_error(pod: &Pod) -> Option<&str> {
+    let scheduled = condition(pod, "PodScheduled").filter(|condition| condition.status == "False");
+    scheduled?.message.as_deref()
 }
 
 fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodProblem> {
@@ -148,7 +141,7 @@ fn is_recent(exit: &ContainerStateTerminated, now: Timestamp) -> bool {
     end.is_some_and(|end| now.as_second() - end.0.as_second() < CRASH_MEMORY_SECONDS)
 }
 
-/// Returns whether a pod crashes repeatedly because the data on its volume are corrupt.
+/// Returns whether a pod crashes repeatedly because the data on its volume is corrupt.
 pub(crate) fn has_corrupt_data(pod: &Pod) -> bool {
     containers(pod).any(|container| {
         let last = container.last_state.as_ref();
@@ -214,7 +207,7 @@ fn waits_for(container: &ContainerStatus) -> &str {
 
 /// Returns the startup time of a ready pod's member, in seconds.
 fn startup_seconds(pod: &Pod) -> Option<i64> {
-    let ready = readiness(pod).filter(|_| is_ready(pod))?;
+    let ready = condition(pod, "Ready").filter(|_| is_ready(pod))?;
     let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
     let mut containers = containers.iter();
     let member = containers.find(|container| container.name == MEMBER_CONTAINER)?;
@@ -228,14 +221,15 @@ fn startup_seconds(pod: &Pod) -> Option<i64> {
 
 /// Returns the seconds since the pod's readiness last changed, or since its creation.
 fn readiness_age(pod: &Pod, now: Timestamp) -> i64 {
-    let changed_at = readiness(pod).and_then(|condition| condition.last_transition_time.as_ref());
+    let changed_at =
+        condition(pod, "Ready").and_then(|condition| condition.last_transition_time.as_ref());
     let since = changed_at.or(pod.metadata.creation_timestamp.as_ref());
     since.map_or(0, |since| now.as_second() - since.0.as_second())
 }
 
-fn readiness(pod: &Pod) -> Option<&PodCondition> {
+fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<&'a PodCondition> {
     let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
-    conditions.find(|condition| condition.type_ == "Ready")
+    conditions.find(|condition| condition.type_ == type_)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::tls::host_and_port;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of the response. That of a member is a tenth of it.
-const MAX_PAGE_BYTES: u64 = 4 << 20;
+const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
 /// Returns the last log entries of these members, as far as they report them.
 pub(super) async fn last_log_ids(
@@ -29,27 +29,30 @@ pub(super) async fn last_log_ids(
         let url = metrics_url(cluster, &cluster.name_of(ordinal));
         requests.push(async move {
             let url = address(&url);
-            let page = timeout(REQUEST_TIMEOUT, page(host_and_port(&url)));
-            let page = page.await.ok()?.ok()?;
-            Some((ordinal, parse_last_log_id(&page)?))
+            let text = timeout(REQUEST_TIMEOUT, get_metrics(host_and_port(&url)));
+            let text = text.await.ok()?.ok()?;
+            Some((ordinal, parse_last_log_id(&text)?))
         });
     }
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the metrics page, including the HTTP headers, from `address`, a host and a port.
-async fn page(address: &str) -> io::Result<String> {
+/// Returns the response of `/metrics`, including the HTTP headers, from `address`, a host and a port.
+async fn get_metrics(address: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut page = Vec::new();
-    stream.take(MAX_PAGE_BYTES).read_to_end(&mut page).await?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    let mut text = Vec::new();
+    stream
+        .take(MAX_RESPONSE_BYTES)
+        .read_to_end(&mut text)
+        .await?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-fn parse_last_log_id(page: &str) -> Option<LastLogId> {
+fn parse_last_log_id(text: &str) -> Option<LastLogId> {
     let number = |name: &str| {
-        let mut lines = page.lines();
+        let mut lines = text.lines();
         let number = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
         Some(number.parse::<f64>().ok()? as u64)
     };
@@ -78,13 +81,13 @@ mod tests {
                 metastore_raft_last_index 812\n# TYPE metastore_raft_last_term gauge\nmetastore_raft_last_term 5\n";
             stream.write_all(response.as_bytes()).await.unwrap();
         });
-        let page = page(&address).await.unwrap();
+        let text = get_metrics(&address).await.unwrap();
         let expected = LastLogId {
             term: 5,
             index: 812,
         };
-        assert_eq!(parse_last_log_id(&page), Some(expected));
-        // The page of an earlier version.
+        assert_eq!(parse_last_log_id(&text), Some(expected));
+        // The metrics of an earlier version.
         assert_eq!(parse_last_log_id("metastore_raft_log_bytes 4096\n"), None);
     }
 }

@@ -75,7 +75,6 @@ fn is_expected_cluster(record: &RecordedState, list: &pb::MemberListResponse) ->
     record.members.is_empty() || record.cluster_id.is_none() || record.cluster_id == cluster_id
 }
 
-/// Returns the ID of the cluster that has responded.
 pub(super) fn cluster_id(list: pb::MemberListResponse) -> Option<u64> {
     Some(list.header?.cluster_id)
 }

@@ -9,7 +9,6 @@ use super::reader::Reader;
 use crate::secret::text_value;
 use crate::tls::common_name;
 
-/// Returns the error for a Secret that does not exist.
 pub(crate) fn missing_secret(secret: &str) -> String {
     format!("the Secret {secret} does not exist")
 }
@@ -41,7 +40,7 @@ pub(super) fn name_in(name: &str, secret: Option<&Secret>) -> Result<String, Str
     })
 }
 
-/// Returns the same from certificates that were read already, for data that are restored. The user is not needed, and not
+/// Returns the same from certificates that were read already, for data that is restored. The user is not needed, and not
 /// checked, if authentication is disabled.
 pub(crate) fn restored_operator_user(
     cluster: &ClusterObject,
@@ -57,10 +56,10 @@ pub(crate) fn restored_operator_user(
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::ByteString;
     use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
     use super::*;
+    use crate::testing::secret;
 
     #[test]
     fn the_operator_has_no_user_without_a_common_name() {
@@ -71,11 +70,7 @@ mod tests {
                 parameters.distinguished_name.push(DnType::CommonName, name);
             }
             let certificate = parameters.self_signed(&KeyPair::generate().unwrap());
-            let certificate = certificate.unwrap().pem().into_bytes();
-            let secret = Secret {
-                data: Some([("tls.crt".to_owned(), ByteString(certificate))].into()),
-                ..Secret::default()
-            };
+            let secret = secret(&[("tls.crt", &certificate.unwrap().pem())]);
             name_in("own", Some(&secret))
         };
         assert_eq!(user_of(Some("keeper")), Ok("keeper".into()));

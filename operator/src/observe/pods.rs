@@ -34,13 +34,10 @@ pub(super) fn pod_states(
 /// `deadline` is the time in seconds within which a member must become ready. It does not apply to halted members and
 /// to those on an empty or copied volume.
 fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
-    let (status, now) = (pod.status.clone().unwrap_or_default(), Timestamp::now());
-    let volume = volume(
-        status
-            .init_container_statuses
-            .as_deref()
-            .unwrap_or_default(),
-    );
+    let (status, now) = (pod.status.as_ref(), Timestamp::now());
+    let containers = status.and_then(|status| status.init_container_statuses.as_deref());
+    let volume = volume(containers.unwrap_or_default());
+    let annotation = |name: &str| pod.annotations().get(name).cloned();
     let halted = pod.annotations().get(HALTED_ANNOTATION) == Some(&pod.name_any());
     let deadline = match volume {
         VolumeContent::Blank(_) | VolumeContent::Copied(_) => i64::MAX,
@@ -50,11 +47,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
     metastore_plan::Pod {
         uid: pod.uid().unwrap_or_default(),
         created: created(pod),
-        template: pod
-            .annotations()
-            .get(TEMPLATE_ANNOTATION)
-            .cloned()
-            .unwrap_or_default(),
+        template: annotation(TEMPLATE_ANNOTATION).unwrap_or_default(),
         incarnation: incarnation(pod.annotations()),
         halted,
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
@@ -67,11 +60,9 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         zone: pod.labels().get(ZONE_LABEL).cloned(),
         version: pod.labels().get(VERSION_LABEL).cloned().unwrap_or_default(),
         volume,
-        assigned_volume: pod.annotations().get(ASSIGNED_VOLUME_ANNOTATION).cloned(),
-        peers: pod
-            .annotations()
-            .get(INITIAL_CLUSTER_ANNOTATION)
-            .map(|members| parse_initial_cluster(members, cluster))
+        assigned_volume: annotation(ASSIGNED_VOLUME_ANNOTATION),
+        peers: annotation(INITIAL_CLUSTER_ANNOTATION)
+            .map(|members| parse_initial_cluster(&members, cluster))
             .unwrap_or_default(),
     }
 }
@@ -100,22 +91,12 @@ fn parse_initial_cluster(initial_cluster: &str, cluster: &str) -> BTreeSet<Ordin
 
 /// Returns the volume's content according to the termination message of the container `volume`.
 fn volume(containers: &[ContainerStatus]) -> VolumeContent {
-    let report = containers
+    let container = containers
         .iter()
-        .find(|container| container.name == "volume")
-        .and_then(|container| {
-            container
-                .state
-                .as_ref()?
-                .terminated
-                .as_ref()?
-                .message
-                .as_deref()
-        });
-    match report.map(str::trim) {
-        Some(message) => parse_volume_report(message).unwrap_or(VolumeContent::Unknown),
-        None => VolumeContent::Unknown,
-    }
+        .find(|container| container.name == "volume");
+    let exit = container.and_then(|container| container.state.as_ref()?.terminated.as_ref());
+    let content = exit.and_then(|exit| parse_volume_report(exit.message.as_deref()?.trim()));
+    content.unwrap_or(VolumeContent::Unknown)
 }
 
 fn parse_volume_report(message: &str) -> Option<VolumeContent> {
@@ -129,39 +110,29 @@ fn parse_volume_report(message: &str) -> Option<VolumeContent> {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated};
+    use serde_json::json;
 
     use super::*;
+    use crate::testing::from_json;
 
     #[test]
     fn reads_the_volume_content_from_its_container() {
-        let content = |message: &str| {
-            let terminated = ContainerStateTerminated {
-                message: Some(message.into()),
-                ..ContainerStateTerminated::default()
-            };
-            volume(&[ContainerStatus {
-                name: "volume".into(),
-                state: Some(ContainerState {
-                    terminated: Some(terminated),
-                    ..ContainerState::default()
-                }),
-                ..ContainerStatus::default()
-            }])
-        };
-        assert_eq!(
-            content("used 00000000000000fa"),
-            VolumeContent::Member(0xfa)
-        );
-        assert_eq!(
-            content("blank 0123456789abcdef"),
-            VolumeContent::Blank("0123456789abcdef".into())
-        );
-        assert_eq!(
-            content("copied a.b.svc.c"),
-            VolumeContent::Copied("a.b.svc.c".into())
-        );
-        assert_eq!(content("killed"), VolumeContent::Unknown);
+        for (message, expected) in [
+            ("used 00000000000000fa", VolumeContent::Member(0xfa)),
+            (
+                "blank 0123456789abcdef",
+                VolumeContent::Blank("0123456789abcdef".into()),
+            ),
+            (
+                "copied a.b.svc.c",
+                VolumeContent::Copied("a.b.svc.c".into()),
+            ),
+            ("killed", VolumeContent::Unknown),
+        ] {
+            let state = json!({ "terminated": { "message": message } });
+            let container = from_json(json!({ "name": "volume", "state": state }));
+            assert_eq!(volume(&[container]), expected, "{message}");
+        }
         assert_eq!(volume(&[]), VolumeContent::Unknown);
     }
 

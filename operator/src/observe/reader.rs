@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::events::v1::Event;
+use k8s_openapi::serde::Serialize;
 use kube::api::{DynamicObject, ListParams, LogParams, ObjectMeta};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client};
@@ -80,7 +81,6 @@ impl Reader {
         MemberClient::new(urls, identity, connections.unwrap_or_default())
     }
 
-    /// Returns an object; `None` if it does not exist.
     pub(crate) async fn get<K: Readable>(
         &self,
         namespace: &str,
@@ -151,17 +151,12 @@ impl Reader {
         caches.map(overdue).unwrap_or_default()
     }
 
-    /// Returns why the API server would refuse to create a pod, if it would.
-    pub(super) async fn pod_rejection(&self, pod: &Pod) -> kube::Result<Option<String>> {
-        rejection::creation_rejection(&self.client, pod).await
-    }
-
-    /// Returns why the API server would refuse to create a claim, if it would.
-    pub(super) async fn claim_rejection(
+    /// Returns why the API server would refuse to create an object, if it would.
+    pub(super) async fn rejection<K: Readable + Serialize>(
         &self,
-        claim: &PersistentVolumeClaim,
+        object: &K,
     ) -> kube::Result<Option<String>> {
-        rejection::creation_rejection(&self.client, claim).await
+        rejection::creation_rejection(&self.client, object).await
     }
 
     /// Returns the events about the object with this UID. They only explain a wait, so an error results in none.
@@ -173,7 +168,6 @@ impl Reader {
         list.map(|list| list.items).unwrap_or_default()
     }
 
-    /// Returns the last line in the log of a container.
     pub(crate) async fn last_log_line(
         &self,
         namespace: &str,
@@ -190,7 +184,6 @@ impl Reader {
     }
 }
 
-/// Returns the API for an object, and its name.
 pub(crate) fn api_and_name(client: Client, object: &Value) -> (Api<DynamicObject>, &str) {
     let text = |pointer: &str| {
         object
@@ -208,12 +201,10 @@ pub(crate) fn api_and_name(client: Client, object: &Value) -> (Api<DynamicObject
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
-    use axum::Router;
     use serde_json::json;
 
     use super::*;
+    use crate::testing::{fake_api, ok};
 
     /// Otherwise the Secret of an application in another namespace would seem to be missing.
     #[tokio::test]
@@ -222,10 +213,9 @@ mod tests {
             let metadata = json!({ "name": "app-tls", "namespace": namespace });
             json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata })
         };
-        let stored = secret("billing").to_string();
-        let server = Router::new().fallback(move || ready(stored.clone()));
+        let client = fake_api(move |_, _, _| ok(&secret("billing")));
         let caches = Arc::new(Caches::without_secrets("shop"));
-        let reader = Reader::cached(Client::new(server, "shop"), caches);
+        let reader = Reader::cached(client, caches);
         for (namespace, exists) in [("shop", false), ("billing", true)] {
             let existing = reader.metadata(&secret(namespace)).await.unwrap();
             assert_eq!(existing.is_some(), exists, "{namespace}");

@@ -9,12 +9,14 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::serde::Serialize;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::kinds::Readable;
 use super::reader::Reader;
 
 /// Time after which a missing pod is checked. Its StatefulSet usually creates it within a second, but a quota still counts
@@ -25,9 +27,9 @@ const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The pods that are missing, by UID of their cluster.
 #[derive(Default)]
-pub(super) struct MissingPods(Mutex<HashMap<String, Observation>>);
+pub(super) struct MissingPods(Mutex<HashMap<String, Missing>>);
 
-struct Observation {
+struct Missing {
     time: Instant,
     /// The times since which pods are missing.
     since: BTreeMap<Ordinal, Instant>,
@@ -48,7 +50,7 @@ impl MissingPods {
         let overdue = overdue.map(|(ordinal, _)| *ordinal).collect();
         if !since.is_empty() {
             clusters.retain(|_, other| now.duration_since(other.time) < OBSERVATION_TIMEOUT);
-            clusters.insert(cluster.to_owned(), Observation { time: now, since });
+            clusters.insert(cluster.to_owned(), Missing { time: now, since });
         }
         overdue
     }
@@ -89,33 +91,31 @@ async fn check_pods(
     let Some(set) = set.filter(|set| set.metadata.deletion_timestamp.is_none()) else {
         return Ok(Vec::new());
     };
-    let pods = ordinals
-        .iter()
-        .filter_map(|ordinal| next_pod(&set, *ordinal));
-    let pods: Vec<_> = pods.collect();
     let mut refused = Vec::new();
-    for pod in pods {
-        if let Some(error) = reader.pod_rejection(&pod).await? {
-            refused.push(ObjectConflict {
-                kind: "Pod".into(),
-                name: pod.name_any(),
-                cause: ConflictCause::Rejected(error),
-            });
-        }
+    for ordinal in ordinals {
+        refused.extend(check(&reader, next_pod(&set, *ordinal)).await?);
     }
-    let claims = unclaimed
-        .iter()
-        .filter_map(|ordinal| next_claim(&set, *ordinal));
-    for claim in claims.collect::<Vec<_>>() {
-        if let Some(error) = reader.claim_rejection(&claim).await? {
-            refused.push(ObjectConflict {
-                kind: "PersistentVolumeClaim".into(),
-                name: claim.name_any(),
-                cause: ConflictCause::Rejected(error),
-            });
-        }
+    for ordinal in unclaimed {
+        refused.extend(check(&reader, next_claim(&set, *ordinal)).await?);
     }
     Ok(refused)
+}
+
+async fn check<K: Readable + Serialize>(
+    reader: &Reader,
+    object: Option<K>,
+) -> kube::Result<Option<ObjectConflict>> {
+    let Some(object) = object else {
+        return Ok(None);
+    };
+    Ok(reader
+        .rejection(&object)
+        .await?
+        .map(|error| ObjectConflict {
+            kind: K::kind(&()).into_owned(),
+            name: object.name_any(),
+            cause: ConflictCause::Rejected(error),
+        }))
 }
 
 /// Returns the claim that the StatefulSet controller creates for an ordinal.
@@ -178,18 +178,14 @@ fn next_pod(set: &StatefulSet, ordinal: Ordinal) -> Option<Pod> {
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
     use std::sync::Arc;
 
-    use axum::Router;
-    use axum::extract::Request;
     use axum::http::{Method, StatusCode};
-    use kube::Client;
     use metastore_plan::build::stateful_set;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
-    use crate::observe::default_cluster;
+    use crate::testing::{default_cluster, failure, fake_api, ok};
 
     #[test]
     fn pods_are_overdue_only_if_they_are_missing_without_interruption() {
@@ -211,8 +207,8 @@ mod tests {
     fn deleted_clusters_are_forgotten() {
         let (pods, start) = (MissingPods::default(), Instant::now());
         pods.overdue("deleted", &[0], start);
-        pods.overdue("present", &[0], start + OBSERVATION_TIMEOUT);
-        assert_eq!(pods.0.lock().keys().collect::<Vec<_>>(), ["present"]);
+        pods.overdue("current", &[0], start + OBSERVATION_TIMEOUT);
+        assert_eq!(pods.0.lock().keys().collect::<Vec<_>>(), ["current"]);
     }
 
     fn set() -> StatefulSet {
@@ -242,36 +238,19 @@ mod tests {
 
     /// Returns what is reported if the API server responds with `code` to the dry run for a pod.
     async fn conflicts(code: StatusCode, message: &'static str) -> Vec<ObjectConflict> {
-        let set = json!(set()).to_string();
-        let serve = move |request: Request| {
-            let query = request.uri().query().unwrap_or_default();
-            let is_dry_run = query.contains("dryRun=All");
-            ready(match *request.method() {
-                Method::GET => (StatusCode::OK, set.clone()),
-                _ if is_dry_run => (code, response(code, message).to_string()),
-                _ => (StatusCode::BAD_REQUEST, "the request is no dry run".into()),
-            })
-        };
-        let client = Client::new(Router::new().fallback(serve), "shop");
+        let client = fake_api(move |method, uri, pod| {
+            let is_dry_run = uri.query().unwrap_or_default().contains("dryRun=All");
+            match method {
+                Method::GET => ok(&json!(set())),
+                _ if !is_dry_run => failure(StatusCode::BAD_REQUEST, "the request is no dry run"),
+                _ if code.is_success() => (code, pod.to_string()),
+                _ => failure(code, message),
+            }
+        });
         let reader = Reader::current(client, Arc::default());
         check_pods(&reader, &default_cluster(), &[1], &[])
             .await
             .unwrap()
-    }
-
-    fn response(code: StatusCode, message: &str) -> Value {
-        if code.is_success() {
-            return json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "orders-1" } });
-        }
-        json!({
-            "apiVersion": "v1",
-            "kind": "Status",
-            "metadata": {},
-            "status": "Failure",
-            "message": message,
-            "reason": "",
-            "code": code.as_u16(),
-        })
     }
 
     #[tokio::test]

@@ -223,46 +223,38 @@ pub(crate) fn initial_data_objects(observed: &ObservedCluster, operator: &str) -
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use metastore_plan::ContainerResult;
 
     use super::*;
 
     #[test]
     fn derives_the_restore_progress_from_its_job() {
-        let results = |succeeded| {
-            let message = "0123456789abcdef".into();
-            BTreeMap::from([("restore".to_owned(), ContainerResult { succeeded, message })])
-        };
-        let job = |result, container_results| BackupJob {
-            result,
-            container_results,
-            ..BackupJob::default()
-        };
-        assert_eq!(progress(&BackupJob::default()), RestoreProgress::Running);
-        assert_eq!(
-            progress(&job(None, results(false))),
-            RestoreProgress::Running
-        );
-        assert_eq!(
-            progress(&job(Some(Err("no".into())), results(false))),
-            RestoreProgress::Failed("0123456789abcdef".into())
-        );
-        let mut missing = results(false);
-        let search = missing.remove("restore").unwrap();
-        missing.insert(FIND_CONTAINER.into(), search);
-        assert_eq!(
-            progress(&job(Some(Err("late".into())), missing)),
-            RestoreProgress::Failed("0123456789abcdef".into())
-        );
-        assert_eq!(
-            progress(&job(Some(Err("late".into())), BTreeMap::new())),
-            RestoreProgress::Failed("late".into())
-        );
-        assert_eq!(
-            progress(&job(Some(Ok(())), results(true))),
-            RestoreProgress::Done("0123456789abcdef".into())
-        );
+        use RestoreProgress::{Done, Failed, Running};
+
+        let failed = |message: &str| Some(Err(message.to_owned()));
+        // The result of the Job, and the container that has terminated with the message "out".
+        for (result, container, expected) in [
+            (None, None, Running),
+            (None, Some(("restore", false)), Running),
+            (failed("no"), Some(("restore", false)), Failed("out".into())),
+            (
+                failed("late"),
+                Some((FIND_CONTAINER, false)),
+                Failed("out".into()),
+            ),
+            (failed("late"), None, Failed("late".into())),
+            (Some(Ok(())), Some(("restore", true)), Done("out".into())),
+        ] {
+            let mut job = BackupJob {
+                result,
+                ..BackupJob::default()
+            };
+            if let Some((name, succeeded)) = container {
+                let message = "out".into();
+                let result = ContainerResult { succeeded, message };
+                job.container_results.insert(name.into(), result);
+            }
+            assert_eq!(progress(&job), expected, "{:?}, {container:?}", job.result);
+        }
     }
 }

@@ -40,20 +40,20 @@ impl SecretCache {
 
     /// Returns a Secret that has not changed since it was read, as far as is known; an outer `None` if it must be read.
     pub(super) fn find(&self, namespace: &str, name: &str) -> Option<Option<Secret>> {
-        let present = self.versions.as_ref();
-        let present = present.and_then(|versions| versions.version(namespace, name));
-        if let Some(None) = present {
+        let current = self.versions.as_ref();
+        let current = current.and_then(|versions| versions.version(namespace, name));
+        if let Some(None) = current {
             return Some(None);
         }
         let mut read = self.read.lock();
         let known = read.get_mut(&(namespace.to_owned(), name.to_owned()))?;
-        let is_current = match present.flatten() {
-            Some(present) => {
+        let is_current = match current.flatten() {
+            Some(current) => {
                 let version = known
                     .secret
                     .as_ref()
                     .and_then(|known| known.version.as_ref());
-                version == Some(&present)
+                version == Some(&current)
             }
             None => known.read.elapsed() < MAX_AGE,
         };

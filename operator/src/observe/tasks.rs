@@ -65,7 +65,6 @@ pub(crate) fn task_state(task: &MetaStoreTask) -> Task {
     }
 }
 
-/// Returns when a task has finished.
 pub(crate) fn finished_at(task: &MetaStoreTask) -> Option<&Time> {
     task.status.as_ref()?.finished_at.as_ref()
 }

@@ -90,16 +90,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::testing::orders;
 
     fn object(spec: &str, endpoints: &str) -> MetaStoreCluster {
-        let object = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": { "name": "orders", "namespace": "shop", "uid": "1" },
-            "spec": { "version": "1.0.0", "tls": { "enabled": spec == "secure" } },
-            "status": { "endpoints": endpoints },
-        });
-        serde_json::from_value(object).unwrap()
+        let spec = json!({ "tls": { "enabled": spec == "secure" } });
+        orders(json!({ "spec": spec, "status": { "endpoints": endpoints } }))
     }
 
     fn set(tls_rollout: TlsRollout, spec: &str) -> StatefulSet {

@@ -43,7 +43,6 @@ pub(super) async fn token_key_state(
     }))
 }
 
-/// Returns whether the user provides the key.
 fn is_user_provided(cluster: &ClusterObject) -> bool {
     let jwt = cluster.spec.auth.jwt.as_ref();
     jwt.is_some_and(|jwt| jwt.secret_name.is_some())
@@ -71,7 +70,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::observe::cluster;
+    use crate::testing::cluster_with;
 
     #[test]
     fn describes_errors_of_token_key_secrets() {
@@ -94,13 +93,7 @@ mod tests {
     #[test]
     fn a_key_of_another_owner_is_used_only_if_the_spec_names_it() {
         let is_trusted = |jwt: Value, labels: Value| {
-            let object = json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c" },
-                "spec": { "version": "1.0.0", "auth": { "enabled": true, "jwt": jwt } },
-            });
-            let cluster = cluster(&serde_json::from_value(object).unwrap(), "metastore");
+            let cluster = cluster_with(json!({ "auth": { "enabled": true, "jwt": jwt } }));
             let secret = json!({ "metadata": { "name": "orders-jwt", "labels": labels } });
             is_trusted_secret(&cluster, &serde_json::from_value(secret).unwrap())
         };

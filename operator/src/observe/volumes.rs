@@ -28,7 +28,6 @@ fn requested_size(claim: &PersistentVolumeClaim) -> i64 {
     storage(resources.and_then(|resources| resources.requests.as_ref()))
 }
 
-/// Returns the actual storage class of a claim.
 fn actual_class(claim: &PersistentVolumeClaim) -> Option<String> {
     claim.spec.as_ref()?.storage_class_name.clone()
 }
@@ -39,7 +38,6 @@ fn requested_class(claim: &PersistentVolumeClaim) -> Option<String> {
     requested.or_else(|| actual_class(claim))
 }
 
-/// Returns the state of a cluster's claims.
 pub(crate) fn claim_states(
     cluster: &ClusterObject,
     claims: &[PersistentVolumeClaim],
@@ -111,7 +109,6 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     })
 }
 
-/// Returns the claim template of a StatefulSet.
 fn template(set: &StatefulSet) -> Option<&PersistentVolumeClaim> {
     let templates = set.spec.as_ref()?.volume_claim_templates.as_ref()?;
     templates.first()
@@ -137,15 +134,21 @@ pub(crate) fn records_class(set: &StatefulSet) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::testing::from_json;
+
+    /// Returns the state of a claim of the cluster `6f1c`.
+    fn state(mut claim: Value) -> Claim {
+        claim["metadata"]["uid"] = json!("1");
+        claim_state(&from_json(claim), "6f1c").unwrap()
+    }
 
     #[test]
     fn reads_requested_and_actual_size() {
-        let claim = serde_json::from_value(json!({
+        let claim = state(json!({
             "metadata": {
-                "uid": "1",
                 "creationTimestamp": "1970-01-01T00:00:30Z",
                 "deletionTimestamp": "1970-01-01T00:02:00Z",
             },
@@ -176,15 +179,12 @@ mod tests {
             has_used_by_annotation: false,
             host: None,
         };
-        assert_eq!(claim_state(&claim.unwrap(), "6f1c"), Some(expected));
+        assert_eq!(claim, expected);
     }
 
     #[test]
     fn detects_claims_that_will_get_existing_data() {
-        let has_source = |spec: serde_json::Value| {
-            let claim = serde_json::from_value(json!({ "metadata": { "uid": "1" }, "spec": spec }));
-            claim_state(&claim.unwrap(), "6f1c").unwrap().has_source
-        };
+        let has_source = |spec: Value| state(json!({ "spec": spec })).has_source;
         let snapshot = json!({ "kind": "VolumeSnapshot", "name": "monday" });
         assert!(has_source(json!({ "dataSource": snapshot })));
         assert!(has_source(json!({ "dataSourceRef": snapshot })));
@@ -195,11 +195,10 @@ mod tests {
 
     #[test]
     fn a_bound_claim_without_a_capacity_may_have_data() {
-        let has_source = |status: serde_json::Value| {
+        let has_source = |status: Value| {
             let metadata = json!({ "uid": "1", "annotations": { BOUND_BY_CONTROLLER: "yes" } });
             let claim = json!({ "metadata": metadata, "spec": { "volumeName": "pvc-1" }, "status": status });
-            let claim = serde_json::from_value(claim).unwrap();
-            claim_state(&claim, "6f1c").unwrap().has_source
+            state(claim).has_source
         };
         assert!(!has_source(json!({ "capacity": { "storage": "1Gi" } })));
         assert!(has_source(json!({ "phase": "Lost" })));
@@ -207,18 +206,17 @@ mod tests {
 
     #[test]
     fn prefers_the_recorded_class_to_the_actual_one() {
-        let claim = serde_json::from_value(json!({
-            "metadata": { "uid": "1", "annotations": { STORAGE_CLASS_ANNOTATION: "fast" } },
+        let state = state(json!({
+            "metadata": { "annotations": { STORAGE_CLASS_ANNOTATION: "fast" } },
             "spec": { "storageClassName": "encrypted" },
         }));
-        let state = claim_state(&claim.unwrap(), "6f1c").unwrap();
         assert_eq!(state.class.as_deref(), Some("fast"));
         assert_eq!(state.actual_class.as_deref(), Some("encrypted"));
     }
 
     #[test]
     fn detects_templates_without_a_recorded_class() {
-        let set = |annotations: serde_json::Value| -> StatefulSet {
+        let set = |annotations: Value| -> StatefulSet {
             let claim = json!({
                 "metadata": { "annotations": annotations },
                 "spec": { "storageClassName": "fast" },

@@ -17,13 +17,11 @@ use super::cluster::{is_same_spec, ordinal};
 use super::conflicts::ignore_inaccessible;
 use super::reader::Reader;
 
-/// The Kubernetes workload of a cluster.
 pub(super) struct Workload {
     pub(super) set: Option<StatefulSet>,
     /// The pod in which a survivor becomes the only member.
     pub(super) isolation_pod: Option<Pod>,
     pub(super) pods: BTreeMap<Ordinal, Pod>,
-    /// Ordinals of terminating pods.
     pub(super) terminating: BTreeSet<Ordinal>,
     pub(super) claims: Vec<PersistentVolumeClaim>,
 }
@@ -97,46 +95,28 @@ fn belongs_to_deleted_cluster(pod: &Pod, set: Option<&str>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
-    use axum::Router;
-    use axum::extract::Request;
-    use kube::Client;
     use metastore_plan::build::object_meta;
     use serde_json::json;
 
     use super::*;
-    use crate::observe::cluster;
+    use crate::testing::{api_with, default_cluster, orders};
 
     #[tokio::test]
     async fn ignores_budgets_of_earlier_specs() {
-        let object = |observed_generation: i64| -> MetaStoreCluster {
-            let object = json!({
-                "apiVersion": "metastore.io/v1alpha1",
-                "kind": "MetaStoreCluster",
-                "metadata": { "name": "orders", "namespace": "shop", "uid": "6f1c", "generation": 2 },
-                "spec": { "version": "1.0.0" },
-                "status": { "observedGeneration": observed_generation },
-            });
-            serde_json::from_value(object).unwrap()
-        };
-        let cluster = cluster(&object(2), "metastore");
-        let response = json!({
+        let cluster = default_cluster();
+        let budget = json!({
             "apiVersion": "policy/v1",
             "kind": "PodDisruptionBudget",
             "metadata": object_meta(&cluster, "orders"),
             "spec": { "minAvailable": 4 },
         });
-        let response = response.to_string();
-        let server = move |_: Request| ready(response.clone());
-        let client = Client::new(Router::new().fallback(server), "shop");
-        let reader = Reader::new(client);
-        let current = min_available(&reader, &object(2), &cluster).await;
-        assert_eq!(current.unwrap(), 4);
-        assert_eq!(
-            min_available(&reader, &object(1), &cluster).await.unwrap(),
-            0
-        );
+        let reader = Reader::new(api_with(&[budget]).0);
+        for (observed, expected) in [(2, 4), (1, 0)] {
+            let status = json!({ "observedGeneration": observed });
+            let object = orders(json!({ "metadata": { "generation": 2 }, "status": status }));
+            let actual = min_available(&reader, &object, &cluster).await;
+            assert_eq!(actual.unwrap(), expected, "generation {observed}");
+        }
     }
 
     #[test]

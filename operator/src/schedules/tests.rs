@@ -1,14 +1,11 @@
 //! Schedules in an API server that rejects backups and Jobs.
 
-use axum::Router;
-use axum::body::to_bytes;
-use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::observe::default_cluster;
+use crate::testing::{default_cluster, failure, fake_api, ok, read, resource};
 
 const REJECTION: &str = "exceeded quota: team";
 
@@ -17,59 +14,28 @@ const REJECTION: &str = "exceeded quota: team";
 fn rejecting_api() -> (Client, Arc<Mutex<Value>>) {
     let status = Arc::new(Mutex::new(Value::Null));
     let written = status.clone();
-    let serve = move |request: Request| {
-        let written = written.clone();
-        async move {
-            let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-            let body = to_bytes(request.into_body(), usize::MAX).await.unwrap();
-            match method {
-                Method::PUT => {
-                    let object: Value = serde_json::from_slice(&body).unwrap();
-                    *written.lock() = object["status"].clone();
-                    (StatusCode::OK, object.to_string())
-                }
-                Method::GET if path.ends_with("/metastorebackups") => {
-                    let list = json!({ "metadata": {}, "items": [] });
-                    (StatusCode::OK, list.to_string())
-                }
-                Method::GET => failure(StatusCode::NOT_FOUND, "NotFound"),
-                _ => failure(StatusCode::FORBIDDEN, "Forbidden"),
-            }
+    let client = fake_api(move |method, uri, body| match method {
+        Method::PUT => {
+            *written.lock() = body["status"].clone();
+            ok(&body)
         }
-    };
-    (Client::new(Router::new().fallback(serve), "shop"), status)
-}
-
-fn failure(code: StatusCode, reason: &str) -> (StatusCode, String) {
-    let status = json!({
-        "apiVersion": "v1",
-        "kind": "Status",
-        "metadata": {},
-        "status": "Failure",
-        "message": REJECTION,
-        "reason": reason,
-        "code": code.as_u16(),
+        Method::GET => read(&[], uri.path()),
+        _ => failure(StatusCode::FORBIDDEN, REJECTION),
     });
-    (code, status.to_string())
+    (client, status)
 }
 
 #[tokio::test]
 async fn a_rejected_backup_changes_the_condition_and_remains_due() {
     let schedule = json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreBackupSchedule",
-        "metadata": {
-            "name": "hourly",
-            "namespace": "shop",
-            "creationTimestamp": "2020-01-01T00:00:00Z",
-        },
+        "metadata": { "creationTimestamp": "2020-01-01T00:00:00Z" },
         "spec": {
             "clusterName": "orders",
             "schedule": "0 * * * *",
             "destination": { "claim": { "name": "backups" } },
         },
     });
-    let schedule: MetaStoreBackupSchedule = serde_json::from_value(schedule).unwrap();
+    let schedule: MetaStoreBackupSchedule = resource("hourly", schedule);
     let (client, status) = rejecting_api();
     let context = JobContext {
         client,
@@ -92,12 +58,10 @@ async fn a_rejected_backup_changes_the_condition_and_remains_due() {
 #[tokio::test]
 async fn a_rejected_job_that_deletes_a_file_is_reported() {
     let backup = json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreBackup",
-        "metadata": { "name": "monday", "namespace": "shop", "uid": "6f1c2a3b-0000" },
+        "metadata": { "uid": "6f1c2a3b-0000" },
         "spec": { "clusterName": "orders", "destination": { "claim": { "name": "backups" } } },
     });
-    let backup: MetaStoreBackup = serde_json::from_value(backup).unwrap();
+    let backup: MetaStoreBackup = resource("monday", backup);
     let (client, _) = rejecting_api();
     let problem = delete_backup(&client, &default_cluster(), &backup).await;
     let problem = problem.unwrap().unwrap();

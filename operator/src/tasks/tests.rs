@@ -1,54 +1,30 @@
 //! Tasks in an API server that has one cluster and one task.
 
-use std::sync::Arc;
-
-use axum::Router;
-use axum::body::to_bytes;
-use axum::extract::Request;
-use axum::http::{Method, StatusCode};
+use axum::http::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use metastore_crd::ConditionType;
+use metastore_plan::task;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use metastore_crd::ConditionType;
-use metastore_plan::task;
-
 use super::*;
 use crate::status::{record_tasks, unrecorded};
-
-fn at(second: i64) -> Time {
-    Time(Timestamp::from_second(second).unwrap())
-}
+use crate::testing::{at, condition, fake_api, from_json, ok, orders, resource};
 
 fn task(uid: &str, status: &Value) -> MetaStoreTask {
     let task = json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreTask",
-        "metadata": {
-            "name": "orders-defragment",
-            "namespace": "shop",
-            "uid": uid,
-            "creationTimestamp": "2026-12-01T03:00:00Z",
-        },
+        "metadata": { "uid": uid, "creationTimestamp": "2026-12-01T03:00:00Z" },
         "spec": { "clusterName": "orders", "defragment": {}, "ttlSecondsAfterFinished": 60 },
         "status": status,
     });
-    serde_json::from_value(task).unwrap()
+    resource("orders-defragment", task)
 }
 
 fn finished(uid: &str) -> MetaStoreTask {
     let time = "2026-12-01T03:01:00Z";
-    let succeeded = json!({
-        "type": "Succeeded",
-        "status": "True",
-        "reason": "AsWanted",
-        "message": "",
-        "lastTransitionTime": time,
-    });
-    task(
-        uid,
-        &json!({ "startedAt": time, "finishedAt": time, "conditions": [succeeded] }),
-    )
+    let succeeded = condition("Succeeded", "True", "AsWanted");
+    let status = json!({ "startedAt": time, "finishedAt": time, "conditions": [succeeded] });
+    task(uid, &status)
 }
 
 /// What an API server stores: the cluster, and the task unless it was deleted.
@@ -57,65 +33,40 @@ struct Stored(Arc<Mutex<(Value, Option<Value>)>>);
 
 impl Stored {
     fn new(task: &MetaStoreTask) -> Self {
-        let cluster = json!({
-            "apiVersion": "metastore.io/v1alpha1",
-            "kind": "MetaStoreCluster",
-            "metadata": {
-                "name": "orders",
-                "namespace": "shop",
-                "uid": "6f1c",
-                "creationTimestamp": "2026-12-01T02:00:00Z",
-            },
-            "spec": { "version": "1.0.0" },
-        });
-        Self(Arc::new(Mutex::new((cluster, Some(json!(task))))))
+        let cluster =
+            orders(json!({ "metadata": { "creationTimestamp": "2026-12-01T02:00:00Z" } }));
+        Self(Arc::new(Mutex::new((json!(cluster), Some(json!(task))))))
     }
 
     /// A client of this API server. `drops` names a field of the status that its definitions do not have.
     fn client(&self, drops: Option<&'static str>) -> Client {
         let stored = self.clone();
-        let serve = move |request: Request| {
-            let stored = stored.clone();
-            async move {
-                let is_task = request.uri().path().contains("/metastoretasks/");
-                let method = request.method().clone();
-                let body = to_bytes(request.into_body(), usize::MAX).await.unwrap();
-                let mut stored = stored.0.lock();
-                if method == Method::PUT {
-                    let mut object: Value = serde_json::from_slice(&body).unwrap();
-                    if let (Some(field), Some(status)) = (drops, object["status"].as_object_mut()) {
-                        status.remove(field);
-                    }
-                    if is_task {
-                        stored.1 = Some(object)
-                    } else {
-                        stored.0 = object
-                    }
-                }
-                let object = if is_task {
-                    stored.1.clone().unwrap_or_default()
-                } else {
-                    stored.0.clone()
-                };
-                if method == Method::DELETE {
-                    stored.1 = None;
-                }
-                (StatusCode::OK, object.to_string())
+        fake_api(move |method, uri, mut body| {
+            let (cluster, task) = &mut *stored.0.lock();
+            if let (Some(field), Some(status)) = (drops, body["status"].as_object_mut()) {
+                status.remove(field);
             }
-        };
-        Client::new(Router::new().fallback(serve), "shop")
+            match (method, uri.path().contains("/metastoretasks/")) {
+                (Method::PUT, true) => ok(task.insert(body)),
+                (Method::DELETE, true) => ok(&task.take().unwrap_or_default()),
+                (_, true) => ok(&json!(task)),
+                (Method::PUT, false) => {
+                    *cluster = body;
+                    ok(cluster)
+                }
+                (_, false) => ok(cluster),
+            }
+        })
     }
 
     fn cluster(&self) -> MetaStoreCluster {
-        serde_json::from_value(self.0.lock().0.clone()).unwrap()
+        from_json(self.0.lock().0.clone())
     }
 
     fn task(&self) -> Option<MetaStoreTask> {
-        let task = self.0.lock().1.clone();
-        task.map(|task| serde_json::from_value(task).unwrap())
+        self.0.lock().1.clone().map(from_json)
     }
 
-    /// One reconcile pass over the task.
     async fn reconcile(&self) {
         let task = self.task().unwrap();
         let client = Arc::new(self.client(None));

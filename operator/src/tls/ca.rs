@@ -26,7 +26,7 @@ const MAX_EARLIER_REQUESTS: usize = 32;
 
 /// A CA, together with its successor or predecessor during a rotation.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct CertificateAuthority {
+pub(crate) struct Ca {
     /// Name of its Secret.
     pub(crate) name: String,
     /// Whether it is the peer CA, not the client CA.
@@ -47,7 +47,7 @@ pub(crate) struct CertificateAuthority {
     version: Option<String>,
 }
 
-impl CertificateAuthority {
+impl Ca {
     /// Creates the first CA. It also fulfils the current rotation request.
     pub(crate) fn create(
         name: &str,
@@ -135,7 +135,6 @@ impl CertificateAuthority {
         }
     }
 
-    /// Returns the CA in another phase.
     pub(crate) fn with_phase(
         mut self,
         phase: RotationPhase,
@@ -188,7 +187,6 @@ impl CertificateAuthority {
         self.earlier_requests.drain(..excess);
     }
 
-    /// Returns the annotations of its Secret.
     pub(crate) fn annotations(&self) -> BTreeMap<String, String> {
         let request = self
             .rotated_for
@@ -229,9 +227,14 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::testing::client_ca;
+
+    fn in_phase(ca: &Ca, phase: RotationPhase, now: SystemTime) -> Ca {
+        ca.clone().with_phase(phase, None, now).unwrap()
+    }
 
     /// Returns the result of merging the patch, for an object that consists only of patched fields.
-    fn written(ca: &CertificateAuthority) -> Secret {
+    fn written(ca: &Ca) -> Secret {
         let mut object = ca.patch();
         object["metadata"]["name"] = json!(ca.name);
         let data = object["data"].as_object_mut().unwrap();
@@ -243,7 +246,7 @@ mod tests {
     fn stored_phases_are_read_back_unchanged() {
         let now = SystemTime::now();
         let requested = Some("monday".to_owned());
-        let mut ca = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
+        let mut ca = client_ca(now);
         let first = ca.signer.clone();
         for phase in [
             RotationPhase::TrustBoth,
@@ -252,7 +255,7 @@ mod tests {
             RotationPhase::Stable,
         ] {
             ca = ca.with_phase(phase, requested.as_ref(), now).unwrap();
-            let read = CertificateAuthority::read(&written(&ca), false).unwrap();
+            let read = Ca::read(&written(&ca), false).unwrap();
             assert!(read == ca, "{phase:?} is read as something else");
             let trusts_first = ca.trust_bundle().contains(&first.certificate);
             assert_eq!(
@@ -271,14 +274,14 @@ mod tests {
     #[test]
     fn ignores_earlier_rotation_requests() {
         let now = SystemTime::now();
-        let rotate = |ca: CertificateAuthority, request: &str| {
+        let rotate = |ca: Ca, request: &str| {
             let request = Some(request.to_owned());
             let next = ca_rotation::next(&ca.rotation_state(request.as_ref(), now), &[]);
             let next = next.map(|phase| ca.clone().with_phase(phase, request.as_ref(), now));
             let next = next.map(|next| next.unwrap().with_phase(RotationPhase::Stable, None, now));
-            next.map(|next| CertificateAuthority::read(&written(&next.unwrap()), false).unwrap())
+            next.map(|next| Ca::read(&written(&next.unwrap()), false).unwrap())
         };
-        let first = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
+        let first = client_ca(now);
         let first = rotate(first, "2027-01/now").unwrap();
         let second = rotate(first, "2027-06").unwrap();
         // The manifest still contains the first request, and a GitOps tool restores it.
@@ -293,17 +296,12 @@ mod tests {
     fn waits_until_certificates_of_the_former_ca_have_expired() {
         let (now, second) = (SystemTime::now(), Duration::from_secs(1));
         let reissued = |peer| {
-            let stable = CertificateAuthority::create("orders-ca", peer, None, now).unwrap();
-            let trusting_both = stable
-                .with_phase(RotationPhase::TrustBoth, None, now)
-                .unwrap();
-            trusting_both
-                .with_phase(RotationPhase::ReissueCertificates, None, now)
-                .unwrap()
+            let stable = Ca::create("orders-ca", peer, None, now).unwrap();
+            let both = in_phase(&stable, RotationPhase::TrustBoth, now);
+            in_phase(&both, RotationPhase::ReissueCertificates, now)
         };
         let (clients, members) = (reissued(false), reissued(true));
-        let waits_for_clients =
-            |ca: &CertificateAuthority, time| ca.rotation_state(None, time).waits_for_clients();
+        let waits_for_clients = |ca: &Ca, time| ca.rotation_state(None, time).waits_for_clients();
         assert!(waits_for_clients(&clients, now));
         assert!(waits_for_clients(&clients, now + MAX_LIFETIME - 2 * second));
         assert!(!waits_for_clients(&clients, now + MAX_LIFETIME + second));
@@ -313,30 +311,16 @@ mod tests {
     #[test]
     fn trust_changes_before_certificates() {
         let now = SystemTime::now();
-        let stable = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
-        let trusting_both = stable
-            .clone()
-            .with_phase(RotationPhase::TrustBoth, None, now)
-            .unwrap();
-        let reissued = trusting_both
-            .clone()
-            .with_phase(RotationPhase::ReissueCertificates, None, now)
-            .unwrap();
-        assert!(
-            trusting_both
-                .trust_bundle()
-                .contains(&reissued.signer.certificate)
-        );
+        let both = in_phase(&client_ca(now), RotationPhase::TrustBoth, now);
+        let reissued = in_phase(&both, RotationPhase::ReissueCertificates, now);
+        assert!(both.trust_bundle().contains(&reissued.signer.certificate));
         assert_ne!(
-            trusting_both.trust_bundle(),
+            both.trust_bundle(),
             reissued.trust_bundle(),
             "no certificate would be reissued"
         );
-        assert_eq!(trusting_both.chain("leaf"), "leaf");
-        assert!(
-            reissued
-                .chain("leaf")
-                .starts_with("leaf-----BEGIN CERTIFICATE-----")
-        );
+        assert_eq!(both.chain("leaf"), "leaf");
+        let chain = reissued.chain("leaf");
+        assert!(chain.starts_with("leaf-----BEGIN CERTIFICATE-----"));
     }
 }

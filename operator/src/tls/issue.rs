@@ -12,7 +12,6 @@ use x509_parser::pem::parse_x509_pem;
 /// clients reject much longer chains. CAs that earlier operators created allow only one.
 pub(crate) const MAX_CROSS_SIGNED: u8 = 3;
 const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
-/// Allowed difference between clocks.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 /// A key and its certificate. It does not implement `Debug`, so that the key never appears in logs.
@@ -22,7 +21,6 @@ pub(crate) struct PemKeyPair {
     pub(crate) key: String,
 }
 
-/// The subject of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subject<'a> {
     pub(crate) common_name: &'a str,
@@ -61,11 +59,10 @@ pub(crate) fn cross_sign(
 /// Issues a certificate for a member or client, with a new key.
 pub(crate) fn issue_leaf(
     subject: Subject<'_>,
-    authority: &PemKeyPair,
+    ca: &PemKeyPair,
     now: SystemTime,
 ) -> Result<PemKeyPair, Error> {
-    let issuer =
-        Issuer::from_ca_cert_pem(&authority.certificate, KeyPair::from_pem(&authority.key)?)?;
+    let issuer = Issuer::from_ca_cert_pem(&ca.certificate, KeyPair::from_pem(&ca.key)?)?;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut parameters = parameters(subject.common_name, now, subject.lifetime);
     parameters.use_authority_key_identifier_extension = true;

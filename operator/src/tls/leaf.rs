@@ -7,7 +7,7 @@ use kube::ResourceExt as _;
 use metastore_plan::ClusterObject;
 use metastore_plan::build::Certificate;
 
-use super::ca::CertificateAuthority;
+use super::ca::Ca;
 use super::issue::{PemKeyPair, Subject, issue_leaf, not_after};
 use super::probe::is_valid_pair;
 use crate::secret::{new_secret, text_value};
@@ -21,7 +21,7 @@ pub(crate) const NAMES_ANNOTATION: &str = "metastore.io/names";
 pub(crate) fn new_certificate(
     cluster: &ClusterObject,
     desired: &Certificate,
-    issuer: &CertificateAuthority,
+    issuer: &Ca,
     now: SystemTime,
 ) -> Result<Secret, rcgen::Error> {
     let subject = Subject {
@@ -47,7 +47,7 @@ pub(crate) fn new_certificate(
 pub(crate) fn is_still_valid(
     secret: &Secret,
     desired: &Certificate,
-    issuer: &CertificateAuthority,
+    issuer: &Ca,
     now: SystemTime,
     is_paused: bool,
 ) -> bool {
@@ -75,7 +75,7 @@ mod tests {
     use metastore_plan::certificates::ca_rotation::RotationPhase;
 
     use super::*;
-    use crate::observe::default_cluster;
+    use crate::testing::{client_ca, default_cluster};
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -89,7 +89,7 @@ mod tests {
         }
     }
 
-    fn issue(desired: &Certificate, issuer: &CertificateAuthority, now: SystemTime) -> Secret {
+    fn issue(desired: &Certificate, issuer: &Ca, now: SystemTime) -> Secret {
         let cluster = default_cluster();
         new_certificate(&cluster, desired, issuer, now).unwrap()
     }
@@ -97,23 +97,12 @@ mod tests {
     #[test]
     fn renews_expiring_and_outdated_certificates() {
         let now = SystemTime::now();
-        let issuer = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
+        let issuer = client_ca(now);
         let desired = desired_certificate(&["orders", "127.0.0.1"]);
         let secret = issue(&desired, &issuer, now);
-        assert!(is_still_valid(
-            &secret,
-            &desired,
-            &issuer,
-            now + 59 * DAY,
-            false
-        ));
-        assert!(!is_still_valid(
-            &secret,
-            &desired,
-            &issuer,
-            now + 61 * DAY,
-            false
-        ));
+        let is_valid = |days| is_still_valid(&secret, &desired, &issuer, now + DAY * days, false);
+        assert!(is_valid(59));
+        assert!(!is_valid(61));
         let other = desired_certificate(&["orders"]);
         assert!(!is_still_valid(&secret, &other, &issuer, now, false));
 
@@ -138,9 +127,8 @@ mod tests {
     #[test]
     fn reissues_modified_certificates() {
         let now = SystemTime::now();
-        let new_ca = || CertificateAuthority::create("orders-ca", false, None, now).unwrap();
-        let (issuer, other_issuer, desired) =
-            (new_ca(), new_ca(), desired_certificate(&["orders"]));
+        let (issuer, other_issuer) = (client_ca(now), client_ca(now));
+        let desired = desired_certificate(&["orders"]);
         let secret = issue(&desired, &issuer, now);
         let is_valid_with = |parts: &[&str], source: &Secret| {
             let mut changed = secret.clone();
@@ -170,20 +158,14 @@ mod tests {
     #[test]
     fn renews_only_expiring_certificates_while_paused() {
         let now = SystemTime::now();
-        let issuer = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
+        let issuer = client_ca(now);
         let secret = issue(&desired_certificate(&["orders"]), &issuer, now);
         let other = desired_certificate(&["orders", "orders.example.com"]);
         let next = issuer
-            .clone()
             .with_phase(RotationPhase::TrustBoth, None, now)
             .unwrap();
-        assert!(is_still_valid(&secret, &other, &next, now + 59 * DAY, true));
-        assert!(!is_still_valid(
-            &secret,
-            &other,
-            &next,
-            now + 61 * DAY,
-            true
-        ));
+        let is_valid = |days| is_still_valid(&secret, &other, &next, now + DAY * days, true);
+        assert!(is_valid(59));
+        assert!(!is_valid(61));
     }
 }

@@ -34,25 +34,23 @@ pub(crate) fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Returns the host and port of a URL.
 pub(crate) fn host_and_port(url: &str) -> &str {
     url.rsplit("://").next().unwrap_or(url)
 }
 
-/// Returns whether `pair` is usable at this time: its key matches its first certificate, which `authority` itself has
+/// Returns whether `pair` is usable at this time: its key matches its first certificate, which `ca` itself has
 /// issued.
-pub(crate) fn is_valid_pair(pair: &PemKeyPair, authority: &str, now: SystemTime) -> bool {
-    TlsProber::new(authority, pair).is_ok()
-        && check_issuer(&pair.certificate, authority, now).is_ok()
+pub(crate) fn is_valid_pair(pair: &PemKeyPair, ca: &str, now: SystemTime) -> bool {
+    TlsProber::new(ca, pair).is_ok() && check_issuer(&pair.certificate, ca, now).is_ok()
 }
 
-fn check_issuer(certificate: &str, authority: &str, now: SystemTime) -> Result<(), Error> {
+fn check_issuer(certificate: &str, ca: &str, now: SystemTime) -> Result<(), Error> {
     let chain = certificates(certificate)?;
     let first = chain.first().ok_or(Error::NoCertificatesPresented)?;
     let since = now.duration_since(SystemTime::UNIX_EPOCH);
     verify_server_cert_signed_by_trust_anchor(
         &ParsedCertificate::try_from(first)?,
-        &root_store(authority)?,
+        &root_store(ca)?,
         &[],
         UnixTime::since_unix_epoch(since.unwrap_or_default()),
         provider().signature_verification_algorithms.all,
@@ -60,9 +58,9 @@ fn check_issuer(certificate: &str, authority: &str, now: SystemTime) -> Result<(
 }
 
 impl TlsProber {
-    /// Trusts only the CAs in `authorities`. Fails if the key of `pair` does not match its certificate.
-    pub(crate) fn new(authorities: &str, pair: &PemKeyPair) -> Result<Self, Error> {
-        let config = client_config(authorities, &pair.certificate, &pair.key)?;
+    /// Trusts only the CAs in `ca_bundle`. Fails if the key of `pair` does not match its certificate.
+    pub(crate) fn new(ca_bundle: &str, pair: &PemKeyPair) -> Result<Self, Error> {
+        let config = client_config(ca_bundle, &pair.certificate, &pair.key)?;
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
@@ -88,24 +86,24 @@ impl TlsProber {
     }
 }
 
-/// Returns the configuration of a client that trusts only the CAs in `authorities`. Fails if the key does not match the
+/// Returns the configuration of a client that trusts only the CAs in `ca_bundle`. Fails if the key does not match the
 /// certificate.
 pub(crate) fn client_config(
-    authorities: &str,
+    ca_bundle: &str,
     certificate: &str,
     key: &str,
 ) -> Result<ClientConfig, Error> {
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(pem_error)?;
     ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()?
-        .with_root_certificates(root_store(authorities)?)
+        .with_root_certificates(root_store(ca_bundle)?)
         .with_client_auth_cert(certificates(certificate)?, key)
 }
 
-fn root_store(authorities: &str) -> Result<RootCertStore, Error> {
+fn root_store(ca_bundle: &str) -> Result<RootCertStore, Error> {
     let mut roots = RootCertStore::empty();
-    for authority in certificates(authorities)? {
-        roots.add(authority)?;
+    for ca in certificates(ca_bundle)? {
+        roots.add(ca)?;
     }
     Ok(roots)
 }
@@ -128,35 +126,32 @@ mod tests {
 
     use metastore_plan::certificates::ca_rotation::RotationPhase;
 
-    use super::super::ca::CertificateAuthority;
     use super::super::issue::{self, Subject};
     use super::*;
     use crate::stopped_clock::stop_clock;
+    use crate::testing::client_ca;
+    use TlsProbeResult::{Accepted, NoResponse, Rejected};
 
-    fn leaf(authority: &PemKeyPair) -> PemKeyPair {
+    fn leaf(ca: &PemKeyPair) -> PemKeyPair {
         let subject = Subject {
             common_name: "orders",
             names: &["localhost".to_owned()],
             lifetime: Duration::from_secs(3600),
         };
-        issue::issue_leaf(subject, authority, SystemTime::now()).unwrap()
+        issue::issue_leaf(subject, ca, SystemTime::now()).unwrap()
     }
 
-    fn authority(name: &str) -> PemKeyPair {
+    fn new_ca(name: &str) -> PemKeyPair {
         issue::issue_ca(name, SystemTime::now()).unwrap()
     }
 
     /// Starts a server that presents a certificate chain and trusts some CAs. Returns its address.
     async fn member(chain: &str, key: &str, trusted: &[&PemKeyPair]) -> String {
-        let mut authorities = RootCertStore::empty();
-        for ca in trusted {
-            for authority in certificates(&ca.certificate).unwrap() {
-                authorities.add(authority).unwrap();
-            }
-        }
+        let trusted: String = trusted.iter().map(|ca| ca.certificate.as_str()).collect();
+        let ca_bundle = root_store(&trusted).unwrap();
         let provider = Arc::new(provider());
         let clients =
-            WebPkiClientVerifier::builder_with_provider(authorities.into(), provider.clone());
+            WebPkiClientVerifier::builder_with_provider(ca_bundle.into(), provider.clone());
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(Result::unwrap);
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(provider)
@@ -186,43 +181,28 @@ mod tests {
     #[tokio::test]
     async fn distinguishes_accepted_rejected_and_unreachable() {
         let _clock = stop_clock();
-        let (current, next) = (authority("present"), authority("next"));
+        let (current, next) = (new_ca("current"), new_ca("next"));
         let pair = leaf(&current);
         let trusting_one = member(&pair.certificate, &pair.key, &[&current]).await;
         let trusting_both = member(&pair.certificate, &pair.key, &[&current, &next]).await;
         let prober =
             |issuer: &PemKeyPair| TlsProber::new(&current.certificate, &leaf(issuer)).unwrap();
-        assert_eq!(
-            prober(&current).probe(&trusting_one).await,
-            TlsProbeResult::Accepted
-        );
-        assert_eq!(
-            prober(&next).probe(&trusting_one).await,
-            TlsProbeResult::Rejected
-        );
-        assert_eq!(
-            prober(&next).probe(&trusting_both).await,
-            TlsProbeResult::Accepted
-        );
+        assert_eq!(prober(&current).probe(&trusting_one).await, Accepted);
+        assert_eq!(prober(&next).probe(&trusting_one).await, Rejected);
+        assert_eq!(prober(&next).probe(&trusting_both).await, Accepted);
 
         let trusting_next = TlsProber::new(&next.certificate, &leaf(&current)).unwrap();
-        assert_eq!(
-            trusting_next.probe(&trusting_both).await,
-            TlsProbeResult::Rejected
-        );
+        assert_eq!(trusting_next.probe(&trusting_both).await, Rejected);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let closed = listener.local_addr().unwrap().to_string();
         drop(listener);
-        assert_eq!(
-            prober(&current).probe(&closed).await,
-            TlsProbeResult::NoResponse
-        );
+        assert_eq!(prober(&current).probe(&closed).await, NoResponse);
     }
 
     #[tokio::test]
     async fn a_client_that_trusts_only_the_former_ca_accepts_members_of_its_successor() {
         let _clock = stop_clock();
-        let (former, successor) = (authority("former"), authority("successor"));
+        let (former, successor) = (new_ca("former"), new_ca("successor"));
         let pair = leaf(&successor);
         let bridge = issue::cross_sign(&former, &successor, SystemTime::now()).unwrap();
         let trusted = [&former, &successor];
@@ -234,18 +214,15 @@ mod tests {
         .await;
         let without_bridge = member(&pair.certificate, &pair.key, &trusted).await;
         let client = TlsProber::new(&former.certificate, &leaf(&former)).unwrap();
-        assert_eq!(client.probe(&cross_signed).await, TlsProbeResult::Accepted);
-        assert_eq!(
-            client.probe(&without_bridge).await,
-            TlsProbeResult::Rejected
-        );
+        assert_eq!(client.probe(&cross_signed).await, Accepted);
+        assert_eq!(client.probe(&without_bridge).await, Rejected);
     }
 
     #[tokio::test]
     async fn a_client_that_trusts_only_the_first_ca_accepts_members_of_the_next_three() {
         let _clock = stop_clock();
         let mut now = SystemTime::now();
-        let mut ca = CertificateAuthority::create("orders-ca", false, None, now).unwrap();
+        let mut ca = client_ca(now);
         let first = ca.signer.clone();
         let client = TlsProber::new(&first.certificate, &leaf(&first)).unwrap();
         let mut results = Vec::new();
@@ -265,7 +242,7 @@ mod tests {
             let address = member(&chain, &pair.key, &[&first, &ca.signer]).await;
             results.push(client.probe(&address).await);
         }
-        assert_eq!(results.pop(), Some(TlsProbeResult::Rejected));
-        assert_eq!(results, [TlsProbeResult::Accepted; 3]);
+        assert_eq!(results.pop(), Some(Rejected));
+        assert_eq!(results, [Accepted; 3]);
     }
 }

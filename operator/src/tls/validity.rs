@@ -10,7 +10,6 @@ use crate::secret::text_value;
 const CERTIFICATE_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
 
-/// Issuer and validity period of a certificate.
 struct Certificate {
     subject: Vec<u8>,
     issuer: Vec<u8>,
@@ -24,14 +23,10 @@ pub(crate) fn validities(secret: &Secret) -> Vec<CertificateValidity> {
     let (presented, trusted) = (read("tls.crt"), read("ca.crt"));
     let (presented, trusted) = (presented.unwrap_or_default(), trusted.unwrap_or_default());
     // During a CA rotation both CAs are trusted, but only the expiry of the issuing one matters.
-    let has_issued = |authority: &&Certificate| {
-        presented
-            .iter()
-            .any(|leaf| leaf.issuer == authority.subject)
-    };
-    let authorities = trusted.iter().filter(has_issued);
-    let authority = authorities.max_by_key(|authority| authority.not_after);
-    let files = [("tls.crt", presented.first()), ("ca.crt", authority)].into_iter();
+    let has_issued = |ca: &&Certificate| presented.iter().any(|leaf| leaf.issuer == ca.subject);
+    let cas = trusted.iter().filter(has_issued);
+    let ca = cas.max_by_key(|ca| ca.not_after);
+    let files = [("tls.crt", presented.first()), ("ca.crt", ca)].into_iter();
     let validity = |(file, certificate): (&'static str, Option<&Certificate>)| {
         let certificate = certificate?;
         Some(CertificateValidity {
@@ -89,24 +84,17 @@ fn certificates(text: &str) -> Vec<Certificate> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::time::{Duration, SystemTime};
-
-    use k8s_openapi::ByteString;
 
     use super::super::issue::{self, Subject};
     use super::*;
+    use crate::testing::secret;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
     /// Returns the files of a Secret and the days until they expire.
     fn ends(presented: &str, trusted: &str, now: SystemTime) -> Vec<(&'static str, i64)> {
-        let parts = [("tls.crt", presented), ("ca.crt", trusted)]
-            .map(|(name, text)| (name.to_owned(), ByteString(text.as_bytes().to_vec())));
-        let secret = Secret {
-            data: Some(BTreeMap::from(parts)),
-            ..Secret::default()
-        };
+        let secret = secret(&[("tls.crt", presented), ("ca.crt", trusted)]);
         let since = now.duration_since(SystemTime::UNIX_EPOCH).unwrap();
         let now = i64::try_from(since.as_secs()).unwrap();
         let days = |validity: &CertificateValidity| {

@@ -37,19 +37,19 @@ pub(crate) fn record_host(volume: &Path) -> io::Result<()> {
     };
     match recorded_host(volume) {
         Some(recorded) if recorded == own => return Ok(()),
-        Some(_) => remove_if_present(&volume.join(VOLUME_ID_FILE))?,
+        Some(_) => remove_if_exists(&volume.join(VOLUME_ID_FILE))?,
         None => {}
     }
     let path = volume.join(HOST_FILE);
     write_volume_id(volume, &path, &own).map_err(|error| with_path(&path, &error))
 }
 
-/// Deletes the record of a volume whose data have been replaced.
+/// Deletes the record of a volume whose data has been replaced.
 pub(crate) fn forget_host(volume: &Path) -> io::Result<()> {
-    remove_if_present(&volume.join(HOST_FILE))
+    remove_if_exists(&volume.join(HOST_FILE))
 }
 
-fn remove_if_present(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(path, &error)),
         _ => Ok(()),

@@ -2,13 +2,13 @@
 //! anything else, so that no member starts with the former data.
 //!
 //! ```text
-//! INCARNATION              number of the data on the volume; 0 without the file
+//! INCARNATION              incarnation of the data on the volume; 0 without the file
 //! data                     the member's data
 //! data.restored-<number>   restored data, on one volume: the result of `metastore-archive prepare`
 //! data.before-<number>     the data that were replaced by those with that number
 //! ```
 //!
-//! The switch can be interrupted and repeated at any point. No data are deleted until a user requests it.
+//! The switch can be interrupted and repeated at any point. No data is deleted until a user requests it.
 
 use std::fs::{self, File};
 use std::io;
@@ -26,7 +26,7 @@ const FORMER_DATA_PREFIX: &str = "data.before-";
 pub(crate) fn switch_data(volume: &Path, incarnation: i64) -> io::Result<()> {
     let data = volume.join(DATA);
     if current_incarnation(volume)? < incarnation {
-        // The current data are the former ones: the restored data are moved here only after the number has been
+        // The current data is the former one: the restored data is moved here only after the number has been
         // written.
         if data.try_exists()? {
             rename(

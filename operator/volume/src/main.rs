@@ -20,7 +20,7 @@
 //! If the file with the member's identity is corrupt, both commands exit with the same code as a member with corrupt data, and the
 //! operator replaces the volume.
 //!
-//! The program only reads and writes files: the kubelet copies REPORT into the pod's status, and an annotation of the pod into
+//! The binary only reads and writes files: the kubelet copies REPORT into the pod's status, and an annotation of the pod into
 //! ASSIGNED.
 
 mod address;
@@ -42,9 +42,9 @@ use signal_hook::flag::register_conditional_shutdown;
 const IDENTITY: &str = "data/member/IDENTITY";
 const VOLUME_ID_FILE: &str = "VOLUME";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Exit code of a program that SIGTERM has terminated, as a shell reports it.
+/// Exit code of a process that SIGTERM has terminated, as a shell reports it.
 const EXIT_SIGTERM: i32 = 143;
-/// Exit code of a member whose data are corrupt: `server/src/serve/corruption.rs`.
+/// Exit code of a member whose data is corrupt: `server/src/serve/corruption.rs`.
 const EXIT_DATA_CORRUPT: u8 = 65;
 
 const USAGE: &str = "usage: metastore-volume look VOLUME REPORT
@@ -146,7 +146,7 @@ fn is_halted() -> bool {
     !halted.is_empty() && halted == name("POD_NAME")
 }
 
-/// Returns the ID of the member whose data are on a volume, 16 hexadecimal digits.
+/// Returns the ID of the member whose data is on a volume, 16 hexadecimal digits.
 fn member(volume: &Path) -> io::Result<Option<String>> {
     let path = volume.join(IDENTITY);
     let text = match fs::read_to_string(&path) {

@@ -1,4 +1,4 @@
-//! Runs the program in the same way as a pod.
+//! Runs the binary in the same way as a pod.
 
 // A panic is how a test fails.
 #![allow(clippy::unwrap_used)]
@@ -10,23 +10,22 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-fn start(verb: &str, volume: &Path, file: &Path) -> Child {
+fn binary() -> Command {
     Command::new(env!("CARGO_BIN_EXE_metastore-volume"))
-        .arg(verb)
-        .args([volume, file])
-        .spawn()
-        .unwrap()
+}
+
+fn start(verb: &str, volume: &Path, file: &Path) -> Child {
+    binary().arg(verb).args([volume, file]).spawn().unwrap()
 }
 
 /// Runs the init container of the pod `orders-1`; `halted` names the halted pod.
 fn wait(halted: &str, volume: &Path, assigned: &Path) -> Child {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_metastore-volume"));
-    program.env("POD_NAME", "orders-1").env("HALTED", halted);
-    program.arg("wait").args([volume, assigned]);
-    program.stderr(Stdio::piped()).spawn().unwrap()
+    let mut command = binary();
+    command.env("POD_NAME", "orders-1").env("HALTED", halted);
+    command.arg("wait").args([volume, assigned]);
+    command.stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Returns the first line of its output.
 fn first_line(child: &mut Child) -> String {
     let mut line = String::new();
     let stderr = child.stderr.as_mut().unwrap();
@@ -34,7 +33,6 @@ fn first_line(child: &mut Child) -> String {
     line
 }
 
-/// Checks that SIGTERM stops a waiting program.
 fn check_exits_on_sigterm(mut child: Child) {
     let pid = child.id().to_string();
     assert!(Command::new("kill").arg(pid).status().unwrap().success());
@@ -43,12 +41,8 @@ fn check_exits_on_sigterm(mut child: Child) {
 
 fn look(volume: &Path) -> String {
     let report = tempfile::NamedTempFile::new().unwrap();
-    assert!(
-        start("look", volume, report.path())
-            .wait()
-            .unwrap()
-            .success()
-    );
+    let status = start("look", volume, report.path()).wait();
+    assert!(status.unwrap().success());
     fs::read_to_string(report.path()).unwrap()
 }
 
@@ -78,10 +72,10 @@ fn a_blank_volume_keeps_its_id_until_it_is_wiped() {
     assert_ne!(look(volume.path()), first);
 }
 
-/// Returns the report of a pod that uses the data with this number.
+/// Returns the report of a pod that uses the data of this incarnation.
 fn look_with_incarnation(incarnation: &str, volume: &Path) -> String {
     let report = tempfile::NamedTempFile::new().unwrap();
-    let status = Command::new(env!("CARGO_BIN_EXE_metastore-volume"))
+    let status = binary()
         .env("INCARNATION", incarnation)
         .arg("look")
         .args([volume, report.path()])
@@ -90,7 +84,6 @@ fn look_with_incarnation(incarnation: &str, volume: &Path) -> String {
     fs::read_to_string(report.path()).unwrap()
 }
 
-/// Creates a member's data directory.
 fn create_data(data: &Path, member: &str) {
     fs::create_dir_all(data.join("member")).unwrap();
     let identity = format!(r#"{{"cluster_id":"7","member_id":"{member}"}}"#);
@@ -106,7 +99,7 @@ fn data_from_before_a_restore_are_moved_once_and_kept() {
     assert!(look_with_incarnation("7", volume).starts_with("blank "));
     assert!(volume.join("data.before-7/member/IDENTITY").exists());
 
-    // The next member's data remain, even if a pod uses a former template.
+    // The next member's data remains, even if a pod uses a former template.
     create_data(&volume.join("data"), "fb");
     for incarnation in ["7", "6", ""] {
         assert_eq!(
@@ -114,9 +107,7 @@ fn data_from_before_a_restore_are_moved_once_and_kept() {
             "used 00000000000000fb"
         );
     }
-    let status = Command::new(env!("CARGO_BIN_EXE_metastore-volume"))
-        .args([Path::new("forget"), volume])
-        .status();
+    let status = binary().args([Path::new("forget"), volume]).status();
     assert!(status.unwrap().success());
     assert!(!volume.join("data.before-7").exists());
     assert_eq!(look_with_incarnation("7", volume), "used 00000000000000fb");
@@ -188,18 +179,10 @@ fn wait_exits_on_sigterm() {
 #[test]
 fn a_volume_with_data_does_not_wait_for_an_assignment() {
     let volume = tempfile::tempdir().unwrap();
-    fs::create_dir_all(volume.path().join("data/member")).unwrap();
-    fs::write(
-        volume.path().join("data/member/IDENTITY"),
-        r#"{"cluster_id":"7","member_id":"fa"}"#,
-    )
-    .unwrap();
-    assert_eq!(look(volume.path()), "used 00000000000000fa");
-    wait_for_success(&mut start(
-        "wait",
-        volume.path(),
-        &volume.path().join("missing"),
-    ));
+    let volume = volume.path();
+    create_data(&volume.join("data"), "fa");
+    assert_eq!(look(volume), "used 00000000000000fa");
+    wait_for_success(&mut start("wait", volume, &volume.join("missing")));
 }
 
 #[test]
@@ -219,10 +202,7 @@ fn a_halted_member_waits_despite_its_data() {
 
 #[test]
 fn an_invalid_command_prints_the_usage() {
-    let output = Command::new(env!("CARGO_BIN_EXE_metastore-volume"))
-        .arg("--help")
-        .output()
-        .unwrap();
+    let output = binary().arg("--help").output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert_eq!(
         String::from_utf8(output.stderr).unwrap(),
@@ -253,13 +233,10 @@ impl Pod {
     }
 
     fn command(&self, verb: &str, volume: &Path) -> Command {
-        let mut program = Command::new(env!("CARGO_BIN_EXE_metastore-volume"));
-        program.env("METASTORE_HOSTS_FILE", self.files.path().join("hosts"));
-        program
-            .arg(verb)
-            .arg(volume)
-            .arg(self.files.path().join(verb));
-        program
+        let (mut command, files) = (binary(), self.files.path());
+        command.env("METASTORE_HOSTS_FILE", files.join("hosts"));
+        command.arg(verb).arg(volume).arg(files.join(verb));
+        command
     }
 
     fn look(&self, volume: &Path) -> String {

@@ -31,7 +31,6 @@ impl Cluster {
         self.etcdctl(&["get", "", "--from-key"])
     }
 
-    /// Returns the newest revision.
     pub fn revision(&self) -> Result<i64> {
         let response = self.etcdctl(&["get", "none", "--write-out=json"])?;
         let response: Value = serde_json::from_str(&response)?;

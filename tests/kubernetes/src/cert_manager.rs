@@ -36,7 +36,7 @@ impl CertManager {
 
     /// Creates a CA and an issuer that signs with it, both with this name. Returns the CA certificate in Base64, as in
     /// a Secret.
-    pub fn authority(&self, name: &str) -> Result<Value> {
+    pub fn create_ca(&self, name: &str) -> Result<Value> {
         let certificate = json!({
             "commonName": name,
             "isCA": true,

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use crate::kubectl::{apply, find, get, kubectl, node_address, wait};
 use crate::{SHORT_TIMEOUT, wait_until};
 
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// A MetaStoreCluster that can be reached from outside. Dropping it deletes it, with its volumes.
 pub struct Cluster {
     pub(crate) name: String,
@@ -21,6 +23,14 @@ impl Cluster {
         ensure!(existing.is_none(), "another case has created {name}");
         apply(&Self::manifest("v1beta1", name, &spec)?)?;
         Ok(Self::applied(name))
+    }
+
+    /// Creates a cluster in the same way, and waits until it has settled.
+    pub fn start(name: &str, spec: Value) -> Result<Self> {
+        let members = u32::try_from(spec["replicas"].as_u64().unwrap_or(3))?;
+        let cluster = Self::create(name, spec)?;
+        cluster.wait_until_settled(members, START_TIMEOUT)?;
+        Ok(cluster)
     }
 
     /// Returns a cluster whose manifest the case applies itself.
@@ -76,6 +86,13 @@ impl Cluster {
             .with_context(|| format!("members without an id: {}", object["status"]["members"]))
     }
 
+    /// Returns the ordinal of the first of three members that is not the leader.
+    pub fn follower(&self) -> Result<u32> {
+        let leader = self.object()?["status"]["leader"].clone();
+        let follower = (0..3).find(|ordinal| leader != self.member(*ordinal).as_str());
+        follower.context("no follower")
+    }
+
     /// Returns the UID and the restart count of each member's pod. They change if a member restarts.
     pub fn runs(&self, members: u32) -> Result<Vec<(Value, Value)>> {
         let pods = (0..members).map(|ordinal| get(&format!("pod/{}", self.member(ordinal))));
@@ -100,14 +117,13 @@ impl Cluster {
         self.wait_until_observed()
     }
 
-    /// Waits until the operator has observed the current spec.
     pub fn wait_until_observed(&self) -> Result<()> {
         let generation = &self.object()?["metadata"]["generation"];
         let condition = format!("jsonpath={{.status.observedGeneration}}={generation}");
         self.wait_for(&condition, SHORT_TIMEOUT)
     }
 
-    /// Like [`wait`], but the error describes the present state.
+    /// Like [`wait`], but the error describes the current state.
     pub fn wait_for(&self, condition: &str, timeout: Duration) -> Result<()> {
         let object = format!("metastorecluster/{}", self.name);
         wait(&object, condition, timeout)

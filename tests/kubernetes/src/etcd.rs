@@ -1,4 +1,4 @@
-//! A real etcd in a pod, whose data are migrated to a cluster.
+//! A real etcd in a pod, whose data is migrated to a cluster.
 
 use anyhow::{Context as _, Result};
 use serde_json::json;

@@ -101,7 +101,7 @@ impl Cluster {
     }
 
     /// Returns the CA certificates that clients of the cluster trust now, as PEM.
-    pub fn authority(&self) -> Result<String> {
+    pub fn ca_bundle(&self) -> Result<String> {
         Ok(self.credentials()?.authority)
     }
 
@@ -112,9 +112,9 @@ impl Cluster {
 
     /// Runs etcdctl outside of Kubernetes with CA certificates that were loaded earlier. This is the behaviour of
     /// long-running clients of etcd, which reload only their own certificate for each connection.
-    pub fn etcdctl_trusting(&self, authority: &str, arguments: &[&str]) -> Result<String> {
+    pub fn etcdctl_trusting(&self, ca_bundle: &str, arguments: &[&str]) -> Result<String> {
         let credentials = Credentials {
-            authority: authority.to_owned(),
+            authority: ca_bundle.to_owned(),
             ..self.credentials()?
         };
         self.etcdctl_with(&credentials, arguments)
@@ -129,7 +129,7 @@ impl Cluster {
     /// Returns the output of etcdctl at a port of the node, without a client certificate.
     pub fn etcdctl_without_certificate(&self, port: u16, arguments: &[&str]) -> Result<String> {
         let ca = tempfile::NamedTempFile::new()?;
-        std::fs::write(&ca, self.authority()?)?;
+        std::fs::write(&ca, self.ca_bundle()?)?;
         let endpoint = format!("https://{}:{port}", url_host(&node_address()?));
         run_trusting(&endpoint, ca.path(), arguments)
     }
@@ -175,7 +175,7 @@ impl Cluster {
         })?;
         let output = kubectl(&["logs", &pod])?;
         kubectl(&["delete", "pod", &pod, "--now"])?;
-        ensure!(phase == "Succeeded", "etcdctl in a pod said: {output}");
+        ensure!(phase == "Succeeded", "etcdctl in a pod failed: {output}");
         Ok(output)
     }
 }

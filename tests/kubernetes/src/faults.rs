@@ -23,7 +23,7 @@ impl Cluster {
         let container = |pod: &Value| pod["status"]["containerStatuses"][0]["containerID"].clone();
         let killed_id = container(&former);
         kill_container(killed_id.as_str().context("a pod without a container")?)?;
-        wait_until(&format!("another program in {pod}"), SHORT_TIMEOUT, || {
+        wait_until(&format!("another process in {pod}"), SHORT_TIMEOUT, || {
             let next = get(&pod)?;
             let is_same = next["metadata"]["uid"] == former["metadata"]["uid"];
             ensure!(is_same, "another {pod} has taken its place");
@@ -32,7 +32,7 @@ impl Cluster {
         })
     }
 
-    /// Deletes a member's pod without waiting for its node, and waits until its replacement is ready. The program
+    /// Deletes a member's pod without waiting for its node, and waits until its replacement is ready. The process
     /// receives a signal, and can transfer leadership.
     pub fn kill_pod(&self, ordinal: u32) -> Result<()> {
         let pod = format!("pod/{}", self.member(ordinal));
@@ -103,7 +103,6 @@ impl Cluster {
         self.wait_for_empty_volume(ordinal)
     }
 
-    /// Waits until a member's pod waits with an empty volume.
     pub fn wait_for_empty_volume(&self, ordinal: u32) -> Result<()> {
         let member = self.member(ordinal);
         wait_until(

@@ -44,7 +44,6 @@ pub fn get(name: &str) -> Result<Value> {
     find(name)?.with_context(|| format!("there is no {name}"))
 }
 
-/// Returns an object, if it exists.
 pub fn find(name: &str) -> Result<Option<Value>> {
     let text = kubectl(&["get", name, "--ignore-not-found", "--output=json"])?;
     if text.trim().is_empty() {
@@ -93,7 +92,6 @@ pub fn plugin(arguments: &[&str]) -> Result<String> {
     )
 }
 
-/// Returns the warnings of `kubectl metastore`.
 pub fn plugin_warnings(arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&run_plugin(arguments)?.stderr).into_owned())
 }

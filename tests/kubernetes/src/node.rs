@@ -12,7 +12,6 @@ use crate::kubectl::{NAMESPACE, apply, get};
 pub struct PausedKubelet(());
 
 impl PausedKubelet {
-    /// Suspends the process of the kubelet.
     pub fn pause() -> Result<Self> {
         lab("daemon.sh", &["pause", "kubelet"])?;
         Ok(Self(()))
@@ -44,7 +43,6 @@ impl NetworkPartition {
         Ok(partition)
     }
 
-    /// Returns the number of dropped packets.
     pub fn dropped_packets(&self) -> Result<u64> {
         let rules = self.firewall(&["--list", "FORWARD", "--numeric", "--verbose", "--exact"])?;
         let mut dropped = 0;
@@ -72,8 +70,8 @@ impl NetworkPartition {
 
     fn firewall(&self, arguments: &[&str]) -> Result<String> {
         let is_ipv6 = self.routes[0].0.contains(':');
-        let program = if is_ipv6 { "ip6tables" } else { "iptables" };
-        lab("node.sh", &[&[program, "--wait"][..], arguments].concat())
+        let binary = if is_ipv6 { "ip6tables" } else { "iptables" };
+        lab("node.sh", &[&[binary, "--wait"][..], arguments].concat())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Earlier releases, whose programs and charts `run.sh` builds and packs.
+//! Earlier releases, whose binaries and charts `run.sh` builds and packs.
 
 use anyhow::{Context as _, Result};
 

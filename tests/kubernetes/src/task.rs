@@ -23,7 +23,6 @@ impl Cluster {
         self.wait_for_task(name, timeout)
     }
 
-    /// Creates a MetaStoreTask.
     pub fn create_task(&self, name: &str, request: &Value) -> Result<()> {
         let mut spec = request.clone();
         spec["clusterName"] = json!(self.name);
@@ -35,7 +34,6 @@ impl Cluster {
         }))
     }
 
-    /// Waits until the task with this name has finished.
     pub fn wait_for_task(&self, name: &str, timeout: Duration) -> Result<TaskResult> {
         let name = self.task(name);
         let condition = wait_until(&format!("the end of {name}"), timeout, || {

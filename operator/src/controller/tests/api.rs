@@ -1,14 +1,14 @@
 //! An API server in this process that counts requests. It stores what the operator writes, and sends changes to watches.
 
 use std::collections::{BTreeMap, HashMap};
+use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, Bytes, to_bytes};
-use axum::extract::Request;
+use axum::body::{Body, Bytes};
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
@@ -24,6 +24,7 @@ use tokio::time::sleep;
 
 use super::members::{CLUSTER_ID, MEMBERS};
 use crate::observe::cluster;
+use crate::testing::{failure, from_json, is_collection, merge};
 
 const LONG_AGO: &str = "2026-01-01T00:00:00Z";
 
@@ -40,12 +41,10 @@ struct ApiState {
     requests: Vec<String>,
 }
 
-/// The API server.
 #[derive(Clone)]
 pub(super) struct RecordedApi(Arc<Mutex<ApiState>>);
 
 impl RecordedApi {
-    /// Starts the API server, and returns its address.
     pub(super) async fn start(allows_secrets: bool) -> (Self, SocketAddr) {
         let api = Self(Arc::new(Mutex::new(ApiState {
             objects: BTreeMap::new(),
@@ -56,13 +55,8 @@ impl RecordedApi {
         })));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, served) = (listener.local_addr().unwrap(), api.clone());
-        let serve = move |request: Request| {
-            let api = served.clone();
-            async move {
-                let (method, uri) = (request.method().clone(), request.uri().clone());
-                let body = to_bytes(request.into_body(), usize::MAX).await.unwrap();
-                api.respond(&method, &uri, &body)
-            }
+        let serve = move |method: Method, uri: Uri, body: Bytes| {
+            ready(served.respond(&method, &uri, &body))
         };
         let routes = Router::new().fallback(serve);
         tokio::spawn(async { axum::serve(listener, routes).await });
@@ -106,10 +100,7 @@ impl RecordedApi {
                 "members": (0..MEMBERS).map(|ordinal| json!({ "name": format!("orders-{ordinal}") })).collect::<Vec<_>>(),
             },
         });
-        let cluster = cluster(
-            &serde_json::from_value(object.clone()).unwrap(),
-            "metastore",
-        );
+        let cluster = cluster(&from_json(object.clone()), "metastore");
         let mut set = stateful_set(&cluster, MEMBERS);
         set["metadata"]["uid"] = json!(format!("{namespace}-set"));
         set["metadata"]["generation"] = json!(1);
@@ -146,7 +137,7 @@ impl RecordedApi {
             Method::GET => match state.objects.get(path) {
                 Some(text) => text.clone().into_response(),
                 None if is_collection(path) => state.list(path, &query),
-                None => failure(StatusCode::NOT_FOUND, "NotFound"),
+                None => failure(StatusCode::NOT_FOUND, "").into_response(),
             },
             _ => state.write(method, path, serde_json::from_slice(body).unwrap()),
         }
@@ -209,6 +200,7 @@ impl ApiState {
         let version = stored["metadata"]["resourceVersion"].clone();
         let mut merged = stored.clone();
         match *method {
+            // The lists of a server-side apply are always complete here.
             Method::PATCH => merge(&mut merged, &written),
             Method::POST if version.is_null() => merged = written,
             Method::PUT if version == written["metadata"]["resourceVersion"] => {
@@ -218,8 +210,8 @@ impl ApiState {
                     merged = written
                 }
             }
-            Method::POST | Method::PUT => return failure(StatusCode::CONFLICT, "Conflict"),
-            _ => return failure(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
+            Method::POST | Method::PUT => return failure(StatusCode::CONFLICT, "").into_response(),
+            _ => return failure(StatusCode::METHOD_NOT_ALLOWED, "").into_response(),
         }
         merged["metadata"]["resourceVersion"] = version;
         if merged == stored {
@@ -274,30 +266,6 @@ impl ApiState {
     }
 }
 
-fn failure(code: StatusCode, reason: &str) -> Response {
-    let status = json!({
-        "kind": "Status",
-        "apiVersion": "v1",
-        "metadata": {},
-        "status": "Failure",
-        "reason": reason,
-        "code": code.as_u16(),
-    });
-    (code, status.to_string()).into_response()
-}
-
-/// Applies a merge patch. The lists of a server-side apply are always complete here.
-fn merge(object: &mut Value, patch: &Value) {
-    match (object, patch) {
-        (Value::Object(object), Value::Object(patch)) => {
-            for (name, value) in patch {
-                merge(object.entry(name.clone()).or_insert(Value::Null), value);
-            }
-        }
-        (object, patch) => *object = patch.clone(),
-    }
-}
-
 fn query(uri: &Uri) -> HashMap<&str, &str> {
     let pairs = uri.query().unwrap_or_default().split('&');
     pairs.filter_map(|pair| pair.split_once('=')).collect()
@@ -305,14 +273,6 @@ fn query(uri: &Uri) -> HashMap<&str, &str> {
 
 fn number(query: &HashMap<&str, &str>, name: &str) -> Option<u64> {
     query.get(name)?.parse().ok()
-}
-
-/// Returns whether a path is that of all objects of a kind, in one namespace or in all.
-fn is_collection(path: &str) -> bool {
-    let parts = path.split('/').filter(|part| !part.is_empty());
-    let group = if path.starts_with("/apis/") { 3 } else { 2 };
-    let rest: Vec<_> = parts.skip(group).collect();
-    matches!(rest.as_slice(), [_] | ["namespaces", _, _])
 }
 
 /// Returns whether an object belongs to a collection.

@@ -26,7 +26,6 @@ use crate::secret::text_value;
 use crate::tls::provider;
 
 pub(super) const CLUSTER_ID: u64 = 7;
-/// Number of members of each cluster.
 pub(super) const MEMBERS: i32 = 3;
 const MAX_HANDSHAKES: usize = 16;
 

@@ -40,8 +40,7 @@ fn check_restored_cluster(
 #[test]
 fn a_backup_on_a_volume_is_verified_and_begins_a_new_cluster() -> Result<()> {
     claim("backups")?;
-    let cluster = Cluster::create("saved", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("saved", json!({}))?;
     cluster.fill(2)?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     let destination = json!({ "claim": { "name": "backups", "path": "saved" } });
@@ -61,8 +60,7 @@ fn a_backup_on_a_volume_is_verified_and_begins_a_new_cluster() -> Result<()> {
 #[test]
 fn a_backup_in_a_bucket_is_verified_and_begins_a_new_cluster() -> Result<()> {
     let s3 = S3::start()?;
-    let cluster = Cluster::create("uploaded", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("uploaded", json!({ "replicas": 1 }))?;
     // More than one part of an upload.
     cluster.fill(20)?;
     let backup = cluster.back_up("tuesday", &s3.destination("uploaded"))?;
@@ -82,8 +80,7 @@ fn a_backup_in_a_bucket_is_verified_and_begins_a_new_cluster() -> Result<()> {
 fn a_backup_is_copied_to_another_volume_while_its_cluster_sleeps() -> Result<()> {
     claim("originals")?;
     claim("copies")?;
-    let cluster = Cluster::create("copied", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("copied", json!({ "replicas": 1 }))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     let original = cluster.back_up("friday", &json!({ "claim": { "name": "originals" } }))?;
     cluster.change(&json!({ "hibernated": true }))?;
@@ -114,8 +111,7 @@ fn a_backup_is_copied_to_another_volume_while_its_cluster_sleeps() -> Result<()>
 
 #[test]
 fn a_backup_that_cannot_start_reports_what_is_missing() -> Result<()> {
-    let cluster = Cluster::create("unsaved", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("unsaved", json!({ "replicas": 1 }))?;
     let destination =
         json!({ "s3": { "bucket": "backups", "credentialsSecretName": "nobodys-key" } });
     apply(&json!({
@@ -135,8 +131,7 @@ fn a_backup_that_cannot_start_reports_what_is_missing() -> Result<()> {
 #[test]
 fn an_in_place_restore_makes_informers_list_again() -> Result<()> {
     claim("returns")?;
-    let cluster = Cluster::create("undone", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("undone", json!({}))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     let destination = json!({ "claim": { "name": "returns", "path": "undone" } });
     cluster.back_up("wednesday", &destination)?;
@@ -204,8 +199,7 @@ fn hash(cluster: &Cluster, revision: i64) -> Result<Value> {
 #[test]
 fn a_point_in_time_between_two_backups_is_restored() -> Result<()> {
     claim("moments")?;
-    let cluster = Cluster::create("recorded", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("recorded", json!({ "replicas": 1 }))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     // The scheduled time is not reached. The first backup is created because archived changes need one.
     apply(&json!({
@@ -265,8 +259,7 @@ fn a_point_in_time_between_two_backups_is_restored() -> Result<()> {
 #[test]
 fn a_schedule_keeps_as_many_backups_as_it_says() -> Result<()> {
     claim("rounds")?;
-    let cluster = Cluster::create("scheduled", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("scheduled", json!({ "replicas": 1 }))?;
     let writer = cluster.write()?;
     apply(&json!({
         "apiVersion": "metastore.io/v1alpha1",

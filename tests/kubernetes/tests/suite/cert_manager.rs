@@ -15,8 +15,8 @@ const MEMBERS: &str = "issued-members";
 #[ignore = "needs the lab: it brings a cert-manager of its own"]
 fn members_use_and_reload_certificates_of_cert_manager() -> Result<()> {
     let manager = CertManager::start()?;
-    let authority = manager.authority(CLIENTS)?;
-    manager.authority(MEMBERS)?;
+    let ca = manager.create_ca(CLIENTS)?;
+    manager.create_ca(MEMBERS)?;
 
     let issuers = json!({ "clientIssuer": { "name": CLIENTS }, "peerIssuer": { "name": MEMBERS } });
     let spec = |names: &[&str]| json!({ "tls": { "certManager": issuers, "extraSans": names } });
@@ -25,8 +25,8 @@ fn members_use_and_reload_certificates_of_cert_manager() -> Result<()> {
     cluster.wait_until_settled(3, TIMEOUT)?;
     let trusted = &get("secret/issued-client-tls")?["data"]["ca.crt"];
     ensure!(
-        *trusted == authority,
-        "clients trust {trusted}, and the issuer has {authority}"
+        *trusted == ca,
+        "clients trust {trusted}, and the issuer has {ca}"
     );
 
     renew(&cluster, |name| cluster.change(&spec(&[&address, name])))
@@ -36,10 +36,9 @@ fn members_use_and_reload_certificates_of_cert_manager() -> Result<()> {
 #[ignore = "needs the lab: it brings a cert-manager of its own"]
 fn a_cluster_moves_from_its_own_ca_to_cert_manager_after_it_was_cancelled_once() -> Result<()> {
     let manager = CertManager::start()?;
-    let authority = manager.authority("next-clients")?;
-    manager.authority("next-members")?;
-    let cluster = Cluster::create("delegated", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let ca = manager.create_ca("next-clients")?;
+    manager.create_ca("next-members")?;
+    let cluster = Cluster::start("delegated", json!({}))?;
     let issuers = json!({ "clientIssuer": { "name": "next-clients" }, "peerIssuer": { "name": "next-members" } });
     let request = |issuers: &Value| cluster.change(&json!({ "tls": { "certManager": issuers } }));
 
@@ -60,8 +59,8 @@ fn a_cluster_moves_from_its_own_ca_to_cert_manager_after_it_was_cancelled_once()
     client.finish()?;
     let trusted = &get("secret/delegated-client-tls")?["data"]["ca.crt"];
     ensure!(
-        *trusted == authority,
-        "clients trust {trusted}, and the issuer has {authority}"
+        *trusted == ca,
+        "clients trust {trusted}, and the issuer has {ca}"
     );
     Ok(())
 }

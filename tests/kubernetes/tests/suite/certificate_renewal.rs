@@ -8,8 +8,7 @@ use crate::TIMEOUT;
 
 #[test]
 fn a_renewed_certificate_is_loaded_without_a_restart() -> Result<()> {
-    let cluster = Cluster::create("renewed", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("renewed", json!({}))?;
     let address = node_address()?;
     ensure!(
         cluster.presents_certificate_for(&address)?,

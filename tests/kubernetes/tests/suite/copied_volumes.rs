@@ -42,14 +42,14 @@ fn a_copy_beside_the_original_stays_stopped_until_it_is_detached() -> Result<()>
         "--timeout=300s",
     ])?;
     etcdctl_of_original("later", &["put", "later", "production"])?;
-    let copied_authority = copy.authority()?;
+    let copied_ca = copy.ca_bundle()?;
 
     let output = plugin(&["detach-copy", NAME]).with_context(|| events(NAMESPACE))?;
     ensure!(output.contains("is an independent cluster"), "{output}");
     copy.wait_until_settled(3, 2 * TIMEOUT)?;
     ensure!(
         copy.read("owner", TIMEOUT)? == "production\n",
-        "the copied data are missing"
+        "the copied data is missing"
     );
     ensure!(
         copy.read("later", TIMEOUT)?.is_empty(),
@@ -57,7 +57,7 @@ fn a_copy_beside_the_original_stays_stopped_until_it_is_detached() -> Result<()>
     );
     copy.etcdctl(&["put", "owner", "staging"])?;
     ensure!(
-        copy.authority()? != copied_authority,
+        copy.ca_bundle()? != copied_ca,
         "the copy has the CA of the original"
     );
     let members = copy.etcdctl(&["member", "list"])?;
@@ -92,7 +92,7 @@ fn a_restore_into_the_same_namespace_continues_and_owns_its_secrets() -> Result<
     apply(&user)?;
     cluster.wait_until_settled(3, TIMEOUT)?;
     wait("metastoreuser/reborn-web", "condition=Ready", TIMEOUT)?;
-    let (members, authority) = (cluster.members()?, cluster.authority()?);
+    let (members, ca) = (cluster.members()?, cluster.ca_bundle()?);
     let names = [
         "ca",
         "peer-ca",
@@ -130,7 +130,7 @@ fn a_restore_into_the_same_namespace_continues_and_owns_its_secrets() -> Result<
         cluster.members()? == members,
         "the members are not those of the volumes"
     );
-    ensure!(cluster.authority()? == authority, "the CA was replaced");
+    ensure!(cluster.ca_bundle()? == ca, "the CA was replaced");
     for name in &names {
         let owner = if name.ends_with("-web") {
             get("metastoreuser/reborn-web")?
@@ -236,7 +236,7 @@ fn etcdctl_of_original(pod: &str, arguments: &[&str]) -> Result<String> {
         Ok((phase == "Succeeded" || phase == "Failed").then_some(phase))
     })?;
     let output = in_original(&["logs", pod])?;
-    ensure!(phase == "Succeeded", "etcdctl said: {output}");
+    ensure!(phase == "Succeeded", "etcdctl failed: {output}");
     Ok(output)
 }
 

@@ -1,6 +1,6 @@
 //! A member with unreadable or inconsistent data is replaced by one with the same name.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use metastore_kubernetes_tests::{Cluster, get, kubectl, wait_until};
 use serde_json::json;
 
@@ -45,8 +45,7 @@ fn is_event_reported(cluster: &Cluster, action: &str, reason: &str) -> Result<bo
 
 #[test]
 fn a_member_that_cannot_read_its_data_is_replaced() -> Result<()> {
-    let cluster = Cluster::create("damaged", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("damaged", json!({}))?;
     let mut expected = cluster.members()?;
     let writer = cluster.write()?;
     let name = cluster.member(1);
@@ -60,19 +59,16 @@ fn a_member_that_cannot_read_its_data_is_replaced() -> Result<()> {
     ensure!(members == expected, "{members:?} instead of {expected:?}");
     ensure!(
         is_event_reported(&cluster, "RemoveMember", "DataUnreadable")?,
-        "no event tells why the member was replaced"
+        "no event reports why the member was replaced"
     );
     Ok(())
 }
 
 #[test]
 fn a_member_with_inconsistent_data_is_replaced_and_writes_resume() -> Result<()> {
-    let cluster = Cluster::create("accused", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("accused", json!({}))?;
     let mut expected = cluster.members()?;
-    let leader = cluster.object()?["status"]["leader"].clone();
-    let name = expected.keys().find(|name| leader != name.as_str());
-    let name = name.context("everybody leads")?.clone();
+    let name = cluster.member(cluster.follower()?);
     let writer = cluster.write()?;
     cluster.raise_corrupt_alarm(&expected[&name])?;
 
@@ -81,7 +77,7 @@ fn a_member_with_inconsistent_data_is_replaced_and_writes_resume() -> Result<()>
     cluster.wait_for("condition=Degraded=false", TIMEOUT)?;
     for action in ["RemoveMember", "Disarm"] {
         let is_reported = is_event_reported(&cluster, action, "Corrupt")?;
-        ensure!(is_reported, "no event tells of {action}");
+        ensure!(is_reported, "no event reports {action}");
     }
     let alarms = cluster.etcdctl(&["alarm", "list"])?;
     ensure!(alarms.is_empty(), "left: {alarms}");

@@ -42,8 +42,7 @@ fn wait_for_replacements(
 
 #[test]
 fn a_drain_evicts_one_member_of_three_at_a_time() -> Result<()> {
-    let cluster = Cluster::create("drained", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("drained", json!({}))?;
     expect_budget(&cluster, 3, 1)?;
     let (members, pods) = (cluster.members()?, cluster.pods()?);
     let writer = cluster.write()?;

@@ -10,8 +10,7 @@ const VOLUME: &str = "/var/lib/metastore";
 
 #[test]
 fn the_selected_member_is_halted_and_restarted() -> Result<()> {
-    let cluster = Cluster::create("halted", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("halted", json!({}))?;
     let before = cluster.members()?;
     let writer = cluster.write()?;
     cluster.change(&json!({ "haltedMember": 1 }))?;

@@ -42,8 +42,7 @@ fn request(name: &str, selector: &Value, family: &str, port: u16, path: &str) ->
 #[test]
 fn members_and_the_operator_serve_at_addresses_of_every_family() -> Result<()> {
     let service = json!({ "type": "NodePort", "ipFamilyPolicy": "PreferDualStack" });
-    let cluster = Cluster::create("families", json!({ "clientService": service }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("families", json!({ "clientService": service }))?;
 
     let spec = get("service/families")?["spec"].clone();
     let (families, addresses) = (texts(&spec["ipFamilies"])?, texts(&spec["clusterIPs"])?);

@@ -29,8 +29,7 @@ fn a_cluster_moves_from_provided_certificates_to_its_own_ca() -> Result<()> {
     let secrets =
         json!({ "server": "former-server", "peer": "former-peer", "operator": "former-operator" });
     let tls = json!({ "secrets": secrets, "extraSans": [address] });
-    let cluster = Cluster::create("reissued", json!({ "tls": tls }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("reissued", json!({ "tls": tls }))?;
     let former_client = cluster.write()?;
 
     // The operator creates this Secret as soon as members trust both issuers.
@@ -44,7 +43,7 @@ fn a_cluster_moves_from_provided_certificates_to_its_own_ca() -> Result<()> {
     client.finish()
 }
 
-/// Starts to write with the present client certificate, after another writer has finished.
+/// Starts to write with the current client certificate, after another writer has finished.
 pub(crate) fn write_again(cluster: &Cluster) -> Result<Writer> {
     // The clients of each writer expect to be the first.
     cluster.etcdctl(&["del", "--prefix", "registers/"])?;

@@ -41,7 +41,7 @@ fn correct(object: &str, spec: &Value, former: &str) -> Result<()> {
     let uid = get(former)?["metadata"]["uid"].clone();
     change(object, spec)?;
     wait_until(&format!("the end of {former}"), CORRECTION_TIMEOUT, || {
-        let is_gone = find(former)?.is_none_or(|present| present["metadata"]["uid"] != uid);
+        let is_gone = find(former)?.is_none_or(|current| current["metadata"]["uid"] != uid);
         Ok(is_gone.then_some(()))
     })
 }

@@ -23,18 +23,14 @@ fn expect_error(arguments: &[&str], expected: &str) -> Result<()> {
 #[test]
 fn the_plugin_creates_tasks_and_reports_their_progress() -> Result<()> {
     claim("plugin")?;
-    let cluster = Cluster::create("handled", json!({ "rollout": { "supervised": true } }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("handled", json!({ "rollout": { "supervised": true } }))?;
     let name = cluster.name();
     for line in ["cluster     handled\n", "\nhandled-2 ", "\nAvailable "] {
         expect_output(&["status", name], line)?;
     }
 
     let writer = cluster.write()?;
-    let leader = cluster.object()?["status"]["leader"].clone();
-    let mut members = (0..3).map(|ordinal| cluster.member(ordinal));
-    let next = members.find(|member| leader != member.as_str());
-    let next = next.context("everybody leads")?;
+    let next = cluster.member(cluster.follower()?);
     expect_output(
         &["move-leader", name, &next],
         &format!("{next} is the leader"),

@@ -1,7 +1,7 @@
-//! The leader is in the zone that the spec prefers. If Kubernetes does not label pods with their zones, other programs
+//! The leader is in the zone that the spec prefers. If Kubernetes does not label pods with their zones, other controllers
 //! can do it.
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use metastore_kubernetes_tests::{Cluster, kubectl, wait_until};
 use serde_json::{Value, json};
 
@@ -13,10 +13,7 @@ fn leadership_moves_to_the_preferred_zone() -> Result<()> {
     let cluster = Cluster::create("zoned", preferred)?;
     cluster.wait_until_settled(3, TIMEOUT)?;
     let leader = || -> Result<Value> { Ok(cluster.object()?["status"]["leader"].clone()) };
-    let former = leader()?;
-    let mut members = (0..3).map(|ordinal| cluster.member(ordinal));
-    let next = members.find(|name| former != name.as_str());
-    let next = next.context("everybody leads")?;
+    let next = cluster.member(cluster.follower()?);
     let writer = cluster.write()?;
     let zone = "topology.kubernetes.io/zone=near";
     kubectl(&["label", "pod", &next, zone, "--overwrite"])?;

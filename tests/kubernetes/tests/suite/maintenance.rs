@@ -29,7 +29,7 @@ fn a_reached_quota_is_resolved() -> Result<()> {
         events.any(|event| event["involvedObject"]["name"] == "full"
             && event["action"] == "Disarm"
             && event["reason"] == "NoSpace"),
-        "no event tells that the alarm was disarmed"
+        "no event reports that the alarm was disarmed"
     );
     Ok(())
 }
@@ -87,8 +87,7 @@ fn uids(cluster: &Cluster) -> Result<Vec<Value>> {
 #[test]
 #[ignore = "needs the lab's storage: its volumes can grow"]
 fn volumes_of_running_members_are_expanded() -> Result<()> {
-    let cluster = Cluster::create("grown", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("grown", json!({}))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     let pods = uids(&cluster)?;
     let writer = cluster.write()?;
@@ -120,8 +119,7 @@ fn volumes_of_running_members_are_expanded() -> Result<()> {
 #[ignore = "needs the lab's storage: a class that cannot expand"]
 fn a_storage_class_without_expansion_is_reported() -> Result<()> {
     let storage = json!({ "size": "1Gi", "retention": "Delete", "className": "lab-fixed" });
-    let cluster = Cluster::create("fixed", json!({ "replicas": 1, "storage": storage }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("fixed", json!({ "replicas": 1, "storage": storage }))?;
     cluster.change(&json!({ "storage": { "size": "2Gi" } }))?;
     cluster.wait_for("condition=UpToDate=false", TIMEOUT)?;
     let object = cluster.object()?;
@@ -137,8 +135,7 @@ fn a_storage_class_without_expansion_is_reported() -> Result<()> {
 #[ignore = "needs the lab's storage: it has two classes"]
 fn members_move_to_volumes_of_another_class() -> Result<()> {
     const CLASS: &str = "lab-fixed";
-    let cluster = Cluster::create("moved", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("moved", json!({}))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     let before = cluster.members()?;
     let writer = cluster.write()?;

@@ -131,8 +131,7 @@ fn a_rejected_service_does_not_block_the_members() -> Result<()> {
 
 #[test]
 fn the_operator_uses_its_field_manager_for_all_writes() -> Result<()> {
-    let cluster = Cluster::create("named", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("named", json!({ "replicas": 1 }))?;
     let (name, member) = (cluster.name(), cluster.member(0));
     for object in [
         format!("service/{name}"),
@@ -200,8 +199,7 @@ fn changed_or_deleted_objects_are_restored() -> Result<()> {
 
 #[test]
 fn objects_deleted_during_a_pause_are_restored_afterwards() -> Result<()> {
-    let cluster = Cluster::create("paused", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("paused", json!({ "replicas": 1 }))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     cluster.change(&json!({ "paused": true }))?;
     let service = format!("service/{}", cluster.name());

@@ -15,15 +15,14 @@ const PARTITION_DURATION: Duration = Duration::from_secs(30);
 #[test]
 #[ignore = "needs the lab's node: cuts pods from each other"]
 fn a_disconnected_leader_and_follower_remain_members() -> Result<()> {
-    let cluster = Cluster::create("cut", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("cut", json!({}))?;
     let (members, runs) = (cluster.members()?, cluster.runs(3)?);
     let status = cluster.object()?["status"].clone();
     let leader = status["leader"].as_str().context("no leader")?;
     let follower = members.keys().find(|name| *name != leader);
 
     let writer = cluster.write()?;
-    let partition = NetworkPartition::between(leader, follower.context("everybody leads")?)?;
+    let partition = NetworkPartition::between(leader, follower.context("no follower")?)?;
     sleep(PARTITION_DURATION);
     ensure!(partition.dropped_packets()? > 0, "nothing was cut");
     drop(partition);

@@ -12,8 +12,7 @@ const LOST: [u32; 2] = [0, 1];
 
 #[test]
 fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
-    let cluster = Cluster::create("ruined", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("ruined", json!({}))?;
     let before = cluster.members()?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     // The two other members can acknowledge the write alone. Reading it from the survivor waits until that has it, too.
@@ -39,13 +38,13 @@ fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
     let recovery = get("metastoretask/ruined-ask")?["status"]["recovery"].clone();
     ensure!(
         recovery["survivor"] == cluster.member(SURVIVOR) && recovery["revision"] == revision,
-        "revision {revision} was the last, and the survivor is said to have {recovery}"
+        "the last revision was {revision}, but the task reports {recovery}"
     );
     // Times in the same format can be compared as strings.
     let lost_at = recovery["quorumLostAt"].as_str();
     ensure!(
         lost_at.is_some_and(|lost_at| lost_at > available_since.as_str()),
-        "the quorum was there from {available_since} on, and the loss is said to be {recovery}"
+        "the cluster had a quorum since {available_since}, but the task reports {recovery}"
     );
     for ordinal in LOST {
         ensure!(

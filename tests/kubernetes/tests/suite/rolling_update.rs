@@ -29,7 +29,7 @@ fn check_rollback(name: &str, image: &str) -> Result<()> {
         .collect();
     ensure!(
         matches!(restarted[..], [name] if message.contains(name.as_str())),
-        "{restarted:?} were restarted, and it is said: {message}"
+        "{restarted:?} were restarted, and the message is: {message}"
     );
     cluster.change(&json!({ "image": null }))?;
     cluster.wait_until_settled(3, TIMEOUT)?;
@@ -67,8 +67,7 @@ fn a_change_with_which_the_only_pod_exceeds_a_quota_is_reverted() -> Result<()> 
     let quota = format!("resourcequota/{name}");
     wait(&quota, "jsonpath={.status.hard.pods}=0", TIMEOUT)?;
 
-    let cluster = Cluster::create(name, json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start(name, json!({ "replicas": 1 }))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     cluster.change(&json!({ "scheduling": { "priorityClassName": name } }))?;
     let message = cluster.wait_for_reason("Progressing", "RolloutFailed", TIMEOUT)?;
@@ -83,8 +82,7 @@ fn a_change_with_which_the_only_pod_exceeds_a_quota_is_reverted() -> Result<()> 
 
 #[test]
 fn members_move_to_the_next_minor_version_while_clients_write() -> Result<()> {
-    let cluster = Cluster::create("upgraded", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("upgraded", json!({}))?;
     let members = cluster.members()?;
     let writer = cluster.write()?;
     let next = next_version()?;
@@ -109,8 +107,7 @@ fn members_move_to_the_next_minor_version_while_clients_write() -> Result<()> {
 
 #[test]
 fn a_supervised_rollout_updates_the_leader_after_approval() -> Result<()> {
-    let cluster = Cluster::create("supervised", json!({ "rollout": { "supervised": true } }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("supervised", json!({ "rollout": { "supervised": true } }))?;
     let before = cluster.pods()?;
     let writer = cluster.write()?;
     cluster.change(&json!({ "extraArgs": { "max-txn-ops": "256" } }))?;
@@ -144,8 +141,7 @@ fn a_supervised_rollout_updates_the_leader_after_approval() -> Result<()> {
 
 #[test]
 fn a_pod_that_dies_while_another_one_restarts_for_a_change_returns() -> Result<()> {
-    let cluster = Cluster::create("disturbed", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("disturbed", json!({}))?;
     let members = cluster.members()?;
     let seed = seed()?;
     let writer = cluster.write()?;

@@ -8,8 +8,7 @@ use crate::TIMEOUT;
 
 #[test]
 fn a_cluster_grows_and_shrinks_while_clients_write() -> Result<()> {
-    let cluster = Cluster::create("scaled", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("scaled", json!({ "replicas": 1 }))?;
     let writer = cluster.write()?;
     cluster.scale(3)?;
     cluster.wait_until_settled(3, 2 * TIMEOUT)?;
@@ -47,7 +46,7 @@ fn a_cluster_grows_and_shrinks_while_clients_write() -> Result<()> {
         let member = cluster.member(ordinal);
         ensure!(
             regrown.get(&member) != five.get(&member),
-            "{member} has returned as its former self"
+            "{member} has rejoined with its former ID"
         );
     }
     writer.finish_after_a_kill()

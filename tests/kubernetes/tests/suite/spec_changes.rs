@@ -15,7 +15,7 @@ struct Run {
     member: String,
 }
 
-/// Returns the present run of each of three members, ordered by the creation of their pods.
+/// Returns the current run of each of three members, ordered by the creation of their pods.
 fn runs(cluster: &Cluster) -> Result<Vec<Run>> {
     let mut runs = Vec::new();
     for ordinal in 0..3 {
@@ -39,8 +39,7 @@ fn runs(cluster: &Cluster) -> Result<Vec<Run>> {
 
 #[test]
 fn a_change_restarts_one_member_after_another_and_the_leader_last() -> Result<()> {
-    let cluster = Cluster::create("updated", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("updated", json!({}))?;
     let (members, before) = (cluster.members()?, runs(&cluster)?);
 
     let writer = cluster.write()?;
@@ -73,8 +72,7 @@ fn a_change_restarts_one_member_after_another_and_the_leader_last() -> Result<()
 
 #[test]
 fn a_cluster_in_memory_keeps_its_data_after_a_change_and_after_hibernation() -> Result<()> {
-    let cluster = Cluster::create("asleep", json!({ "engine": "Memory" }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("asleep", json!({ "engine": "Memory" }))?;
     let (members, pods) = (cluster.members()?, cluster.pods()?);
     let flags = &get(&format!("pod/{}", cluster.member(0)))?["spec"]["containers"][0]["args"];
     let mut flags = flags.as_array().into_iter().flatten();

@@ -28,14 +28,11 @@ fn apply_again(cluster: &Cluster, name: &str, request: &Value) -> Result<()> {
 
 #[test]
 fn each_task_is_executed_once() -> Result<()> {
-    let cluster = Cluster::create("tasked", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("tasked", json!({}))?;
     let before = cluster.members()?;
     let writer = cluster.write()?;
 
-    let leader = cluster.object()?["status"]["leader"].clone();
-    let next = (0..3).find(|ordinal| leader != cluster.member(*ordinal).as_str());
-    let next = next.context("everybody leads")?;
+    let next = cluster.follower()?;
     succeed(
         &cluster,
         "lead",

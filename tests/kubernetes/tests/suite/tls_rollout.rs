@@ -9,8 +9,7 @@ use crate::TIMEOUT;
 
 #[test]
 fn tls_is_enabled_while_clients_write() -> Result<()> {
-    let cluster = Cluster::create("encrypted", json!({ "tls": { "enabled": false } }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("encrypted", json!({ "tls": { "enabled": false } }))?;
     let members = cluster.members()?;
 
     let plaintext_writer = cluster.write_without_tls()?;

@@ -35,8 +35,7 @@ fn members_use_and_reload_certificates_from_user_provided_secrets() -> Result<()
     drop(for_members);
 
     let secrets = json!({ "server": "our-server", "peer": "our-peer", "operator": "our-operator" });
-    let cluster = Cluster::create("brought", json!({ "tls": { "secrets": secrets } }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("brought", json!({ "tls": { "secrets": secrets } }))?;
     cluster.wait_for_reason("CertificatesReady", "AsWanted", TIMEOUT)?;
 
     renew(&cluster, |name| {

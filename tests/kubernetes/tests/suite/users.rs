@@ -15,8 +15,7 @@ const ABANDONED: &str = "e2e-abandoned";
 
 #[test]
 fn a_user_has_the_permissions_of_its_role_until_its_object_is_deleted() -> Result<()> {
-    let cluster = Cluster::create("users", json!({ "auth": { "enabled": true } }))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("users", json!({ "auth": { "enabled": true } }))?;
     let root = format!("root:{}", root_password(&cluster)?);
     let as_root = |arguments: &[&str]| etcdctl_as(&cluster, &root, arguments);
     as_root(&["put", "/app/color", "blue"])?;
@@ -84,8 +83,7 @@ fn a_signed_token_is_valid_only_with_its_key() -> Result<()> {
     apply(&password("our-root", "ours"))?;
     let jwt = json!({ "ttlSeconds": 3600 });
     let auth = json!({ "enabled": true, "rootSecretName": "our-root", "jwt": jwt });
-    let cluster = Cluster::create("signed", json!({ "replicas": 1, "auth": auth }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("signed", json!({ "replicas": 1, "auth": auth }))?;
     wait_for_authentication(&cluster)?;
     let generated = find("secret/signed-root")?;
     ensure!(generated.is_none(), "another password was made for root");

@@ -23,7 +23,7 @@ fn definition() -> Result<(Value, Value)> {
 
 #[test]
 fn another_release_takes_over_the_crds_that_1f7b0e9_has_left() -> Result<()> {
-    let present = definition()?;
+    let current = definition()?;
     let flags = ["--namespace=e2e-moved", "--create-namespace"];
     let refused = install_operator(&flags).err();
     ensure!(
@@ -33,12 +33,12 @@ fn another_release_takes_over_the_crds_that_1f7b0e9_has_left() -> Result<()> {
 
     let _uninstalled_chart = UninstalledChart::uninstall()?;
     Release("1f7b0e9").install_operator()?;
-    ensure!(definition()? != present, "1f7b0e9 has the present CRDs");
+    ensure!(definition()? != current, "1f7b0e9 has the current CRDs");
     helm(&["uninstall", OPERATOR, "--wait"])?;
 
     let check = |step: &str, result: Result<()>| {
         result?;
-        ensure!(definition()? == present, "another CRD after the {step}");
+        ensure!(definition()? == current, "another CRD after the {step}");
         Ok(())
     };
     let run = |verb| helm(&[verb, OPERATOR, flags[0], "--wait"]).map(drop);

@@ -34,8 +34,7 @@ fn a_member_runs_in_the_static_pod_of_etcd() -> Result<()> {
 #[test]
 #[ignore = "needs the lab's node: its kubelet runs the static pods of kubeadm"]
 fn a_cluster_of_the_operator_is_an_external_etcd() -> Result<()> {
-    let cluster = Cluster::create("external", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("external", json!({}))?;
     let control_plane = ControlPlane::with_external_etcd(&cluster)?;
     create_config_map(&control_plane)?;
     let key = "/registry/configmaps/default/colors";

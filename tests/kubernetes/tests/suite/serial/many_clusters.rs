@@ -14,7 +14,7 @@ const CLUSTERS: u32 = 30;
 const MEBIBYTE: f64 = 1_048_576.0;
 /// How long the idle members are measured.
 const MEASURED: Duration = Duration::from_secs(60);
-/// Both are several times the usual values, also for a program without optimizations.
+/// Both are several times the usual values, also for a binary without optimizations.
 const MAX_MEBIBYTES: f64 = 256.0;
 const MAX_CPU_PERCENT: f64 = 3.0;
 

@@ -7,10 +7,9 @@ use serde_json::json;
 use crate::TIMEOUT;
 
 #[test]
-#[ignore = "needs the lab's node: a program is killed there"]
+#[ignore = "needs the lab's node: a process is killed there"]
 fn a_killed_leader_returns_with_its_data_and_without_the_operator() -> Result<()> {
-    let cluster = Cluster::create("killed", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("killed", json!({}))?;
     let listed = cluster.etcdctl(&["member", "list"])?;
     let status = cluster.object()?["status"].clone();
     let leader = status["leader"].as_str().context("no leader")?;

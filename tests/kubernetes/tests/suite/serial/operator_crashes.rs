@@ -73,8 +73,7 @@ fn an_operator_that_crashes_around_its_steps_resumes_and_loses_no_write() -> Res
 #[test]
 fn an_operator_that_crashes_during_a_repair_resumes_and_loses_no_write() -> Result<()> {
     let failpoints = set_failpoints(&["Discard", "Revert"])?;
-    let cluster = Cluster::create("repaired", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("repaired", json!({}))?;
     let writer = cluster.write()?;
     let request = json!({ "replaceMember": { "ordinal": 1 } });
     let result = cluster.run_task("replace", &request, 2 * TIMEOUT)?;
@@ -94,8 +93,7 @@ fn an_operator_that_crashes_during_a_repair_resumes_and_loses_no_write() -> Resu
 fn an_operator_that_crashes_during_an_in_place_restore_resumes() -> Result<()> {
     claim("exchanges")?;
     let failpoints = set_failpoints(&["Try", "Prepare", "Exchange", "Renew"])?;
-    let cluster = Cluster::create("exchanged", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("exchanged", json!({ "replicas": 1 }))?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     let destination = json!({ "claim": { "name": "exchanges", "path": "exchanged" } });
     cluster.back_up("sunday", &destination)?;
@@ -116,8 +114,7 @@ fn an_operator_that_crashes_during_an_in_place_restore_resumes() -> Result<()> {
 #[ignore = "needs the lab's storage: its volumes can grow"]
 fn an_operator_that_crashes_while_it_recreates_a_statefulset_resumes() -> Result<()> {
     let failpoints = set_failpoints(&["Expand", "LetGo"])?;
-    let cluster = Cluster::create("regrown", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("regrown", json!({ "replicas": 1 }))?;
     let runs = cluster.runs(1)?;
     cluster.change(&json!({ "storage": { "size": "2Gi" } }))?;
     let set = format!("statefulset/{}", cluster.name());

@@ -16,8 +16,7 @@ const APPLICATION: &str = "e2e-forgotten";
 
 #[test]
 fn members_run_on_without_the_chart_and_are_adopted_when_it_returns() -> Result<()> {
-    let cluster = Cluster::create("adopted", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("adopted", json!({}))?;
     let (members, runs) = (cluster.members()?, cluster.runs(3)?);
     let writer = cluster.write()?;
     let uninstalled_chart = UninstalledChart::uninstall()?;
@@ -34,8 +33,7 @@ fn members_run_on_without_the_chart_and_are_adopted_when_it_returns() -> Result<
 
 #[test]
 fn a_standby_operator_takes_over_after_the_active_one_is_killed() -> Result<()> {
-    let cluster = Cluster::create("inherited", json!({ "replicas": 1 }))?;
-    cluster.wait_until_settled(1, TIMEOUT)?;
+    let cluster = Cluster::start("inherited", json!({ "replicas": 1 }))?;
     let writer = cluster.write()?;
     let operators = TwoOperators::start()?;
     cluster.scale(3)?;

@@ -141,9 +141,9 @@ fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Resu
 
     // Backups must continue with members of the other release.
     replace_operator(&cluster, PRESENT_API, upgrade, wait_for_backup)?;
-    let present = env!("CARGO_PKG_VERSION");
-    cluster.change(&json!({ "version": present }))?;
-    expect_version(&cluster, present)?;
+    let current = env!("CARGO_PKG_VERSION");
+    cluster.change(&json!({ "version": current }))?;
+    expect_version(&cluster, current)?;
 
     replace_operator(&cluster, FORMER_API, roll_back, wait_for_backup)?;
     reset_managed_fields(&format!("metastorecluster/{NAME}"))?;

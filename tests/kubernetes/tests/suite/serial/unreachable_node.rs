@@ -15,8 +15,7 @@ const OBSERVATION_PERIOD: Duration = Duration::from_secs(15);
 #[test]
 #[ignore = "needs the lab's node: its kubelet hangs"]
 fn a_kubelet_that_hangs_for_a_minute_causes_no_loss() -> Result<()> {
-    let cluster = Cluster::create("unattended", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("unattended", json!({}))?;
     let (members, runs) = (cluster.members()?, cluster.runs(3)?);
     let writer = cluster.write()?;
     let paused = PausedKubelet::pause()?;
@@ -35,13 +34,10 @@ fn a_kubelet_that_hangs_for_a_minute_causes_no_loss() -> Result<()> {
 #[test]
 #[ignore = "needs the lab's node: its kubelet hangs"]
 fn a_pod_on_an_unreachable_node_is_removed_after_the_node_is_confirmed_as_off() -> Result<()> {
-    let cluster = Cluster::create("released", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("released", json!({}))?;
     let (mut expected, pods) = (cluster.members()?, cluster.pods()?);
-    let leader = cluster.object()?["status"]["leader"].clone();
     // The operator does not have to transfer leadership before it removes the pod of a follower.
-    let follower = (0..3).find(|ordinal| leader != cluster.member(*ordinal).as_str());
-    let follower = follower.context("everybody leads")?;
+    let follower = cluster.follower()?;
     let name = cluster.member(follower);
 
     let writer = cluster.write()?;

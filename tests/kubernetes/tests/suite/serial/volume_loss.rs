@@ -8,8 +8,7 @@ use crate::TIMEOUT;
 
 #[test]
 fn a_lost_volume_waits_for_the_operator_and_becomes_a_new_member() -> Result<()> {
-    let cluster = Cluster::create("lost", json!({}))?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let cluster = Cluster::start("lost", json!({}))?;
     let before = cluster.members()?;
     let listed = cluster.etcdctl(&["member", "list"])?;
 
