@@ -91,7 +91,7 @@ pub(crate) async fn execute_step(
             })
             .await?;
         }
-        Step::MoveLeader { from: _, to } => observation.members.move_leader(*to).await?,
+        Step::TransferLeadership { from: _, to } => observation.members.move_leader(*to).await?,
         Step::Scale { from: _, to } => stateful_set::scale(client, observation, *to).await?,
         Step::DeleteVolume { ordinal, claim } => {
             claims::delete_volume(client, observation, *ordinal, claim, between_writes).await?;
@@ -120,8 +120,8 @@ pub(crate) async fn execute_step(
             stateful_set::set_halted_member(client, observation, *ordinal).await?;
         }
         Step::EvictPod { ordinal, pod } => pods::evict(client, observation, *ordinal, pod).await?,
-        Step::RecordSurvivor { survivor, kept } => {
-            recovery::record_survivor(client, object, *survivor, kept).await?;
+        Step::RecordSurvivor { survivor, retained } => {
+            recovery::record_survivor(client, object, *survivor, retained).await?;
         }
         Step::CreateIsolationPod { survivor } => {
             recovery::create_isolation_pod(client, observation, *survivor).await?;

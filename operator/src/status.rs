@@ -96,7 +96,7 @@ fn status(
 ) -> MetaStoreClusterStatus {
     let observed = &observation.observed;
     let cluster = &observed.cluster;
-    let ready = count_pods(observed, |pod| pod.ready);
+    let ready = count_pods(observed, |pod| pod.is_ready);
     MetaStoreClusterStatus {
         observed_generation: Some(cluster.generation),
         cluster_id: observation
@@ -265,7 +265,7 @@ fn member_status(
     let name = observation.observed.name_of(member.ordinal);
     let role = match member.health {
         Health::Unreachable => None,
-        _ if member.learner => Some(MemberRole::Learner),
+        _ if member.is_learner => Some(MemberRole::Learner),
         _ if member.is_leader => Some(MemberRole::Leader),
         _ => Some(MemberRole::Follower),
     };
@@ -319,7 +319,7 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
         Step::PromoteLearner { member } | Step::RemoveMember { member } => {
             ordinal_of(observation, *member)
         }
-        Step::MoveLeader { to, .. } => ordinal_of(observation, *to),
+        Step::TransferLeadership { to, .. } => ordinal_of(observation, *to),
         Step::DisarmAlarm { alarm } => ordinal_of(observation, alarm.member),
         Step::RecordSurvivor { survivor, .. }
         | Step::CreateIsolationPod { survivor }

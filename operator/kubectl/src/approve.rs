@@ -71,7 +71,7 @@ fn find_condition(cluster: &MetaStoreCluster, condition: ConditionType) -> Optio
 }
 
 fn asks_for_approval(condition: &Condition) -> bool {
-    condition.reason == Reason::WaitingForProceed.name()
+    condition.reason == Reason::WaitingForApproval.name()
 }
 
 /// Returns whether all members run the approved template: it is then recorded as the last one that all members ran.

@@ -229,7 +229,7 @@ mod tests {
             version     1.0.0
             endpoints   https://orders.shop.svc:2379
             alarm       NOSPACE
-            at work     for 45s: The data have reached the quota, so writes are rejected.
+            at work     for 45s: The data has reached the quota, so writes are rejected.
 
             MEMBER     ROLE          VERSION   SIZE       BEHIND   DEFRAGMENTED
             orders-0   Leader        1.0.0     24.1 MiB   0        2h

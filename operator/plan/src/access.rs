@@ -2,7 +2,7 @@
 //! make them equal.
 //!
 //! Guarantees: root and the operator's own user are never deleted. Users and roles that the operator did not create
-//! stay, unless an object of the same name takes them over. Does not depend on: passwords. A password is identified by
+//! stay, unless an object of the same name takes them over. This module never sees a password: it identifies one by
 //! the version of its Secret.
 
 mod certificate;
@@ -44,18 +44,15 @@ pub enum LoginMethod {
 pub struct User {
     /// How the user authenticates; `None` if its Secret is missing. Such a user is neither created nor deleted.
     pub login: Option<LoginMethod>,
-    /// Names of its roles.
     pub roles: BTreeSet<String>,
     /// Whether users could no longer be changed without this one. Such a user is never deleted.
-    pub essential: bool,
+    pub is_essential: bool,
 }
 
 /// The users and roles that Kubernetes objects request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredAccess {
-    /// Users by name.
     pub users: BTreeMap<String, User>,
-    /// Roles by name.
     pub roles: BTreeMap<String, RangePermissions>,
 }
 
@@ -380,7 +377,7 @@ fn login_calls(
     let keeps_method = recorded.is_some_and(|recorded| {
         (recorded == &LoginMethod::Certificate) == (login == &LoginMethod::Certificate)
     });
-    if !keeps_method && !user.essential {
+    if !keeps_method && !user.is_essential {
         return (vec![AuthCall::DeleteUser(name.to_owned()), add], true);
     }
     // Before authentication is enabled, any client may have set a password on a user that should have none.

@@ -1,4 +1,4 @@
-//! Backups: their files, their retention and their conditions. Times are seconds since 1970.
+//! Backups: their files, their retention and their conditions. Times are Unix times.
 
 pub mod change_archive;
 pub mod copies;
@@ -16,7 +16,7 @@ use metastore_crd::{BackupRetention, BackupStatus, ConditionType, Destination, M
 use serde::Deserialize;
 
 use crate::backup::change_archive::ChangeArchive;
-use crate::{BackupJob, ConditionUpdate, ContainerResult, Reason};
+use crate::{BackupJob, ConditionUpdate, Reason};
 
 pub use managed::{is_needed_for_former_cluster, is_recreated, scheduled_name};
 pub use search::backup_origin;
@@ -48,9 +48,7 @@ const STALL_TIMEOUT_SECONDS: i64 = 1800;
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SavedBackup {
-    /// Revision of the data.
     pub revision: i64,
-    /// Size of the file.
     pub size_bytes: i64,
     /// SHA-256 of the file in hexadecimal.
     pub sha256: String,
@@ -65,29 +63,27 @@ struct UnverifiableBackup {
 }
 
 impl BackupJob {
+    /// Returns the termination message of a container that has succeeded.
+    fn success_message(&self, container: &str) -> Option<&str> {
+        let result = self.container_results.get(container)?;
+        result.succeeded.then_some(result.message.as_str())
+    }
+
     /// Returns what was written, if the container succeeded.
     pub fn saved(&self) -> Option<SavedBackup> {
-        let result = self
-            .container_results
-            .get(SAVE_CONTAINER)
-            .filter(|result| result.succeeded)?;
-        serde_json::from_str(&result.message).ok()
+        serde_json::from_str(self.success_message(SAVE_CONTAINER)?).ok()
     }
 
     /// Returns the name of the file that [`FIND_CONTAINER`] has found, and its note about skipped files.
     pub fn found_backup(&self) -> Option<(&str, Option<&str>)> {
-        let result = self.container_results.get(FIND_CONTAINER);
-        let mut lines = result.filter(|result| result.succeeded)?.message.lines();
+        let mut lines = self.success_message(FIND_CONTAINER)?.lines();
         Some((lines.next()?, lines.next()))
     }
 
     /// Returns why the restored file could not be compared, if that is so.
     fn unverifiable_reason(&self) -> Option<String> {
-        let result = self
-            .container_results
-            .get(VERIFY_CONTAINER)
-            .filter(|result| result.succeeded)?;
-        let backup = serde_json::from_str::<UnverifiableBackup>(&result.message).ok()?;
+        let message = self.success_message(VERIFY_CONTAINER)?;
+        let backup = serde_json::from_str::<UnverifiableBackup>(message).ok()?;
         Some(backup.unproven)
     }
 }
@@ -148,12 +144,9 @@ pub fn conditions(job: &BackupJob, verify: bool) -> Vec<ConditionUpdate> {
     let success_message =
         "a member restored from the backup has the same hash as the cluster's members";
     let verified = verify.then(|| match job.unverifiable_reason() {
-        Some(message) => ConditionUpdate {
-            condition: ConditionType::Verified,
-            status: None,
-            reason: Reason::Unproven,
-            message,
-        },
+        Some(message) => {
+            ConditionUpdate::new(ConditionType::Verified, None, Reason::Unproven, message)
+        }
         None => container_condition(
             ConditionType::Verified,
             job,
@@ -177,13 +170,10 @@ fn container_condition(
         .filter(|result| !result.succeeded);
     let container_result = job.container_results.get(container).or(failed_fetch);
     let (status, reason, message) = match (container_result, &job.result) {
-        (
-            Some(ContainerResult {
-                succeeded: true, ..
-            }),
-            _,
-        )
-        | (None, Some(Ok(()))) => (Some(true), Reason::AsWanted, success_message.to_owned()),
+        (Some(result), _) if result.succeeded => {
+            (Some(true), Reason::AsWanted, success_message.to_owned())
+        }
+        (None, Some(Ok(()))) => (Some(true), Reason::AsWanted, success_message.to_owned()),
         (Some(result), Some(_)) => (Some(false), Reason::BackupFailed, result.message.clone()),
         (None, Some(Err(error))) => (Some(false), Reason::BackupFailed, error.clone()),
         (result, None) => match (&job.pending_reason, result) {
@@ -195,12 +185,7 @@ fn container_condition(
             (None, None) => (None, Reason::BackingUp, Reason::BackingUp.sentence().into()),
         },
     };
-    ConditionUpdate {
-        condition,
-        status,
-        reason,
-        message,
-    }
+    ConditionUpdate::new(condition, status, reason, message)
 }
 
 /// Returns whether a backup succeeded and was not found corrupt; `None` while it is running.
@@ -288,7 +273,6 @@ impl BackupPhase {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledBackup {
     pub name: String,
-    /// Its start time.
     pub started_at: i64,
     /// Its result: see [`has_succeeded`].
     pub succeeded: Option<bool>,
@@ -310,16 +294,18 @@ impl ScheduledBackup {
     }
 }
 
+fn successful_backups(backups: &[ScheduledBackup]) -> impl Iterator<Item = &ScheduledBackup> {
+    let backups = backups.iter();
+    backups.filter(|backup| backup.succeeded == Some(true))
+}
+
 /// Returns the backups to delete.
 pub fn expired<'a>(
     backups: &'a [ScheduledBackup],
     retention: &BackupRetention,
     now: i64,
 ) -> Vec<&'a ScheduledBackup> {
-    let mut successful: Vec<_> = backups
-        .iter()
-        .filter(|backup| backup.succeeded == Some(true))
-        .collect();
+    let mut successful: Vec<_> = successful_backups(backups).collect();
     successful.sort_by_key(|backup| Reverse(backup.started_at));
     let newest = successful.first().map(|backup| backup.started_at);
     let retained_backups = retained(&successful, retention);
@@ -434,10 +420,7 @@ pub fn with_blocked_backup<'a>(
 
 /// Returns the condition for a stalled backup. Each may take twice as long as the slowest one before.
 fn stalled_condition(backups: &[ScheduledBackup], now: i64) -> Option<ConditionUpdate> {
-    let successful = backups
-        .iter()
-        .filter(|backup| backup.succeeded == Some(true));
-    let timeouts = successful.filter_map(|backup| match backup.progress {
+    let timeouts = successful_backups(backups).filter_map(|backup| match backup.progress {
         BackupPhase::Finished(seconds) => Some(2 * seconds),
         _ => None,
     });
@@ -478,10 +461,5 @@ pub fn cluster_backup_condition(schedules: &[(String, Option<bool>)]) -> Option<
 
 /// Returns the condition `BackupHealthy`.
 pub fn backup_condition(status: Option<bool>, reason: Reason, message: String) -> ConditionUpdate {
-    ConditionUpdate {
-        condition: ConditionType::BackupHealthy,
-        status,
-        reason,
-        message,
-    }
+    ConditionUpdate::new(ConditionType::BackupHealthy, status, reason, message)
 }

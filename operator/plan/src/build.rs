@@ -48,8 +48,8 @@ pub use ownership::{expected_objects, is_owned_by, is_same_object, ownership_con
 pub use password_port::PASSWORD_PORT_LABEL;
 pub use pod::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INCARNATION_ANNOTATION,
-    INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, TEMPLATE_ANNOTATION, VERSION_LABEL,
-    initial_cluster,
+    INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE_ANNOTATION, TEMPLATE_ANNOTATION,
+    VERSION_LABEL, initial_cluster,
 };
 pub use pod_patch::patch_error;
 pub use security_context::USER_ID;
@@ -64,7 +64,7 @@ const PEER_PORT: u16 = 2380;
 const METRICS_PORT: u16 = 2381;
 /// Kind of the cluster's custom resource, for owner references.
 pub const CLUSTER_KIND: &str = "MetaStoreCluster";
-/// Label with the name of the program that a pod runs.
+/// Label with the name of the binary that a pod runs.
 const NAME_LABEL: &str = "app.kubernetes.io/name";
 
 /// Returns the objects that every reconcile pass applies, whatever the step: all but the StatefulSet.
@@ -118,7 +118,7 @@ pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> 
     let can_own = |ordinal: &Ordinal| !should_own || observed.record.members.contains(ordinal);
     let claims = observed.claims.iter();
     claims
-        .filter(|(ordinal, claim)| claim.owned != should_own && can_own(ordinal))
+        .filter(|(ordinal, claim)| claim.is_owned != should_own && can_own(ordinal))
         .map(|(ordinal, claim)| {
             let patch = json!({ "metadata": { "uid": claim.uid, "ownerReferences": owners } });
             (*ordinal, patch)

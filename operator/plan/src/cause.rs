@@ -123,7 +123,7 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
 /// Returns whether time alone explains why not all members are stable.
 fn are_members_starting(observed: &ObservedCluster) -> bool {
     let is_recent = |pod: &Pod| observed.maintenance.now - pod.created < STARTUP_SECONDS;
-    let serves = |pod: &Pod| pod.ready && observed.members.is_some();
+    let serves = |pod: &Pod| pod.is_ready && observed.members.is_some();
     let mut pods = observed.pods.values();
     pods.all(|pod| pod.failure.is_none() && (is_recent(pod) || serves(pod)))
 }

@@ -20,7 +20,7 @@ const DESCRIPTORS: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// Returns whether a scheduled time has passed since `last`, but not long ago. Times are seconds since 1970. An invalid
+/// Returns whether a scheduled time has passed since `last`, but not long ago. Times are Unix times. An invalid
 /// schedule is never due ([`schedule_error`]).
 pub fn is_due(schedule: &str, last: Option<i64>, now: i64) -> bool {
     let since = last.unwrap_or(0).max(now - STARTING_DEADLINE_SECONDS);
@@ -58,7 +58,7 @@ pub fn schedule_error(schedule: &str) -> Option<String> {
     next(schedule, 0).err()
 }
 
-/// Intervals are counted from 1970, so that the times do not depend on when a job ran.
+/// Intervals are counted from the Unix epoch, so that the times do not depend on when a job ran.
 fn next_multiple(interval: &str, after: i64) -> Result<i64, String> {
     let duration = interval.parse::<SignedDuration>().ok();
     let seconds = duration.map(|duration| duration.as_secs());

@@ -47,8 +47,8 @@ pub use observed::{
     PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState, Task, TaskKind,
     TaskPriority, TlsRollout, VolumeContent, VolumeIdentity,
 };
-pub use rules::preconditions::reason_details;
 pub use status::conditions::{conditions, even_members};
+pub use status::details::reason_details;
 pub use status::memory_limit::low_limit_message;
 pub use status::operation::current_operation;
 pub use step::{ConditionUpdate, JobAction, JobChange, Plan, Reason, StartMode, Step};
@@ -80,11 +80,8 @@ fn first_allowed(rules: &[Rule], observed: &ObservedCluster) -> Plan {
     if observed.members.is_none() {
         return Plan::wait(Reason::NoQuorum);
     }
-    let is_unreachable = observed
-        .members
-        .iter()
-        .flatten()
-        .any(|member| member.health == Health::Unreachable);
+    let mut members = observed.known_members();
+    let is_unreachable = members.any(|member| member.health == Health::Unreachable);
     // A member that has not joined yet is not in the list, so it cannot be unreachable.
     let lacks_voters = i32::try_from(observed.voters().count()) != Ok(observed.desired_members());
     rejection

@@ -1,5 +1,5 @@
 //! Objects that the operator could not create or update, because their names are taken or the API server rejected them.
-//! A running cluster is managed anyway. A new cluster waits: its data must not be mixed with those of other clusters,
+//! A running cluster is managed anyway. A new cluster waits: its data must not be mixed with that of other clusters,
 //! nor be deleted together with a former cluster of the same name.
 
 use crate::names::{CLUSTER_LABEL, peer_service};
@@ -24,7 +24,6 @@ impl ObjectConflict {
     }
 }
 
-/// Joins the messages of all conflicts.
 pub(crate) fn messages(conflicts: &[ObjectConflict]) -> String {
     let all: Vec<_> = conflicts.iter().map(ObjectConflict::message).collect();
     all.join("; ").chars().take(MAX_MESSAGE_CHARS).collect()

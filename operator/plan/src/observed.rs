@@ -24,6 +24,7 @@ pub(crate) use restore::is_data_being_replaced;
 pub use restore::{
     BackupFile, BackupSearch, InPlaceRestore, MigrationPod, MigrationReport, RestoreProgress,
 };
+pub(crate) use task::DestructiveKind;
 pub use task::{Task, TaskKind, TaskPriority};
 pub use tls::{AcceptedSchemes, PeerScheme, TlsRollout};
 
@@ -33,16 +34,12 @@ pub type Ordinal = i32;
 /// The observed state of a cluster.
 #[derive(Clone, Debug)]
 pub struct ObservedCluster {
-    /// The user's MetaStoreCluster.
     pub cluster: ClusterObject,
-    /// The operator's record from the status.
     pub record: RecordedState,
     /// Hash of the template for the spec (`build::template_hash`), or of the current template while a change
     /// by a new operator version is deferred (`rollout::defer_operator_change`).
     pub template: String,
-    /// The StatefulSet, if it exists.
     pub set: Option<StatefulSetState>,
-    /// The members' pods.
     pub pods: BTreeMap<Ordinal, Pod>,
     /// The members' claims, including those without a pod.
     pub claims: BTreeMap<Ordinal, Claim>,
@@ -52,7 +49,6 @@ pub struct ObservedCluster {
     pub last_log_ids: BTreeMap<Ordinal, LastLogId>,
     /// Ordinal of the survivor from which a user requested to recover the cluster.
     pub requested_survivor: Option<Ordinal>,
-    /// The pod in which a survivor becomes the only member.
     pub isolation_pod: Option<IsolationPod>,
     /// Progress of restoring or migrating the initial data; `None` if the cluster has none, or is bootstrapped already.
     pub restoration: Option<RestoreProgress>,
@@ -69,7 +65,6 @@ pub struct ObservedCluster {
     /// `minAvailable` of the current disruption budget, which was computed from the last known members. It is 0 while a
     /// quorum responds, or after the spec changed, because then the value is not needed.
     pub min_available: usize,
-    /// State that maintenance needs.
     pub maintenance: MaintenanceState,
     /// Objects that could not be created or updated in this reconcile pass.
     pub conflicts: Vec<ObjectConflict>,
@@ -83,9 +78,8 @@ pub struct ClusterObject {
     pub name: String,
     pub namespace: String,
     pub uid: String,
-    /// Its creation time, in seconds since 1970.
+    /// Unix time.
     pub created: i64,
-    /// Generation of the spec.
     pub generation: i64,
     /// Image of the members if the spec has none.
     pub default_image: String,
@@ -102,7 +96,6 @@ pub struct ClusterObject {
     pub switch_over: bool,
     /// The spec, already validated by the API server.
     pub spec: MetaStoreClusterSpec,
-    /// Progress of enabling TLS.
     pub tls_rollout: TlsRollout,
     /// The change of the issuer of certificates. The spec has the current issuer.
     pub issuer_change: IssuerChange,
@@ -180,7 +173,7 @@ pub struct Member {
     pub id: u64,
     /// The ordinal in its peer URL.
     pub ordinal: Ordinal,
-    pub learner: bool,
+    pub is_learner: bool,
     pub is_leader: bool,
     /// How the other members connect to it.
     pub peer_scheme: PeerScheme,
@@ -191,9 +184,7 @@ pub struct Member {
 /// compares logs in the same way in elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastLogId {
-    /// Term of the entry.
     pub term: u64,
-    /// Index of the entry.
     pub index: u64,
 }
 
@@ -230,20 +221,22 @@ impl ObservedCluster {
         set.is_some_and(|set| set.incarnation < self.record.incarnation)
     }
 
-    /// Returns the member with this ordinal.
+    /// Returns the members according to a quorum; none if no quorum responds.
+    pub fn known_members(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().flatten()
+    }
+
+    pub(crate) fn member_by_id(&self, id: u64) -> Option<&Member> {
+        self.known_members().find(|member| member.id == id)
+    }
+
     pub fn member(&self, ordinal: Ordinal) -> Option<&Member> {
-        self.members
-            .iter()
-            .flatten()
+        self.known_members()
             .find(|member| member.ordinal == ordinal)
     }
 
-    /// Returns the voting members.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
-        self.members
-            .iter()
-            .flatten()
-            .filter(|member| !member.learner)
+        self.known_members().filter(|member| !member.is_learner)
     }
 
     /// Returns the incarnation for the pods of a new StatefulSet: that of the remaining pods, if there are any.
@@ -252,7 +245,6 @@ impl ObservedCluster {
         remaining.min().unwrap_or(self.record.incarnation)
     }
 
-    /// Returns the requested number of members.
     pub fn desired_members(&self) -> i32 {
         self.cluster.spec.replicas
     }
@@ -265,6 +257,11 @@ impl ObservedCluster {
     /// See [`ClusterObject::name_of`].
     pub fn name_of(&self, ordinal: Ordinal) -> String {
         self.cluster.name_of(ordinal)
+    }
+
+    pub(crate) fn names_of(&self, ordinals: impl IntoIterator<Item = Ordinal>) -> Vec<String> {
+        let ordinals = ordinals.into_iter();
+        ordinals.map(|ordinal| self.name_of(ordinal)).collect()
     }
 
     /// Returns whether the volume of an ordinal will be deleted when its pod ends.

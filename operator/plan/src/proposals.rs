@@ -1,7 +1,7 @@
 //! Proposals of steps that several stages and tasks share.
 
 use crate::members::zones::leader_zone_rank;
-use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Reason, Step};
+use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Reason, StatefulSetState, Step};
 
 /// Transfers leadership if this member is the leader and another voter is up to date. Members that remain in the
 /// cluster are preferred, and among these the one in the best zone.
@@ -18,7 +18,7 @@ pub(crate) fn transfer_leadership(
         .min_by_key(|candidate| (is_surplus(candidate), leader_zone_rank(observed, candidate)));
     let to = best.filter(|_| member.is_leader)?.id;
     Some(Plan::new(
-        Step::MoveLeader {
+        Step::TransferLeadership {
             from: member.id,
             to,
         },
@@ -31,6 +31,11 @@ pub(crate) fn remove(observed: &ObservedCluster, member: &Member, reason: Reason
     let remove = Plan::new(Step::RemoveMember { member: member.id }, reason);
     let transfer = transfer_leadership(observed, member, reason);
     transfer.into_iter().chain([remove]).collect()
+}
+
+pub(crate) fn scale(set: &StatefulSetState, to: i32) -> Step {
+    let from = set.replicas;
+    Step::Scale { from, to }
 }
 
 /// Deletes the volume of an ordinal, if there is one.
@@ -48,7 +53,7 @@ pub(crate) fn defragment_one(
     is_due: impl Fn(&Member) -> bool,
     reason: Reason,
 ) -> Vec<Plan> {
-    let members = observed.members.iter().flatten();
+    let members = observed.known_members();
     let next = members
         .filter(|member| observed.is_stable() && is_due(member))
         .min_by_key(|member| (member.is_leader, member.ordinal));
@@ -65,10 +70,7 @@ pub(crate) fn defragment_one(
 pub(crate) fn stop_pods(observed: &ObservedCluster, reason: Reason) -> Option<Plan> {
     let plan = |step| Some(Plan::new(step, reason));
     match &observed.set {
-        Some(set) if set.replicas > 0 => plan(Step::Scale {
-            from: set.replicas,
-            to: 0,
-        }),
+        Some(set) if set.replicas > 0 => plan(scale(set, 0)),
         _ if observed.pods.is_empty() => None,
         Some(_) => Some(wait_for_termination(observed, reason)),
         // Pods whose StatefulSet was deleted are deleted by a new one.

@@ -2,6 +2,7 @@
 //! to the template that was recorded last (docs/decisions/0033-last-stable-template.md).
 
 pub mod approval;
+pub(crate) mod blockers;
 pub mod restart;
 
 use metastore_crd::{FailedTemplate, IssuerPhase, RolloutStatus};
@@ -18,13 +19,22 @@ use crate::{ClusterObject, ObservedCluster, Ordinal, Pod, StatefulSetState, Step
 const TEMPLATE_REVISION: u32 = 2;
 
 /// Returns the pods that were created from another template than the StatefulSet has now, or before a request to restart them.
-pub(crate) fn outdated_pods<'a>(
-    observed: &'a ObservedCluster,
-    set: &'a StatefulSetState,
-) -> impl Iterator<Item = (Ordinal, &'a Pod)> {
+pub(crate) fn outdated_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
+    let is_outdated = move |pod: &Pod| {
+        let set = observed.set.as_ref();
+        set.is_some_and(|set| pod.template != set.template || needs_restart(observed, pod))
+    };
     let pods = observed.pods.iter().map(|(ordinal, pod)| (*ordinal, pod));
-    let is_outdated = move |pod: &Pod| pod.template != set.template || needs_restart(observed, pod);
     pods.filter(move |(_, pod)| is_outdated(pod) && !pod.is_terminating)
+}
+
+/// Returns whether all pods run the template for the spec, and no failure can revert them to an earlier one.
+pub(crate) fn is_rolled_out(observed: &ObservedCluster) -> bool {
+    observed.set.as_ref().is_some_and(|set| {
+        set.template == observed.template
+            && observed.record.rollout.template.as_ref() == Some(&set.template)
+            && outdated_pods(observed).next().is_none()
+    })
 }
 
 /// Returns the template to revert to and the failure that requires it; `None` without a failure or a recorded template.
@@ -74,8 +84,8 @@ fn depends_on_template(
     ordinal: Ordinal,
     pod: &Pod,
 ) -> bool {
-    let is_present = !pod.is_terminating && pod.template == set.template;
-    is_present && !was_removed(observed, ordinal, pod)
+    let is_current = !pod.is_terminating && pod.template == set.template;
+    is_current && !was_removed(observed, ordinal, pod)
 }
 
 /// Returns whether a pod has the data of a removed member, as far as is known. Such a pod exits with any template.
@@ -94,7 +104,7 @@ pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Po
 
 /// Returns whether the members serve although the operator cannot reach them: a ready member has a quorum.
 fn is_operator_partitioned(observed: &ObservedCluster) -> bool {
-    observed.members.is_none() && observed.pods.values().any(|pod| pod.ready)
+    observed.members.is_none() && observed.pods.values().any(|pod| pod.is_ready)
 }
 
 /// Where the content of a template can be found if the StatefulSet has only its hash.
@@ -109,12 +119,12 @@ pub enum TemplateSource {
 /// Returns where to find the template with the StatefulSet's current hash; `None` if that template is about to change
 /// and unknown. Call this with the result of [`defer_operator_change`].
 pub fn template_source(observed: &ObservedCluster) -> Option<TemplateSource> {
-    let present = Some(&observed.set.as_ref()?.template);
+    let current = Some(&observed.set.as_ref()?.template);
     let rollout = &observed.record.rollout;
-    if rollout.wanted.as_ref() == present {
+    if rollout.wanted.as_ref() == current {
         Some(TemplateSource::Spec)
     } else {
-        (rollout.template.as_ref() == present).then_some(TemplateSource::Record)
+        (rollout.template.as_ref() == current).then_some(TemplateSource::Record)
     }
 }
 
@@ -129,10 +139,10 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
 
 /// Returns whether an earlier operator has created the template for the current spec, with fixed resources for the init containers.
 /// Such a cluster keeps that template until its spec requests another one. A deferred change would not wait that long: it is applied as
-/// soon as any member fails, and after a change that was taken back. `present` is the hash of the StatefulSet's template.
+/// soon as any member fails, and after a change that was taken back. `current` is the hash of the StatefulSet's template.
 pub fn has_fixed_init_resources(
     cluster: &ClusterObject,
-    present: Option<&str>,
+    current: Option<&str>,
     rollout: &RolloutStatus,
 ) -> bool {
     let former = template_hash(&ClusterObject {
@@ -141,7 +151,7 @@ pub fn has_fixed_init_resources(
     });
     let failed = rollout.failed.as_ref().map(|failed| &failed.template);
     let recorded = [rollout.template.as_ref(), failed];
-    present == Some(&former) || recorded.contains(&Some(&former))
+    current == Some(&former) || recorded.contains(&Some(&former))
 }
 
 /// Defers a template change that has no other cause than a new operator version. Otherwise an upgrade of the operator
@@ -185,23 +195,23 @@ fn deferred_template(
     let (previous, desired) = (&observed.record.rollout, &observed.template);
     // A StatefulSet that is being recreated keeps its template.
     let set = observed.set.as_ref().map(|set| &set.template);
-    let present = set.or(previous.held.as_ref())?;
-    let was_deferred = previous.held.as_ref() == Some(present);
+    let current = set.or(previous.held.as_ref())?;
+    let was_deferred = previous.held.as_ref() == Some(current);
     let is_deferred = if previous.wanted.as_ref() == Some(desired) {
         was_deferred
     } else {
         // A change of the spec that has not reached the members yet is not deferred.
-        let was_applied = was_deferred || previous.wanted.as_ref() == Some(present);
+        let was_applied = was_deferred || previous.wanted.as_ref() == Some(current);
         let is_new = previous
             .operator
             .as_deref()
             .is_some_and(|last| last != operator);
         is_new && same_spec && was_applied
     };
-    // A failing member may run with the new template, unless its data are corrupt.
+    // A failing member may run with the new template, unless its data is corrupt.
     let mut pods = observed.pods.values();
     let all_run = pods.all(|pod| pod.failure.is_none() || pod.has_corrupt_data);
-    (is_deferred && all_run && present != desired).then(|| present.clone())
+    (is_deferred && all_run && current != desired).then(|| current.clone())
 }
 
 /// Returns the failure of the requested template, if it has failed before.
@@ -223,15 +233,15 @@ pub(crate) fn awaits_approval(observed: &ObservedCluster, ordinal: Ordinal) -> b
     let is_leader = observed
         .member(ordinal)
         .is_some_and(|member| member.is_leader);
-    let is_last = is_leader || outdated_pods(observed, set).count() == 1;
-    cluster.spec.rollout.supervised && is_new_template && !is_approved && pod.ready && is_last
+    let is_last = is_leader || outdated_pods(observed).count() == 1;
+    cluster.spec.rollout.supervised && is_new_template && !is_approved && pod.is_ready && is_last
 }
 
 /// Returns whether a pod must not be deleted: it serves, the cluster has no spare member, and the spec forbids
 /// interruptions.
 pub(crate) fn forbids_interruption(observed: &ObservedCluster, pod: &Pod) -> bool {
     let forbids = observed.cluster.spec.scheduling.forbid_interruption;
-    forbids && !observed.tolerates_failure() && pod.ready
+    forbids && !observed.tolerates_failure() && pod.is_ready
 }
 
 /// Rule: a template is recorded only after all members have run it for a while.
@@ -255,10 +265,10 @@ fn may_need_other_template(
     ordinal: Ordinal,
     pod: &Pod,
 ) -> bool {
-    let runs_it = |pod: &Pod| pod.template == set.template && pod.ready && pod.is_available;
+    let runs_it = |pod: &Pod| pod.template == set.template && pod.is_ready && pod.is_available;
     let is_tested = observed.record.rollout.template.as_ref() == Some(&set.template)
         || observed.pods.values().any(runs_it);
-    let is_stuck = pod.problem.is_some() || !is_tested && !pod.halted;
+    let is_stuck = pod.problem.is_some() || !is_tested && !pod.is_halted;
     (pod.failure.is_some() || is_stuck) && depends_on_template(observed, set, ordinal, pod)
 }
 
@@ -286,8 +296,8 @@ pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &St
         // Pods that still run the former template may restore the quorum when they restart from the current one, unless the
         // API server refuses that one.
         None => {
-            let all_run_present = outdated_pods(observed, set).next().is_none();
-            let is_needed = all_run_present && observed.pods.keys().any(fails)
+            let all_run_current = outdated_pods(observed).next().is_none();
+            let is_needed = all_run_current && observed.pods.keys().any(fails)
                 || refused_members(observed).next().is_some();
             !observed.record.is_bootstrapped()
                 || is_needed && !is_operator_partitioned(observed)

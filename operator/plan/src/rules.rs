@@ -12,6 +12,5 @@ pub struct Rule {
     pub name: &'static str,
     /// The reason to report if it rejects a step.
     pub reason: Reason,
-    /// Returns whether a step is allowed.
     pub allows: fn(&ObservedCluster, &Step) -> bool,
 }

@@ -38,7 +38,7 @@ pub const STAGES: &[Stage] = &[
     restored_data::restart_on_restored_data,
     // Must run before stages that would restart the members that it stops.
     task::urgent_steps,
-    // Must run before data are written to a volume that does not match the spec.
+    // Must run before data is written to a volume that does not match the spec.
     replace_volumes::correct_empty_claims,
     restore::restore_initial_data,
     bootstrap::create_stateful_set,

@@ -1,6 +1,7 @@
 //! What statuses and events report, derived from the observed state and the plan.
 
 pub(crate) mod conditions;
+pub(crate) mod details;
 pub(crate) mod memory_limit;
 pub(crate) mod operation;
 pub mod readiness;

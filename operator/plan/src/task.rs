@@ -28,44 +28,51 @@ use crate::{ConditionUpdate, ObservedCluster, Plan, Reason, Task, TaskKind};
 const TIMEOUT_SECONDS: i64 = 3600;
 
 /// State of a task.
-enum State {
-    Finished {
-        succeeded: bool,
-        reason: Reason,
-        message: String,
-    },
-    /// It is running, or waits for its turn.
-    Running {
-        reason: Reason,
-        message: String,
-        /// Proposed steps, the best first.
-        steps: Vec<Plan>,
-    },
+struct State {
+    /// `None` while the task is running, or waits for its turn.
+    succeeded: Option<bool>,
+    reason: Reason,
+    message: String,
+    /// Proposed steps, the best first; none once the task has finished.
+    steps: Vec<Plan>,
 }
 
 impl State {
-    fn succeeded(message: impl Into<String>) -> Self {
-        Self::Finished {
-            succeeded: true,
-            reason: Reason::AsWanted,
-            message: message.into(),
+    fn finished(succeeded: bool, reason: Reason, message: impl Into<String>) -> Self {
+        Self {
+            succeeded: Some(succeeded),
+            ..Self::in_progress(reason, message, Vec::new())
         }
     }
 
-    fn rejected(message: impl Into<String>) -> Self {
-        Self::Finished {
-            succeeded: false,
-            reason: Reason::Refused,
-            message: message.into(),
-        }
-    }
-
-    fn running(message: impl Into<String>, steps: Vec<Plan>) -> Self {
-        Self::Running {
-            reason: Reason::Requested,
+    fn in_progress(reason: Reason, message: impl Into<String>, steps: Vec<Plan>) -> Self {
+        Self {
+            succeeded: None,
+            reason,
             message: message.into(),
             steps,
         }
+    }
+
+    fn succeeded(message: impl Into<String>) -> Self {
+        Self::finished(true, Reason::AsWanted, message)
+    }
+
+    fn rejected(message: impl Into<String>) -> Self {
+        Self::finished(false, Reason::Refused, message)
+    }
+
+    fn running(message: impl Into<String>, steps: Vec<Plan>) -> Self {
+        Self::in_progress(Reason::Requested, message, steps)
+    }
+
+    fn into_condition(self) -> ConditionUpdate {
+        ConditionUpdate::new(
+            ConditionType::Succeeded,
+            self.succeeded,
+            self.reason,
+            self.message,
+        )
     }
 
     /// Returns the state of a task that has to wait.
@@ -82,8 +89,8 @@ impl State {
 }
 
 /// Returns the condition of a task without a matching cluster: there is none with this name, or it was created after
-/// the task. A task for a deleted cluster must not affect the next one of the same name. Both creation times are in
-/// seconds since 1970.
+/// the task. A task for a deleted cluster must not affect the next one of the same name. Both creation times are
+/// Unix times.
 pub fn unassigned_task_condition(
     task: &MetaStoreTaskSpec,
     task_created: i64,
@@ -97,12 +104,7 @@ pub fn unassigned_task_condition(
         ),
         Some(_) => return None,
     };
-    Some(ConditionUpdate {
-        condition: ConditionType::Succeeded,
-        status: Some(false),
-        reason: Reason::Refused,
-        message,
-    })
+    Some(State::rejected(message).into_condition())
 }
 
 /// Returns the task with all that must be recorded before its first step.
@@ -132,24 +134,8 @@ pub fn start_task(observed: &ObservedCluster, task: &Task) -> Task {
     started
 }
 
-/// Returns the current condition of a task.
 pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdate {
-    let (status, reason, message) = match task_state(observed, task) {
-        State::Finished {
-            succeeded,
-            reason,
-            message,
-        } => (Some(succeeded), reason, message),
-        State::Running {
-            reason, message, ..
-        } => (None, reason, message),
-    };
-    ConditionUpdate {
-        condition: ConditionType::Succeeded,
-        status,
-        reason,
-        message,
-    }
+    task_state(observed, task).into_condition()
 }
 
 /// Returns the proposed steps of the active task.
@@ -165,48 +151,25 @@ pub(crate) fn urgent_steps(observed: &ObservedCluster) -> Vec<Plan> {
 fn steps_if(observed: &ObservedCluster, is_included: fn(&Task) -> bool) -> Vec<Plan> {
     let task = observed.task.as_ref();
     let started = task.filter(|task| task.started_at.is_some() && is_included(task));
-    match started.map(|task| task_state(observed, task)) {
-        Some(State::Running { steps, .. }) => steps,
-        _ => Vec::new(),
-    }
+    started.map_or_else(Vec::new, |task| task_state(observed, task).steps)
 }
 
 fn task_state(observed: &ObservedCluster, task: &Task) -> State {
-    let spec = &observed.cluster.spec;
-    let state = match state_by_kind(observed, task) {
-        State::Running { .. } if spec.paused || spec.hibernated => State::waiting(observed),
-        state => state,
-    };
+    let mut state = state_by_kind(observed, task);
+    if state.succeeded.is_some() {
+        return state;
+    }
+    if observed.cluster.spec.paused || observed.cluster.spec.hibernated {
+        state = State::waiting(observed);
+    }
+    // An unreachable node may be what the task waits for.
+    state.message = append_unreachable_node(observed, state.message);
     let since = task.started_at.unwrap_or(observed.maintenance.now);
-    match with_unreachable_node(observed, state) {
-        State::Running { message, .. }
-            if !task.kind().is_emergency()
-                && observed.maintenance.now - since > TIMEOUT_SECONDS =>
-        {
-            State::Finished {
-                succeeded: false,
-                reason: Reason::TimedOut,
-                message: format!("not finished within an hour: {message}"),
-            }
-        }
-        state => state,
+    if !task.kind().is_emergency() && observed.maintenance.now - since > TIMEOUT_SECONDS {
+        let message = format!("not finished within an hour: {}", state.message);
+        return State::finished(false, Reason::TimedOut, message);
     }
-}
-
-/// Adds the unreachable node that may be what the task waits for.
-fn with_unreachable_node(observed: &ObservedCluster, state: State) -> State {
-    match state {
-        State::Running {
-            reason,
-            message,
-            steps,
-        } => State::Running {
-            reason,
-            message: append_unreachable_node(observed, message),
-            steps,
-        },
-        finished => finished,
-    }
+    state
 }
 
 fn state_by_kind(observed: &ObservedCluster, task: &Task) -> State {

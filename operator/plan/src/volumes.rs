@@ -1,6 +1,7 @@
 //! Volume sizes in Kubernetes' notation, and volumes whose size or storage class differs from the spec.
 
 pub mod copied;
+pub(crate) mod leftover;
 pub(crate) mod terminating;
 
 use crate::{
@@ -104,7 +105,7 @@ fn is_oversized(observed: &ObservedCluster, claim: &Claim) -> bool {
     follows_spec && claim.requested > desired && claim.capacity >= desired
 }
 
-/// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member needs their size again for a
+/// Returns why the volumes are not replaced with smaller ones: the data would not fit. A member needs its size again for a
 /// snapshot or a defragmentation.
 pub(crate) fn too_small_message(observed: &ObservedCluster) -> Option<String> {
     let desired = desired_bytes(&observed.cluster);
@@ -158,7 +159,7 @@ fn is_unused(observed: &ObservedCluster, claim: &Claim) -> bool {
     claim.created >= observed.cluster.created && !is_marked
 }
 
-/// Returns whether the operator has created a claim for the initial data, and the next Job would write them from the start.
+/// Returns whether the operator has created a claim for the initial data, and the next Job would write it from the start.
 fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
     let starts_again = match observed.restoration {
         Some(RestoreProgress::Ready(_)) => true,

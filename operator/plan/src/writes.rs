@@ -41,7 +41,6 @@ pub enum Write {
     RotateCa {
         /// Whether it is the peer CA, not the client CA.
         peer: bool,
-        /// The phase that starts.
         phase: RotationPhase,
     },
     /// Write this for the other issuer, while the issuer of the certificates is being changed.
@@ -57,10 +56,7 @@ pub enum Write {
     /// Apply an object if its kind exists in the API server.
     ApplyIfKnown(Value),
     /// Create the key with which members sign JWTs.
-    CreateTokenKey {
-        /// Name of its Secret.
-        secret: String,
-    },
+    CreateTokenKey { secret: String },
     /// Change the metadata of a claim.
     PatchClaim {
         ordinal: Ordinal,
@@ -69,7 +65,6 @@ pub enum Write {
     },
     /// Change the metadata of a Secret.
     PatchSecret {
-        /// Its name.
         secret: String,
         /// The merge patch. It contains the Secret's UID.
         patch: Value,
@@ -104,11 +99,10 @@ impl Write {
 pub struct ObservedCa {
     /// Whether it is the peer CA, not the client CA.
     pub peer: bool,
-    /// Its rotation.
     pub state: CaState,
     /// Members that have not confirmed the current phase.
     pub unconfirmed: Vec<Ordinal>,
-    /// Time until which clients may present certificates of the former CA, in seconds since 1970.
+    /// Time until which clients may current certificates of the former CA, in Unix time.
     pub until: i64,
 }
 
@@ -156,7 +150,6 @@ impl ObservedObjects {
 pub struct WriteRule {
     /// What the rule guarantees.
     pub name: &'static str,
-    /// Returns whether a write is allowed.
     pub allows: fn(&ObservedCluster, &ObservedObjects, &Write) -> bool,
 }
 
@@ -170,7 +163,7 @@ pub const WRITE_RULES: &[WriteRule] = &[
         allows: waits_for_conflicts,
     },
     WriteRule {
-        name: "a CA enters its next phase when all members and certificates are in the present one",
+        name: "a CA enters its next phase when all members and certificates are in the current one",
         allows: rotates_confirmed_phase,
     },
 ];
@@ -198,11 +191,15 @@ pub fn maintained_objects(observed: &ObservedCluster, runbooks: &str) -> Vec<Val
     objects
 }
 
+fn certificate_requests(cluster: &ClusterObject, objects: &ObservedObjects) -> Vec<Write> {
+    let requests = certificate_objects(cluster).into_iter();
+    let outdated = requests.filter(|object| objects.is_outdated(object));
+    outdated.map(Write::RequestCertificate).collect()
+}
+
 fn propose_certificates(observed: &ObservedCluster, objects: &ObservedObjects) -> Vec<Write> {
     let cluster = &observed.cluster;
-    let requests = certificate_objects(cluster).into_iter();
-    let requests = requests.filter(|object| objects.is_outdated(object));
-    let mut writes: Vec<_> = requests.map(Write::RequestCertificate).collect();
+    let mut writes = certificate_requests(cluster, objects);
     if !issues_certificates(&cluster.spec) {
         return writes;
     }
@@ -253,9 +250,7 @@ fn propose_issuer_change(observed: &ObservedCluster, objects: &ObservedObjects) 
 
 /// Returns the writes that keep the certificates of the other issuer valid.
 fn other_issuer_writes(other: &ClusterObject, objects: &ObservedObjects) -> Vec<Write> {
-    let requests = certificate_objects(other).into_iter();
-    let requests = requests.filter(|object| objects.is_outdated(object));
-    let mut writes: Vec<_> = requests.map(Write::RequestCertificate).collect();
+    let mut writes = certificate_requests(other, objects);
     if issues_certificates(&other.spec) {
         let missing = [false, true].into_iter();
         let missing = missing.filter(|peer| !objects.other_cas.contains(peer));
@@ -410,11 +405,11 @@ pub fn ca_rotations(
     started: &BTreeMap<bool, RotationPhase>,
 ) -> Vec<CaRotation> {
     let rotation = |ca: &ObservedCa| {
-        let (present, following) = (ca.state.phase, started.get(&ca.peer).copied());
-        let is_in_progress = present != RotationPhase::Stable || following.is_some();
+        let (current, following) = (ca.state.phase, started.get(&ca.peer).copied());
+        let is_in_progress = current != RotationPhase::Stable || following.is_some();
         is_in_progress.then(|| CaRotation {
             secret: ca_secret(cluster, ca.peer),
-            phase: following.unwrap_or(present),
+            phase: following.unwrap_or(current),
             unconfirmed: ca.unconfirmed.clone(),
             until: ca.state.waits_for_clients().then_some(ca.until),
         })

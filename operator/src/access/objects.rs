@@ -92,7 +92,7 @@ impl AccessObjects {
             let desired_user = User {
                 login: login(user.user_name()),
                 roles: user.spec.roles.iter().cloned().collect(),
-                essential: false,
+                is_essential: false,
             };
             desired
                 .users
@@ -106,7 +106,7 @@ impl AccessObjects {
             let essential = User {
                 login,
                 roles: [ROOT_NAME.to_owned()].into(),
-                essential: true,
+                is_essential: true,
             };
             desired.users.insert(name.to_owned(), essential);
         }

@@ -4,7 +4,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, EvictParams, Patch, PatchParams};
 use kube::{Api, Client};
 use metastore_plan::build::{
-    ASSIGNED_VOLUME_ANNOTATION, INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE, initial_cluster,
+    ASSIGNED_VOLUME_ANNOTATION, INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE_ANNOTATION,
+    initial_cluster,
 };
 use metastore_plan::{Ordinal, StartMode};
 use serde_json::json;
@@ -30,7 +31,7 @@ pub(super) async fn assign_volume(
     let patch = json!({ "metadata": { "uid": pod, "annotations": {
         ASSIGNED_VOLUME_ANNOTATION: volume,
         INITIAL_CLUSTER_ANNOTATION: initial_cluster(observed, &members),
-        INITIAL_CLUSTER_STATE: state,
+        INITIAL_CLUSTER_STATE_ANNOTATION: state,
     }}});
     let pods: Api<Pod> = Api::namespaced(client, &observed.cluster.namespace);
     pods.patch(

@@ -54,7 +54,7 @@ impl IdleCluster {
             && observation.observed.conflicts.is_empty()
             && matches!(
                 certificates,
-                Reason::AsWanted | Reason::FormerAuthorityTrusted | Reason::IssuerUnapproved
+                Reason::AsWanted | Reason::FormerCaTrusted | Reason::IssuerUnapproved
             );
         if !is_idle {
             return Ok(None);

@@ -272,7 +272,7 @@ fn members_in_state(observed: &ObservedCluster, state: &str) -> f64 {
 fn member_states(member: &Member) -> &'static [&'static str] {
     match member.health {
         Health::Unreachable => &UNREACHABLE,
-        _ if member.learner => &["learner"],
+        _ if member.is_learner => &["learner"],
         _ if member.is_leader => &["leader"],
         _ => &["follower"],
     }
@@ -320,7 +320,7 @@ mod tests {
         let mut member = Member {
             id: 1,
             ordinal: 0,
-            learner: false,
+            is_learner: false,
             is_leader: false,
             peer_scheme: PeerScheme::Https,
             health: Health::Unreachable,

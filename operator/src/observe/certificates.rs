@@ -295,7 +295,7 @@ pub(crate) fn requeue_after(condition: Option<&ConditionUpdate>, default: Durati
         Some(condition)
             if matches!(
                 condition.reason,
-                Reason::RotatingAuthority | Reason::ChangingIssuer
+                Reason::RotatingCa | Reason::ChangingIssuer
             ) =>
         {
             default.min(ROTATION_REQUEUE)
@@ -430,7 +430,7 @@ mod tests {
             reason,
             ..observed_condition(&[], &[], 0)
         };
-        let (rotating, waiting) = (Reason::RotatingAuthority, Reason::FormerAuthorityTrusted);
+        let (rotating, waiting) = (Reason::RotatingCa, Reason::FormerCaTrusted);
         assert_eq!(
             requeue_after(Some(&condition(rotating)), minute),
             ROTATION_REQUEUE

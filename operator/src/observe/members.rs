@@ -132,7 +132,7 @@ fn member_state(
     Some(Member {
         id: member.id,
         ordinal,
-        learner: member.is_learner,
+        is_learner: member.is_learner,
         is_leader: reported.is_some_and(|status| status.leader == member.id),
         peer_scheme: match scheme {
             "https" => PeerScheme::Https,

@@ -56,9 +56,9 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
             .cloned()
             .unwrap_or_default(),
         incarnation: incarnation(pod.annotations()),
-        halted,
+        is_halted: halted,
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
-        ready: is_ready(pod),
+        is_ready: is_ready(pod),
         is_available: kubelet::is_available(pod, now),
         failure: kubelet::failure_reason(pod, deadline, now),
         problem: kubelet::problem(pod, now),
@@ -85,7 +85,7 @@ pub(super) fn isolation_pod(pod: &Pod) -> IsolationPod {
     IsolationPod {
         uid: pod.uid().unwrap_or_default(),
         may_start: gates.is_none_or(Vec::is_empty),
-        ready: is_ready(pod),
+        is_ready: is_ready(pod),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
     }
 }

@@ -103,7 +103,7 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
         pending_since: pending
             .and_then(|pending| Some(pending.last_transition_time.as_ref()?.0.as_second())),
         expansion_error: None,
-        owned: owner == Some(true),
+        is_owned: owner == Some(true),
         has_retained_annotation: annotations.contains_key(RETAINED_ANNOTATION),
         has_used_by_annotation: annotations
             .get(USED_BY_ANNOTATION)
@@ -173,7 +173,7 @@ mod tests {
             actual_class: Some("fast".into()),
             pending_since: Some(60),
             expansion_error: None,
-            owned: false,
+            is_owned: false,
             has_retained_annotation: false,
             has_used_by_annotation: false,
             host: None,
@@ -259,7 +259,7 @@ mod tests {
             let claim = json!({ "metadata": { "uid": "1", "ownerReferences": owners } });
             let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
             let state = claim_state(&claim, "6f1c").unwrap();
-            (state.owned, state.is_terminating)
+            (state.is_owned, state.is_terminating)
         };
         assert_eq!(state(None), (false, false));
         assert_eq!(state(Some("6f1c")), (true, false));

@@ -1,62 +1,37 @@
 //! Backups, their locations, and restores.
 
 use expect_test::expect;
-use kube_cel::{Validator, apply_defaults};
 use serde_json::{Value, json};
 
-use crate::{check, validate};
+use crate::{check, check_cluster, validate, validate_update};
 
 #[test]
 fn a_backup_has_one_location() {
-    check(
-        "MetaStoreBackup",
-        "{clusterName: orders, destination: {claim: {name: backups, path: orders/daily}}}",
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreBackup",
-        "{clusterName: orders, destination: {}}",
-        expect!["spec.destination: name one place: s3, gcs, azure or claim"],
-    );
     let google = "gcs: {bucket: backups, credentialsSecretName: google}";
     let azure = "azure: {account: orders, container: backups, credentialsSecretName: azure}";
-    for destination in [google, azure] {
-        check(
-            "MetaStoreBackup",
-            &format!("{{clusterName: orders, destination: {{{destination}}}}}"),
-            expect!["accepted"],
-        );
+    let both = format!("{google}, {azure}");
+    let not_one = "spec.destination: name one place: s3, gcs, azure or claim";
+    let outside = "spec.destination.claim.path: a path within the volume, without ..";
+    for (destination, expected) in [
+        ("claim: {name: backups, path: orders/daily}", "accepted"),
+        (google, "accepted"),
+        (azure, "accepted"),
+        ("", not_one),
+        (&both, not_one),
+        ("claim: {name: backups, path: ../other}", outside),
+    ] {
+        let backup = format!("{{clusterName: orders, destination: {{{destination}}}}}");
+        let actual = validate("orders", "MetaStoreBackup", &backup);
+        assert_eq!(actual, expected, "{destination}");
     }
-    check(
-        "MetaStoreBackup",
-        &format!("{{clusterName: orders, destination: {{{google}, {azure}}}}}"),
-        expect!["spec.destination: name one place: s3, gcs, azure or claim"],
-    );
-    check(
-        "MetaStoreBackup",
-        "{clusterName: orders, destination: {claim: {name: backups, path: ../other}}}",
-        expect!["spec.destination.claim.path: a path within the volume, without .."],
-    );
 }
 
 #[test]
 fn a_backup_can_be_corrected_until_its_file_is_written() {
-    let definitions = metastore_crd::definitions().into_iter();
-    let mut definitions = definitions.map(|(_, definition)| definition);
-    let definition = definitions
-        .find(|definition| definition["spec"]["names"]["kind"] == "MetaStoreBackup")
-        .unwrap();
-    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let spec =
+        |claim: &str| format!("{{clusterName: orders, destination: {{claim: {{name: {claim}}}}}}}");
     let accepts = |claim: &str, status: Value| {
-        let [old, new] = ["wrong", claim].map(|claim| {
-            let spec =
-                json!({ "clusterName": "orders", "destination": { "claim": { "name": claim } } });
-            apply_defaults(
-                schema,
-                &json!({ "metadata": { "name": "monday" }, "spec": spec, "status": status }),
-            )
-        });
-        Validator::new().validate(schema, &new, Some(&old)).is_ok()
+        validate_update("MetaStoreBackup", &spec("wrong"), &spec(claim), &status) == "accepted"
     };
     let written = || json!({ "location": "claim://wrong/monday.db.gz" });
     assert!(accepts("backups", json!({ "observedGeneration": 1 })));
@@ -99,7 +74,7 @@ fn a_recovery_target_is_a_time_or_a_revision() {
     ] {
         let source = format!("{{backupName: monday, until: {until}}}");
         let cluster = format!("{{version: 1.4.2, bootstrap: {{restore: {source}}}}}");
-        check("MetaStoreCluster", &cluster, expected);
+        check_cluster(&cluster, expected);
     }
 }
 
@@ -125,7 +100,7 @@ fn the_newest_backup_is_found_in_a_location_by_its_time() {
         ),
     ] {
         let cluster = format!("{{version: 1.4.2, bootstrap: {{restore: {{{source}}}}}}}");
-        check("MetaStoreCluster", &cluster, expected);
+        check_cluster(&cluster, expected);
     }
 }
 

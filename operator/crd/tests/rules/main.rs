@@ -7,7 +7,7 @@
 mod backups;
 
 use expect_test::{Expect, expect};
-use kube_cel::{Validator, apply_defaults};
+use kube_cel::{ValidationError, Validator, apply_defaults};
 use serde_json::{Value, json};
 
 /// Checks an object, or an update if `text` contains two objects separated by `---`.
@@ -15,42 +15,43 @@ fn check(kind: &str, text: &str, expected: Expect) {
     expected.assert_eq(&validate("orders", kind, text));
 }
 
+fn check_cluster(text: &str, expected: Expect) {
+    check("MetaStoreCluster", text, expected);
+}
+
 /// Returns the result for an object of that name: accepted, or the violated rules.
 fn validate(name: &str, kind: &str, text: &str) -> String {
+    let object = |spec| json!({ "metadata": { "name": name }, "spec": yaml(spec) });
+    let errors = match text.split_once("---") {
+        Some((old, new)) => violations(kind, Some(&object(old)), &object(new)),
+        None => violations(kind, None, &object(text)),
+    };
+    let lines = errors.iter().map(|error| {
+        let path = error.field_path.trim_start_matches('.');
+        format!("{path}: {}", error.message)
+    });
+    let lines = lines.reduce(|all, line| format!("{all}\n{line}"));
+    lines.unwrap_or_else(|| "accepted".to_owned())
+}
+
+fn yaml(text: &str) -> Value {
+    serde_yaml::from_str(text).unwrap()
+}
+
+fn violations(kind: &str, old: Option<&Value>, new: &Value) -> Vec<ValidationError> {
     let (_, definition) = metastore_crd::definitions()
         .into_iter()
         .find(|(_, definition)| definition["spec"]["names"]["kind"] == kind)
         .unwrap();
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let mut objects = text.split("---").map(|spec| {
-        let spec: Value = serde_yaml::from_str(spec).unwrap();
-        let object = json!({"metadata": {"name": name}, "spec": spec});
-        apply_defaults(schema, &object)
-    });
-    let first = objects.next().unwrap();
-    let (old, new) = match objects.next() {
-        Some(second) => (Some(first), second),
-        None => (None, first),
-    };
-    match Validator::new().validate(schema, &new, old.as_ref()) {
-        Ok(()) => "accepted".to_owned(),
-        Err(errors) => errors
-            .iter()
-            .map(|error| {
-                format!(
-                    "{}: {}",
-                    error.field_path.trim_start_matches('.'),
-                    error.message
-                )
-            })
-            .collect::<Vec<_>>()
-            .join("\n"),
-    }
+    let old = old.map(|old| apply_defaults(schema, old));
+    let result = Validator::new().validate(schema, &apply_defaults(schema, new), old.as_ref());
+    result.err().map(Vec::from_iter).unwrap_or_default()
 }
 
 #[test]
 fn a_cluster_needs_nothing_but_a_version() {
-    check("MetaStoreCluster", "{version: 1.4.2}", expect!["accepted"]);
+    check_cluster("{version: 1.4.2}", expect!["accepted"]);
 }
 
 #[test]
@@ -66,15 +67,13 @@ fn cluster_names_must_be_valid_service_names() {
 
 #[test]
 fn the_cluster_domain_cannot_be_changed_or_removed() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, clusterDomain: example.org}\n---\n{version: 1.4.2}",
         expect![
             "spec.clusterDomain: the cluster domain cannot be changed: members know each other by names in it"
         ],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, clusterDomain: cluster.local.}",
         expect!["spec.clusterDomain: not a domain such as cluster.local"],
     );
@@ -82,37 +81,26 @@ fn the_cluster_domain_cannot_be_changed_or_removed() {
 
 #[test]
 fn versions_move_by_one_minor() {
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2}\n---\n{version: 1.5.0}",
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreCluster",
-        "{version: 1.5.0}\n---\n{version: 1.4.2}",
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2}\n---\n{version: 1.6.0}",
-        expect!["spec.version: one minor version at a time, and no other major version"],
-    );
-    check(
-        "MetaStoreCluster",
-        "{version: 1.4.2}\n---\n{version: 2.4.2}",
-        expect!["spec.version: one minor version at a time, and no other major version"],
-    );
+    let rejected = "spec.version: one minor version at a time, and no other major version";
+    for (from, to, expected) in [
+        ("1.4.2", "1.5.0", "accepted"),
+        ("1.5.0", "1.4.2", "accepted"),
+        ("1.4.2", "1.6.0", rejected),
+        ("1.4.2", "2.4.2", rejected),
+    ] {
+        let change = format!("{{version: {from}}}\n---\n{{version: {to}}}");
+        let actual = validate("orders", "MetaStoreCluster", &change);
+        assert_eq!(actual, expected, "{from} to {to}");
+    }
 }
 
 #[test]
 fn the_engine_cannot_be_changed_or_removed() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, engine: Memory}\n---\n{version: 1.4.2, engine: RocksDB}",
         expect!["spec.engine: the engine cannot be changed"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, engine: Memory}\n---\n{version: 1.4.2}",
         expect!["spec.engine: the engine cannot be changed"],
     );
@@ -120,18 +108,15 @@ fn the_engine_cannot_be_changed_or_removed() {
 
 #[test]
 fn volumes_can_have_any_positive_size() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, storage: {size: 10Gi}}\n---\n{version: 1.4.2, storage: {size: 9Gi}}",
         expect!["accepted"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, storage: {size: much}}",
         expect!["spec.storage.size: not a size such as 8Gi"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, storage: {size: '0'}}",
         expect!["spec.storage.size: not a size such as 8Gi"],
     );
@@ -200,25 +185,18 @@ fn a_retention_is_accepted_only_if_members_accept_it() {
 #[test]
 fn the_bootstrap_data_can_only_be_corrected_until_they_are_complete() {
     let restored = "{version: 1.4.2, bootstrap: {restore: {backupName: monday}}}";
-    check(
-        "MetaStoreCluster",
-        &format!("{restored}\n---\n{restored}"),
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreCluster",
+    check_cluster(&format!("{restored}\n---\n{restored}"), expect!["accepted"]);
+    check_cluster(
         &format!("{restored}\n---\n{{version: 1.4.2}}"),
         expect![": bootstrap can be removed as soon as status.clusterId exists"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         &format!("{{version: 1.4.2}}\n---\n{restored}"),
         expect![
             "spec: bootstrap belongs to the beginning of a cluster: neither add nor remove it; restore a backup into a new one"
         ],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         &format!("{restored}\n---\n{}", restored.replace("monday", "friday")),
         expect!["accepted"],
     );
@@ -248,15 +226,13 @@ fn the_bootstrap_data_can_be_removed_when_the_cluster_has_them() {
 #[test]
 fn bootstrap_accepts_one_source_of_data() {
     let migrated = "migrate: {endpoints: ['http://etcd:2379']}";
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         &format!("{{version: 1.4.2, bootstrap: {{{migrated}}}}}"),
         expect!["accepted"],
     );
     let both = format!("{migrated}, restore: {{backupName: monday}}");
     for bootstrap in ["", &both] {
-        check(
-            "MetaStoreCluster",
+        check_cluster(
             &format!("{{version: 1.4.2, bootstrap: {{{bootstrap}}}}}"),
             expect!["spec.bootstrap: name one thing to begin with: restore or migrate"],
         );
@@ -265,8 +241,7 @@ fn bootstrap_accepts_one_source_of_data() {
 
 #[test]
 fn flags_that_other_fields_determine_are_rejected() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, extraArgs: {max-request-bytes: '10485760', log-level: debug}}",
         expect!["accepted"],
     );
@@ -277,8 +252,7 @@ fn flags_that_other_fields_determine_are_rejected() {
         "max-learners: '0'",
         "version: 'true'",
     ] {
-        check(
-            "MetaStoreCluster",
+        check_cluster(
             &format!("{{version: 1.4.2, extraArgs: {{{flag}}}}}"),
             expect![
                 "spec.extraArgs: name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields"
@@ -289,13 +263,11 @@ fn flags_that_other_fields_determine_are_rejected() {
 
 #[test]
 fn authentication_requires_tls() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, auth: {enabled: true}}",
         expect!["accepted"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, auth: {enabled: true}, tls: {enabled: false}}",
         expect!["spec: auth needs tls: passwords would pass in the clear"],
     );
@@ -315,15 +287,13 @@ fn a_signing_method_without_generated_keys_requires_a_secret() {
         ),
     ] {
         let cluster = format!("{{version: 1.4.2, auth: {{jwt: {jwt}}}}}");
-        check("MetaStoreCluster", &cluster, expected);
+        check_cluster(&cluster, expected);
     }
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, auth: {jwt: {}}, extraArgs: {auth-token-ttl: '60'}}",
         expect!["accepted"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, auth: {jwt: {}}, extraArgs: {auth-token: simple}}",
         expect!["spec: auth.jwt says which tokens members give: take auth-token out of extraArgs"],
     );
@@ -331,8 +301,7 @@ fn a_signing_method_without_generated_keys_requires_a_secret() {
 
 #[test]
 fn certificates_have_one_source() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, tls: {secrets: {server: a, peer: b, operator: c}, certManager: {clientIssuer: {name: a}, peerIssuer: {name: b}}}}",
         expect![
             "spec.tls: certificates come from cert-manager or from secrets of your own, not from both"
@@ -344,8 +313,7 @@ fn certificates_have_one_source() {
 fn tls_can_be_enabled_with_plaintext_clients_and_never_disabled() {
     let plain = "{version: 1.4.2, tls: {enabled: false}}";
     for enabled in ["", ", tls: {enabled: true}"] {
-        check(
-            "MetaStoreCluster",
+        check_cluster(
             &format!("{plain}\n---\n{{version: 1.4.2{enabled}}}"),
             expect![
                 "spec.tls: turn TLS on together with client.plaintext, or clients are cut off; take that back when all have certificates"
@@ -354,20 +322,11 @@ fn tls_can_be_enabled_with_plaintext_clients_and_never_disabled() {
     }
     for source in ["", ", secrets: {server: a, peer: b, operator: c}"] {
         let enabled = format!("{{version: 1.4.2, tls: {{client: {{plaintext: true}}{source}}}}}");
-        check(
-            "MetaStoreCluster",
-            &format!("{plain}\n---\n{enabled}"),
-            expect!["accepted"],
-        );
+        check_cluster(&format!("{plain}\n---\n{enabled}"), expect!["accepted"]);
         let finished = enabled.replace("plaintext: true", "plaintext: false");
-        check(
-            "MetaStoreCluster",
-            &format!("{enabled}\n---\n{finished}"),
-            expect!["accepted"],
-        );
+        check_cluster(&format!("{enabled}\n---\n{finished}"), expect!["accepted"]);
     }
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         &format!("{{version: 1.4.2}}\n---\n{plain}"),
         expect![
             "spec.tls.enabled: TLS cannot be turned off again: restore a backup into a new cluster"
@@ -381,24 +340,17 @@ fn validate_with_status(before: &str, after: &str, status: &Value) -> String {
 }
 
 fn validate_update(kind: &str, before: &str, after: &str, status: &Value) -> String {
-    let (_, definition) = metastore_crd::definitions()
-        .into_iter()
-        .find(|(_, definition)| definition["spec"]["names"]["kind"] == kind)
-        .unwrap();
-    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let [before, after] = [before, after].map(|spec| {
-        let spec: Value = serde_yaml::from_str(spec).unwrap();
-        let object = json!({"metadata": {"name": "orders"}, "spec": spec, "status": status});
-        apply_defaults(schema, &object)
-    });
-    match Validator::new().validate(schema, &after, Some(&before)) {
-        Ok(()) => "accepted".to_owned(),
-        Err(errors) => errors[0].message.clone(),
-    }
+    let object =
+        |spec| json!({ "metadata": { "name": "orders" }, "spec": yaml(spec), "status": status });
+    let errors = violations(kind, Some(&object(before)), &object(after));
+    errors
+        .first()
+        .map_or("accepted", |error| &error.message)
+        .to_owned()
 }
 
 #[test]
-fn the_source_of_certificates_changes_only_if_the_present_one_is_recorded() {
+fn the_source_of_certificates_changes_only_if_the_current_one_is_recorded() {
     let generated = "{version: 1.4.2}";
     let provided = "{version: 1.4.2, tls: {secrets: {server: a, peer: b, operator: c}}}";
     let issued =
@@ -543,13 +495,11 @@ fn environment_variables_set_no_flags() {
 
 #[test]
 fn labels_of_the_operator_cannot_be_set() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, pod: {labels: {team: orders}}}",
         expect!["accepted"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, pod: {labels: {metastore.io/cluster: other}}}",
         expect![
             "spec.pod.labels: labels under metastore.io/, and name, instance, version and managed-by under app.kubernetes.io/, are the operator's"
@@ -566,11 +516,10 @@ fn clients_are_selected_by_labels_or_addresses() {
     };
     let all_namespaces = format!("{pods}, namespaceSelector: {{}}");
     for peer in [pods, &all_namespaces, addresses] {
-        check("MetaStoreCluster", &clients(peer), expect!["accepted"]);
+        check_cluster(&clients(peer), expect!["accepted"]);
     }
     for peer in ["", &format!("{pods}, {addresses}")] {
-        check(
-            "MetaStoreCluster",
+        check_cluster(
             &clients(peer),
             expect![
                 "spec.networkPolicy.clients: name pods by podSelector and namespaceSelector, or addresses by ipBlock"
@@ -581,37 +530,18 @@ fn clients_are_selected_by_labels_or_addresses() {
 
 #[test]
 fn a_task_has_one_action_and_is_immutable() {
-    check(
-        "MetaStoreTask",
-        "{clusterName: orders, moveLeader: {ordinal: 1}}",
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreTask",
-        "{clusterName: orders}",
-        expect![
-            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"
-        ],
-    );
-    check(
-        "MetaStoreTask",
-        "{clusterName: orders, defragment: {}, compact: {keepRevisions: 10}}",
-        expect![
-            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"
-        ],
-    );
-    check(
-        "MetaStoreTask",
-        "{clusterName: orders, detachCopy: {}}",
-        expect!["accepted"],
-    );
-    check(
-        "MetaStoreTask",
-        "{clusterName: orders, detachCopy: {}, defragment: {}}",
-        expect![
-            "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy"
-        ],
-    );
+    let rejected = "spec: name one of defragment, compact, moveLeader, replaceMember, restore, recoverQuorum, detachCopy";
+    for (actions, expected) in [
+        ("moveLeader: {ordinal: 1}", "accepted"),
+        ("detachCopy: {}", "accepted"),
+        ("", rejected),
+        ("defragment: {}, compact: {keepRevisions: 10}", rejected),
+        ("detachCopy: {}, defragment: {}", rejected),
+    ] {
+        let task = format!("{{clusterName: orders, {actions}}}");
+        let actual = validate("orders", "MetaStoreTask", &task);
+        assert_eq!(actual, expected, "{actions}");
+    }
     check(
         "MetaStoreTask",
         "{clusterName: orders, defragment: {}}\n---\n{clusterName: orders, moveLeader: {ordinal: 1}}",
@@ -722,9 +652,8 @@ fn extra_metadata_may_have_recommended_labels_that_the_operator_does_not_set() {
 fn clients_without_certificates_need_passwords() {
     let port = "version: 1.4.2, tls: {client: {passwordPort: true}}";
     let with_auth = format!("{{{port}, auth: {{enabled: true}}}}");
-    check("MetaStoreCluster", &with_auth, expect!["accepted"]);
-    check(
-        "MetaStoreCluster",
+    check_cluster(&with_auth, expect!["accepted"]);
+    check_cluster(
         &format!("{{{port}}}"),
         expect![
             "spec: tls.client.passwordPort needs auth.enabled: any client could read and change all data"
@@ -734,13 +663,11 @@ fn clients_without_certificates_need_passwords() {
 
 #[test]
 fn ports_of_nodes_need_a_service_that_has_them() {
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, clientService: {type: NodePort, nodePort: 30079, externalTrafficPolicy: Local}}",
         expect!["accepted"],
     );
-    check(
-        "MetaStoreCluster",
+    check_cluster(
         "{version: 1.4.2, clientService: {nodePort: 30079}}",
         expect![
             "spec.clientService: nodePort, passwordNodePort and externalTrafficPolicy need the type NodePort or LoadBalancer"

@@ -18,14 +18,14 @@ pub fn user_certificate(
     let tls = &cluster.spec.tls;
     if !tls.enabled {
         let message = "clients need no certificate, because the cluster has `tls.enabled: false`";
-        return Err(not_ready_condition(Reason::NoClientAuthority, message));
+        return Err(not_ready_condition(Reason::NoClientCa, message));
     }
     if tls.secrets.is_some() {
         let message = format!(
             "the certificates of the cluster come from `tls.secrets`, so the operator has no CA that could sign this one: issue it \
              yourself, with the common name {user}"
         );
-        return Err(not_ready_condition(Reason::NoClientAuthority, message));
+        return Err(not_ready_condition(Reason::NoClientCa, message));
     }
     // An issuer of cert-manager may sign the certificates of both ports, and those of clusters in other namespaces. Members then
     // recognize each other by the common name.

@@ -58,10 +58,5 @@ fn ready() -> ConditionUpdate {
 
 /// Returns the condition of a user or role that is not as requested.
 pub fn not_ready_condition(reason: Reason, message: impl Into<String>) -> ConditionUpdate {
-    ConditionUpdate {
-        condition: ConditionType::Ready,
-        status: Some(false),
-        reason,
-        message: message.into(),
-    }
+    ConditionUpdate::new(ConditionType::Ready, false, reason, message)
 }

@@ -1,10 +1,10 @@
 //! Change archives: the condition of a backup whose changes are archived, which backup succeeds it, and when a
-//! replacement is due because its archive can no longer continue. Times are seconds since 1970.
+//! replacement is due because its archive can no longer continue. Times are Unix times.
 
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{ConditionType, MetaStoreBackup};
 
-use crate::backup::{ScheduledBackup, backup_condition, has_succeeded};
+use crate::backup::{ScheduledBackup, backup_condition, has_succeeded, successful_backups};
 use crate::{BackupJob, ConditionUpdate, Reason};
 
 /// Name of the container that archives changes.
@@ -92,7 +92,7 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
             let cause = last_message.or(cause).unwrap_or_default();
             (Some(false), Reason::ChangesLost, cause)
         }
-        None if job.ready => {
+        None if job.is_ready => {
             let message = "changes since the backup are archived continuously";
             (Some(true), Reason::AsWanted, message.into())
         }
@@ -118,12 +118,7 @@ pub fn archive_ended_condition(message: String) -> ConditionUpdate {
 }
 
 fn continuous_condition(status: Option<bool>, reason: Reason, message: String) -> ConditionUpdate {
-    ConditionUpdate {
-        condition: ConditionType::Continuous,
-        status,
-        reason,
-        message,
-    }
+    ConditionUpdate::new(ConditionType::Continuous, status, reason, message)
 }
 
 /// Returns the later backup of the same schedule that makes this backup's change archive unnecessary. If this archive
@@ -231,8 +226,6 @@ pub fn archive_warning(backups: &[ScheduledBackup], now: i64) -> Option<Conditio
 
 /// Returns the newest backup whose changes are archived, or else the newest successful backup.
 fn newest(backups: &[ScheduledBackup]) -> Option<&ScheduledBackup> {
-    let successful = backups
-        .iter()
-        .filter(|backup| backup.succeeded == Some(true));
+    let successful = successful_backups(backups);
     successful.max_by_key(|backup| (backup.changes == ChangeArchive::Running, backup.started_at))
 }

@@ -1,9 +1,8 @@
 //! Copies of a schedule's backups at a second location: which backup is copied next, and which must be retained until
 //! its copy is complete.
 
-use crate::backup::{BackupPhase, COPY_SUFFIX, ScheduledBackup};
+use crate::backup::{BackupPhase, COPY_SUFFIX, ScheduledBackup, successful_backups};
 
-/// Returns the name of the copy of a backup.
 pub fn copy_name(backup: &str) -> String {
     format!("{backup}{COPY_SUFFIX}")
 }
@@ -20,10 +19,7 @@ pub fn next<'a>(
     if copies.iter().any(is_running) {
         return None;
     }
-    let successful = backups
-        .iter()
-        .filter(|backup| backup.succeeded == Some(true));
-    let newest = successful.max_by_key(|backup| backup.started_at)?;
+    let newest = successful_backups(backups).max_by_key(|backup| backup.started_at)?;
     let expected_name = copy_name(&newest.name);
     let is_orphaned = |copy: &ScheduledBackup| {
         backups

@@ -1,9 +1,9 @@
 //! Which backups a schedule counts and deletes. A GitOps tool may apply a manifest again at any time: that of a backup
-//! which the schedule has deleted, or that of a cluster whose data are lost.
+//! which the schedule has deleted, or that of a cluster whose data is lost.
 
 use metastore_crd::BackupRetention;
 
-use super::{COPY_SUFFIX, DAY, ScheduledBackup, expired};
+use super::{COPY_SUFFIX, DAY, ScheduledBackup, expired, successful_backups};
 
 /// Time after the creation of a cluster in which its backups displace none of a former cluster with the same name.
 const FORMER_CLUSTER_PERIOD: i64 = 30 * DAY;
@@ -24,7 +24,7 @@ pub(super) fn scheduled_time(backup: &str) -> Option<i64> {
 
 /// Returns whether a backup was created again after its schedule had deleted it: a schedule creates its backups in the
 /// order of their times, and deletes one only after a later one has succeeded. The schedule neither counts nor deletes
-/// such a backup. Its copy would otherwise be the newest one, although its data are old, and displace the others.
+/// such a backup. Its copy would otherwise be the newest one, although its data is old, and displace the others.
 pub fn is_recreated(backup: &ScheduledBackup, all: &[ScheduledBackup]) -> bool {
     let Some(time) = scheduled_time(&backup.name) else {
         return false;
@@ -53,10 +53,7 @@ pub fn is_needed_for_former_cluster(
         .iter()
         .filter(|candidate| candidate.started_at < created);
     let former: Vec<_> = former.cloned().collect();
-    let mut successful = former
-        .iter()
-        .filter(|candidate| candidate.succeeded == Some(true));
-    let has_succeeded = successful.any(|candidate| candidate.name == backup);
+    let has_succeeded = successful_backups(&former).any(|candidate| candidate.name == backup);
     let expired_backups = expired(&former, retention, now);
     has_succeeded
         && expired_backups

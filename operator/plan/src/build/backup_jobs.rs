@@ -1,4 +1,4 @@
-//! Jobs that create, verify, copy, restore and delete backups. Their pods run the program `metastore-archive` from the
+//! Jobs that create, verify, copy, restore and delete backups. Their pods run the binary `metastore-archive` from the
 //! members' image.
 //!
 //! The pods have the members' security settings and no Kubernetes token, and no service selects them. Credentials are
@@ -189,7 +189,7 @@ fn bootstrap_job(cluster: &ClusterObject, pod: &Value) -> Value {
 }
 
 /// Returns the argument with which that Job marks the volume. It identifies the source, too: the complete data of a former
-/// source must not count as those of the current one.
+/// source must not count as that of the current one.
 fn marker_argument(cluster: &ClusterObject) -> String {
     let request = JobInputs::for_bootstrap(cluster).request;
     format!("--cluster={}/{}", cluster.uid, request.unwrap_or_default())
@@ -249,11 +249,8 @@ fn first_volume(cluster: &ClusterObject, access: &mut BackupAccess) -> Value {
     let mut container = volume_container(cluster, VOLUME_CONTAINER, "look", "/dev/termination-log");
     container["volumeMounts"] = json!([data]);
     container["resources"] = small_resources(cluster);
-    access.mounts.push(data);
-    let claim = json!({ "claimName": format!("data-{}", cluster.name_of(FIRST_ORDINAL)) });
-    access
-        .volumes
-        .push(json!({ "name": "data", "persistentVolumeClaim": claim }));
+    let claim = format!("data-{}", cluster.name_of(FIRST_ORDINAL));
+    access.mount_claim("data", VOLUME_MOUNT, &claim);
     container
 }
 
@@ -339,7 +336,7 @@ fn container(
     })
 }
 
-/// Returns the members' environment variables that name a proxy. The program uses it for buckets.
+/// Returns the members' environment variables that name a proxy. `metastore-archive` uses it for buckets.
 fn proxy_env(cluster: &ClusterObject) -> impl Iterator<Item = Value> {
     let variables = cluster.spec.pod.env.iter().filter(|variable| {
         let mut names = PROXY_ENV.iter();

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use metastore_crd::MetaStoreClusterSpec;
-
 use crate::ClusterObject;
 use crate::names::{OPERATOR_USER, issuer_secret, peer_domain, peer_service, secrets};
 
@@ -54,15 +52,12 @@ pub fn client_secret_source(cluster: &ClusterObject) -> Option<String> {
 
 /// Returns the certificates to issue; none without TLS or with user-provided certificates.
 pub fn certificates(cluster: &ClusterObject) -> Vec<Certificate> {
-    let MetaStoreClusterSpec { tls, .. } = &cluster.spec;
+    let tls = &cluster.spec.tls;
     if !tls.enabled || tls.secrets.is_some() {
         return Vec::new();
     }
-    let (name, namespace, domain) = (
-        &cluster.name,
-        &cluster.namespace,
-        &cluster.spec.cluster_domain,
-    );
+    let (name, namespace) = (&cluster.name, &cluster.namespace);
+    let domain = &cluster.spec.cluster_domain;
     let service = peer_service(cluster);
     let members = [
         format!("*.{}", peer_domain(cluster)),

@@ -71,7 +71,7 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
     (claim.host.is_none() && is_own).then(|| member_host(cluster, ordinal))
 }
 
-/// Returns whether the volume contains the data of the current member with this ordinal, not those of another cluster.
+/// Returns whether the volume contains the data of the current member with this ordinal, not that of another cluster.
 fn is_in_use(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let member = observed.member(ordinal).map(|member| member.id);
     let pod = observed.pods.get(&ordinal).filter(|_| member.is_some());

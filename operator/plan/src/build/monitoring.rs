@@ -36,22 +36,12 @@ pub fn monitoring_objects(cluster: &ClusterObject, runbooks: &str) -> Vec<Value>
     let file = format!("{}-{name}.json", cluster.namespace);
     let board = json!({ "data": { file: dashboard(&job, &cluster.uid).to_string() } });
     let board_name = format!("{name}-dashboard");
+    let custom_object =
+        |kind, body| cluster_object(cluster, MONITORING_API_VERSION, kind, &name, body);
     let mut objects = vec![
         cluster_object(cluster, "v1", "ConfigMap", &board_name, board),
-        cluster_object(
-            cluster,
-            MONITORING_API_VERSION,
-            "PodMonitor",
-            &name,
-            monitor,
-        ),
-        cluster_object(
-            cluster,
-            MONITORING_API_VERSION,
-            "PrometheusRule",
-            &name,
-            rules,
-        ),
+        custom_object("PodMonitor", monitor),
+        custom_object("PrometheusRule", rules),
     ];
     // Grafana's sidecar selects dashboards by this label.
     objects[0]["metadata"]["labels"]["grafana_dashboard"] = json!("1");

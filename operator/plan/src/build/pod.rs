@@ -24,8 +24,8 @@ pub const ASSIGNED_VOLUME_ANNOTATION: &str = "metastore.io/volume";
 /// Annotation with the value of `--initial-cluster` for a new member.
 pub const INITIAL_CLUSTER_ANNOTATION: &str = "metastore.io/initial-cluster";
 /// Annotation with the value of `--initial-cluster-state` for a new member.
-pub const INITIAL_CLUSTER_STATE: &str = "metastore.io/initial-cluster-state";
-/// Annotation with the number of the data that the pod uses; absent until the first in-place restore.
+pub const INITIAL_CLUSTER_STATE_ANNOTATION: &str = "metastore.io/initial-cluster-state";
+/// Annotation with the incarnation of the data that the pod uses; absent until the first in-place restore.
 pub const INCARNATION_ANNOTATION: &str = "metastore.io/incarnation";
 /// Annotation with the name of the pod that must not start its member.
 pub const HALTED_ANNOTATION: &str = "metastore.io/halted";
@@ -69,7 +69,7 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
     // The kubelet may start the member's container with the annotations from before the operator assigned a volume.
     // With this value such a member finds no cluster to join and exits instead of bootstrapping a new cluster, and the
     // restarted container reads the new annotations.
-    annotations[INITIAL_CLUSTER_STATE] = json!("existing");
+    annotations[INITIAL_CLUSTER_STATE_ANNOTATION] = json!("existing");
     template
 }
 
@@ -156,8 +156,7 @@ fn zones(cluster: &ClusterObject) -> Value {
 /// Returns the container that reports the volume's content, after it switched the volume to the pod's incarnation.
 fn inspect_volume_container(cluster: &ClusterObject) -> Value {
     let mut container = volume_container(cluster, VOLUME_CONTAINER, "look", "/dev/termination-log");
-    let incarnation = format!("metadata.annotations['{INCARNATION_ANNOTATION}']");
-    container["env"] = json!([field("INCARNATION", &incarnation)]);
+    container["env"] = json!([annotation_variable("INCARNATION", INCARNATION_ANNOTATION)]);
     container
 }
 
@@ -167,10 +166,7 @@ fn wait_for_volume_container(cluster: &ClusterObject) -> Value {
     let mut container = volume_container(cluster, "identity", "wait", ASSIGNED_FILE);
     container["env"] = json!([
         field("POD_NAME", "metadata.name"),
-        field(
-            "HALTED",
-            &format!("metadata.annotations['{HALTED_ANNOTATION}']")
-        ),
+        annotation_variable("HALTED", HALTED_ANNOTATION),
     ]);
     container
 }
@@ -195,7 +191,6 @@ pub(super) fn volume_container(
     })
 }
 
-/// Returns the resources of a container.
 pub(super) fn resources(cluster: &ClusterObject) -> Value {
     json!(cluster.spec.resources.clone().unwrap_or_default())
 }
@@ -236,13 +231,10 @@ fn member_container(cluster: &ClusterObject) -> Value {
     }
     let mut env = vec![
         field("POD_NAME", "metadata.name"),
-        field(
-            "ETCD_INITIAL_CLUSTER",
-            &format!("metadata.annotations['{INITIAL_CLUSTER_ANNOTATION}']"),
-        ),
-        field(
+        annotation_variable("ETCD_INITIAL_CLUSTER", INITIAL_CLUSTER_ANNOTATION),
+        annotation_variable(
             "ETCD_INITIAL_CLUSTER_STATE",
-            &format!("metadata.annotations['{INITIAL_CLUSTER_STATE}']"),
+            INITIAL_CLUSTER_STATE_ANNOTATION,
         ),
     ];
     env.extend(spec.pod.env.iter().map(|variable| json!(variable)));
@@ -287,6 +279,10 @@ pub(super) fn port(name: &str, port: u16) -> Value {
 
 fn field(name: &str, path: &str) -> Value {
     json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } })
+}
+
+fn annotation_variable(name: &str, annotation: &str) -> Value {
+    field(name, &format!("metadata.annotations['{annotation}']"))
 }
 
 fn probe(path: &str, period_seconds: u32, failures: u32) -> Value {

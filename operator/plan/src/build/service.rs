@@ -18,15 +18,15 @@ use crate::{ClusterObject, ObservedCluster};
 /// Value of the label [`NAME_LABEL`] on the pod of the cluster chart's `helm test`.
 const HELM_TEST_NAME: &str = "metastore-probe";
 
+/// Returns an object that has the cluster's name.
+fn named_object(cluster: &ClusterObject, api: &str, kind: &str, body: Value) -> Value {
+    cluster_object(cluster, api, kind, &cluster.name, body)
+}
+
 /// Returns the members' service account. It has no permissions, and its token is not mounted.
 pub(super) fn service_account(cluster: &ClusterObject) -> Value {
-    cluster_object(
-        cluster,
-        "v1",
-        "ServiceAccount",
-        &cluster.name,
-        json!({ "automountServiceAccountToken": false }),
-    )
+    let body = json!({ "automountServiceAccountToken": false });
+    named_object(cluster, "v1", "ServiceAccount", body)
 }
 
 /// Returns the headless service with the members' DNS names. Members must find each other before they are ready.
@@ -120,13 +120,7 @@ pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<u64>
         "selector": { "matchLabels": selector(cluster) },
         "unhealthyPodEvictionPolicy": "AlwaysAllow",
     }});
-    cluster_object(
-        cluster,
-        "policy/v1",
-        "PodDisruptionBudget",
-        &cluster.name,
-        body,
-    )
+    named_object(cluster, "policy/v1", "PodDisruptionBudget", body)
 }
 
 /// Returns the network policy. The peer port accepts members and the operator, which checks their certificates. The
@@ -164,11 +158,5 @@ pub(super) fn network_policy(cluster: &ClusterObject) -> Value {
             },
         ],
     }});
-    cluster_object(
-        cluster,
-        "networking.k8s.io/v1",
-        "NetworkPolicy",
-        &cluster.name,
-        body,
-    )
+    named_object(cluster, "networking.k8s.io/v1", "NetworkPolicy", body)
 }

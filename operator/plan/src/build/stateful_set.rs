@@ -14,7 +14,7 @@ use crate::names::{CLUSTER_LABEL, peer_service};
 /// itself.
 pub const STORAGE_CLASS_ANNOTATION: &str = "metastore.io/storage-class";
 
-/// Makes the pods of a StatefulSet use the data with this number. The template's hash does not include it, so that no
+/// Makes the pods of a StatefulSet use the data of this incarnation. The template's hash does not include it, so that no
 /// pod restarts for it.
 pub fn set_incarnation(set: &mut Value, incarnation: i64) {
     if incarnation > 0 {

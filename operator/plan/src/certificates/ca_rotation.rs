@@ -47,7 +47,6 @@ impl RotationPhase {
         }
     }
 
-    /// Returns the phase with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|phase| phase.name() == name)
     }
@@ -139,13 +138,7 @@ pub fn unconfirmed_members(
     let mut ordinals: BTreeSet<Ordinal> = observed.pods.keys().copied().collect();
     if !observed.cluster.spec.hibernated {
         ordinals.extend(&observed.record.members);
-        ordinals.extend(
-            observed
-                .members
-                .iter()
-                .flatten()
-                .map(|member| member.ordinal),
-        );
+        ordinals.extend(observed.known_members().map(|member| member.ordinal));
     }
     ordinals.retain(|ordinal| {
         !results

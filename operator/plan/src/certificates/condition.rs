@@ -21,7 +21,7 @@ pub struct CaRotation {
     pub phase: RotationPhase,
     /// Members that have not confirmed this phase yet.
     pub unconfirmed: Vec<Ordinal>,
-    /// Expiry of the last client certificate that the former CA issued, in seconds since 1970; `None` while members are
+    /// Expiry of the last client certificate that the former CA issued, in Unix time; `None` while members are
     /// pending.
     pub until: Option<i64>,
 }
@@ -42,9 +42,9 @@ pub struct CertificateValidity {
     pub secret: String,
     /// The file in it: `tls.crt`, or `ca.crt` for the CA certificate.
     pub file: &'static str,
-    /// Start of the validity, in seconds since 1970.
+    /// Unix time.
     pub not_before: i64,
-    /// End of the validity, in seconds since 1970.
+    /// Unix time.
     pub not_after: i64,
 }
 
@@ -63,21 +63,16 @@ impl CertificateValidity {
     }
 }
 
-fn certificates_condition(
-    status: bool,
-    reason: Reason,
-    message: impl Into<String>,
-) -> ConditionUpdate {
-    ConditionUpdate {
-        condition: ConditionType::CertificatesReady,
-        status: Some(status),
-        reason,
-        message: message.into(),
-    }
+fn ready(reason: Reason, message: impl Into<String>) -> ConditionUpdate {
+    ConditionUpdate::new(ConditionType::CertificatesReady, true, reason, message)
+}
+
+fn not_ready(reason: Reason, message: impl Into<String>) -> ConditionUpdate {
+    ConditionUpdate::new(ConditionType::CertificatesReady, false, reason, message)
 }
 
 /// Returns the condition for the `existing` certificates. `missing` has a message for each Secret that is
-/// missing or incomplete; `now` is in seconds since 1970.
+/// missing or incomplete; `now` is in Unix time.
 pub fn observed_condition(
     missing: &[String],
     existing: &[CertificateValidity],
@@ -88,17 +83,17 @@ pub fn observed_condition(
             "{}: members cannot start until this is corrected",
             missing.join("; ")
         );
-        return certificates_condition(false, Reason::SecretMissing, message);
+        return not_ready(Reason::SecretMissing, message);
     }
     let expiring = existing
         .iter()
         .filter(|certificate| certificate.expires_soon(now));
     let expiring: Vec<_> = expiring.map(CertificateValidity::expiry_message).collect();
     if expiring.is_empty() {
-        return certificates_condition(true, Reason::AsWanted, "all certificates exist");
+        return ready(Reason::AsWanted, "all certificates exist");
     }
     let message = format!("{}: it has not been renewed", expiring.join("; "));
-    certificates_condition(true, Reason::CertificateEnding, message)
+    ready(Reason::CertificateEnding, message)
 }
 
 /// Returns the condition for a `ca.crt` that is trusted both for clients and for peers: any client certificate would
@@ -106,22 +101,22 @@ pub fn observed_condition(
 pub fn shared_ca_condition() -> ConditionUpdate {
     let message = "members trust the same CA for clients and for peers, so every client certificate is accepted as a member's: \
         use a separate CA for peers";
-    certificates_condition(true, Reason::SharedAuthority, message)
+    ready(Reason::SharedCa, message)
 }
 
 /// Returns the condition for certificates that could not be issued or stored.
 pub fn issue_failed_condition(conflicts: &[ObjectConflict]) -> ConditionUpdate {
     let message = format!(
-        "{}: members keep their present certificates",
+        "{}: members keep their current certificates",
         messages(conflicts)
     );
-    certificates_condition(false, Reason::ObjectRefused, message)
+    not_ready(Reason::ObjectRefused, message)
 }
 
 /// Returns the condition for a spec that requests cert-manager while its CRDs are not installed.
 pub fn cert_manager_missing_condition() -> ConditionUpdate {
     let message = "the kind Certificate of cert-manager.io does not exist: install cert-manager";
-    certificates_condition(false, Reason::CertManagerMissing, message)
+    not_ready(Reason::CertManagerMissing, message)
 }
 
 /// Returns the condition if the certificates in use have expired before members could move to the next issuer; `None` at all other
@@ -149,11 +144,7 @@ pub fn expired_before_change_condition(
         "{}: {effect}, and cannot move to the next issuer one by one. {solution}",
         errors.join("; ")
     );
-    Some(certificates_condition(
-        false,
-        Reason::SecretMissing,
-        message,
-    ))
+    Some(not_ready(Reason::SecretMissing, message))
 }
 
 /// Returns the condition while the issuer is being changed; `None` at all other times. `missing` has a message for each Secret of the
@@ -171,11 +162,7 @@ pub fn issuer_change_condition(
             if change.is_prepared && !change.is_approved =>
         {
             let message = approval_message(cluster, &other);
-            return Some(certificates_condition(
-                true,
-                Reason::IssuerUnapproved,
-                message,
-            ));
+            return Some(ready(Reason::IssuerUnapproved, message));
         }
         Some(IssuerPhase::ReplaceClientCertificates) => {
             "clients receive certificates of the next issuer"
@@ -188,14 +175,10 @@ pub fn issuer_change_condition(
             if change.is_prepared && !change.is_approved =>
         {
             let message = cancellation_message(cluster);
-            return Some(certificates_condition(
-                true,
-                Reason::IssuerUnapproved,
-                message,
-            ));
+            return Some(ready(Reason::IssuerUnapproved, message));
         }
         Some(IssuerPhase::RestoreClientCertificates) => {
-            "the change was cancelled: clients receive certificates of the present issuer again"
+            "the change was cancelled: clients receive certificates of the current issuer again"
         }
     };
     let needs_other =
@@ -205,11 +188,7 @@ pub fn issuer_change_condition(
     } else {
         goal.to_owned()
     };
-    Some(certificates_condition(
-        true,
-        Reason::ChangingIssuer,
-        message,
-    ))
+    Some(ready(Reason::ChangingIssuer, message))
 }
 
 /// Returns what the user has to do before members present certificates that clients may not trust yet.
@@ -234,9 +213,9 @@ fn approval_message(cluster: &ClusterObject, next: &ClusterObject) -> String {
 /// Returns what the user has to do before members reject the certificates of an issuer to which the change was cancelled.
 fn cancellation_message(cluster: &ClusterObject) -> String {
     let clients = match cluster.spec.tls.secrets {
-        Some(_) => "give each client a certificate of the present issuer again".to_owned(),
+        Some(_) => "give each client a certificate of the current issuer again".to_owned(),
         None => format!(
-            "the Secret {} has a certificate of the present issuer again: restart all clients that read it only at startup, and \
+            "the Secret {} has a certificate of the current issuer again: restart all clients that read it only at startup, and \
              replace copies",
             client_secret(cluster)
         ),
@@ -275,11 +254,8 @@ pub fn ca_rotation_condition(
             RotationPhase::ReissueCertificates => "members switch to certificates of the new CA",
             RotationPhase::TrustNewOnly => "members stop trusting the former CA",
         };
-        let names = rotation
-            .unconfirmed
-            .iter()
-            .map(|ordinal| observed.name_of(*ordinal));
-        let unconfirmed = names.collect::<Vec<_>>().join(", ");
+        let names = observed.names_of(rotation.unconfirmed.iter().copied());
+        let unconfirmed = names.join(", ");
         match unconfirmed.as_str() {
             "" => format!("{}: {goal}", rotation.secret),
             unconfirmed => format!(
@@ -294,9 +270,9 @@ pub fn ca_rotation_condition(
         .collect::<Vec<_>>()
         .join("; ");
     let reason = if rotations.iter().all(|rotation| rotation.until.is_some()) {
-        Reason::FormerAuthorityTrusted
+        Reason::FormerCaTrusted
     } else {
-        Reason::RotatingAuthority
+        Reason::RotatingCa
     };
-    certificates_condition(true, reason, message)
+    ready(reason, message)
 }

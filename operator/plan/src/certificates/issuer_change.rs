@@ -19,7 +19,7 @@
 use metastore_crd::IssuerPhase;
 
 use crate::observed::has_no_serving_member;
-use crate::rollout::outdated_pods;
+use crate::rollout::is_rolled_out;
 use crate::{ExpiredCertificates, IssuerChange, ObservedCluster, Step};
 
 /// Returns the step that starts the next phase, unless the change waits for certificates, members or the user.
@@ -92,12 +92,6 @@ pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> 
         }
         _ => false,
     };
-    // Otherwise a failing member could return to an earlier template.
-    let is_rolled_out = observed.set.as_ref().is_some_and(|set| {
-        set.template == observed.template
-            && observed.record.rollout.template.as_ref() == Some(&set.template)
-            && outdated_pods(observed, set).next().is_none()
-    });
-    let is_safe = is_step_back || is_rolled_out && observed.is_stable();
+    let is_safe = is_step_back || is_rolled_out(observed) && observed.is_stable();
     observed.cluster.is_secure() && (is_safe || replace_expired(observed).as_ref() == Some(step))
 }

@@ -7,7 +7,7 @@
 //!
 //! The pod template and the peer URLs are the only record of the progress.
 
-use crate::rollout::{outdated_pods, rejected_change};
+use crate::rollout::{is_rolled_out, rejected_change};
 use crate::{Member, ObservedCluster, PeerScheme, Reason, Step, TlsRollout};
 
 /// Rule: a member gets an `https` peer URL only if it accepts TLS and all others support TLS, also after a restart.
@@ -18,13 +18,8 @@ pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> b
     let accepts_tls = observed
         .member(*ordinal)
         .is_some_and(|member| member.peer_scheme == PeerScheme::HttpAcceptsTls);
-    // The current template accepts both, and no earlier template can be restored any more.
-    let is_rolled_out = observed.set.as_ref().is_some_and(|set| {
-        set.template == observed.template
-            && observed.record.rollout.template.as_ref() == Some(&set.template)
-            && outdated_pods(observed, set).next().is_none()
-    });
-    accepts_tls && is_rolled_out && observed.is_stable()
+    // The template for the spec accepts both.
+    accepts_tls && is_rolled_out(observed) && observed.is_stable()
 }
 
 /// Returns whether the spec requests TLS and no member relies on it yet, because the certificates are missing or a member has failed
@@ -52,11 +47,9 @@ pub(crate) fn remaining_work(observed: &ObservedCluster) -> Option<(Reason, Stri
                 .into(),
         )),
         TlsRollout::InProgress => {
-            let members = observed.members.iter().flatten();
+            let members = observed.known_members();
             let remaining = members.filter(|member| member.peer_scheme != PeerScheme::Https);
-            let names: Vec<_> = remaining
-                .map(|member| observed.name_of(member.ordinal))
-                .collect();
+            let names = observed.names_of(remaining.map(|member| member.ordinal));
             let names = match names.as_slice() {
                 [] => "members".to_owned(),
                 names => names.join(", "),

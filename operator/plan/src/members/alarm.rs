@@ -15,7 +15,6 @@ pub(crate) enum CorruptionVerdict<'a> {
     Undecided,
 }
 
-/// Returns the active alarms of a kind.
 pub(crate) fn active_alarms(
     observed: &ObservedCluster,
     kind: AlarmKind,
@@ -25,12 +24,12 @@ pub(crate) fn active_alarms(
 }
 
 /// Compares all members with the quorum, whichever member the alarm names: the leader raises the alarm by comparing
-/// with its own data, which may be the corrupt ones. If all hashes are equal, the named member is still replaced.
+/// with its own data, which may be the corrupt data. If all hashes are equal, the named member is still replaced.
 pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdict<'_> {
     let Some(expected) = quorum_hash(observed).filter(|_| observed.voters().count() > 1) else {
         return CorruptionVerdict::Undecided;
     };
-    let members = || observed.members.iter().flatten();
+    let members = || observed.known_members();
     let differs = |member: &&Member| {
         let hash = observed.maintenance.hashes.get(&member.id);
         hash.is_some_and(|actual| {
@@ -48,7 +47,7 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
 
 /// Returns whether members have inconsistent data and this one is to be replaced.
 pub(crate) fn is_corrupt_member(observed: &ObservedCluster, member: u64) -> bool {
-    let is_inconsistent = active_alarms(observed, AlarmKind::Corrupt).next().is_some();
+    let is_inconsistent = observed.has_alarm(AlarmKind::Corrupt);
     is_inconsistent
         && matches!(resolve_corruption(observed), CorruptionVerdict::Replace(corrupt) if corrupt.id == member)
 }
@@ -72,13 +71,13 @@ pub(crate) fn removal_keeps_consistent_majority(observed: &ObservedCluster, step
     let Step::RemoveMember { member } = step else {
         return true;
     };
-    let is_inconsistent = active_alarms(observed, AlarmKind::Corrupt).next().is_some();
+    let is_inconsistent = observed.has_alarm(AlarmKind::Corrupt);
     let may_be_consistent = |removed| may_have_consistent_majority(observed, removed);
     !is_inconsistent || !may_be_consistent(None) || may_be_consistent(Some(*member))
 }
 
-/// Returns whether a majority of the voters may have the same data after this one is `removed`. The data of an unreachable member are
-/// unknown, so they may be the same.
+/// Returns whether a majority of the voters may have the same data after this one is `removed`. The data of an unreachable member is
+/// unknown, so it may be the same.
 fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<u64>) -> bool {
     let voters = observed.voters();
     let voters: Vec<_> = voters.filter(|voter| Some(voter.id) != removed).collect();

@@ -36,9 +36,7 @@ pub fn min_available(observed: &ObservedCluster, removed: Option<u64>) -> usize 
 /// Returns the UIDs of the pods that must still exist when a member is removed: all but its own pod and those that are
 /// terminating already.
 pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Item = &str> {
-    let mut members = observed.members.iter().flatten();
-    let member = members.find(|member| member.id == removed);
-    let removed_ordinal = member.map(|member| member.ordinal);
+    let removed_ordinal = observed.member_by_id(removed).map(|member| member.ordinal);
     let pods = observed.pods.iter();
     pods.filter(move |(ordinal, pod)| Some(**ordinal) != removed_ordinal && !pod.is_terminating)
         .map(|(_, pod)| pod.uid.as_str())
@@ -59,12 +57,8 @@ fn tolerated_failures(observed: &ObservedCluster, voters: usize) -> usize {
 
 /// Returns the number of counted pods without a member, such as that of a member that was removed a moment ago.
 fn non_member_pods(observed: &ObservedCluster) -> usize {
-    let is_member_id = |id: u64| {
-        let mut members = observed.members.iter().flatten();
-        members.any(|member| member.id == id)
-    };
     let is_member = |ordinal: Ordinal, pod: &Pod| match pod.volume {
-        VolumeContent::Member(id) => is_member_id(id),
+        VolumeContent::Member(id) => observed.member_by_id(id).is_some(),
         _ => observed.member(ordinal).is_some(),
     };
     let pods = observed.pods.iter();
@@ -74,5 +68,5 @@ fn non_member_pods(observed: &ObservedCluster) -> usize {
 
 /// Returns whether Kubernetes counts a pod as available.
 fn counts_for_budget(pod: &Pod) -> bool {
-    pod.ready && !pod.is_terminating
+    pod.is_ready && !pod.is_terminating
 }

@@ -37,14 +37,14 @@ fn is_halted(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let set = observed.set.as_ref();
     let pod = observed.pods.get(&ordinal);
     set.is_some_and(|set| set.halted == Some(ordinal))
-        && pod.is_some_and(|pod| pod.halted && !pod.ready)
+        && pod.is_some_and(|pod| pod.is_halted && !pod.is_ready)
 }
 
 /// Returns the state of the halted member as a condition message.
 pub(crate) fn halt_message(observed: &ObservedCluster) -> Option<String> {
     let ordinal = observed.cluster.spec.halted_member?;
     let name = observed.name_of(ordinal);
-    let is_annotated = observed.pods.get(&ordinal).is_some_and(|pod| pod.halted);
+    let is_annotated = observed.pods.get(&ordinal).is_some_and(|pod| pod.is_halted);
     Some(if is_halted(observed, ordinal) {
         format!(
             "{name} is stopped because `haltedMember` names it; changes that need every member wait"

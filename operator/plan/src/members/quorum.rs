@@ -2,7 +2,6 @@
 
 use crate::{Health, Member, ObservedCluster};
 
-/// Returns the quorum of this number of voters.
 pub fn quorum_size(voters: usize) -> usize {
     voters / 2 + 1
 }

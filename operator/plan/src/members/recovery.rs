@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 
 use crate::members::quorum::quorum_size;
 use crate::members::unreachable_node::append_unreachable_node;
+use crate::observed::has_no_serving_member;
 use crate::{Claim, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
-/// Returns members whose data are lost: their pods found an unassigned empty volume, or corrupt data.
+/// Returns members whose data is lost: their pods found an unassigned empty volume, or corrupt data.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let is_lost = move |ordinal: &Ordinal| {
         let recorded = observed.record.volumes.get(ordinal);
@@ -99,8 +100,7 @@ pub(crate) fn members_without_log_id(observed: &ObservedCluster) -> impl Iterato
 /// Returns why it is unknown which member has the most data; `None` if it is known. A single member with data has the
 /// most.
 pub(crate) fn uncertain_survivor_reason(observed: &ObservedCluster) -> Option<String> {
-    let names = members_without_log_id(observed).map(|ordinal| observed.name_of(ordinal));
-    let names: Vec<_> = names.collect();
+    let names = observed.names_of(members_without_log_id(observed));
     // A member that crashes on corrupt data may have reported its log before, but cannot be chosen.
     let is_uncertain = !names.is_empty() && possibly_with_data(observed).count() > 1;
     is_uncertain.then(|| {
@@ -126,9 +126,7 @@ pub(crate) fn is_quorum_possibly_lost(observed: &ObservedCluster) -> bool {
 /// Returns whether the members have no quorum without this number of them, and do not serve.
 fn breaks_quorum(observed: &ObservedCluster, missing: usize) -> bool {
     let size = observed.record.members.len();
-    // The members may be unreachable only for the operator, so their pods must be unready as well.
-    let serves = observed.members.is_some() || observed.pods.values().any(|pod| pod.ready);
-    size > 0 && size - missing < quorum_size(size) && !serves
+    size > 0 && size - missing < quorum_size(size) && has_no_serving_member(observed)
 }
 
 /// Returns why the cluster cannot be recovered from this member alone; `None` if it can.

@@ -63,9 +63,9 @@ impl IssuerChange {
         };
         tls.cert_manager.clone_from(&present.cert_manager);
         tls.secrets.clone_from(&present.secrets);
-        let is_present =
+        let is_current =
             requested.cert_manager == tls.cert_manager && requested.secrets == tls.secrets;
-        change.requested = (!is_present).then_some(requested);
+        change.requested = (!is_current).then_some(requested);
         change
     }
 
@@ -213,5 +213,5 @@ pub(crate) fn starts_with_new_certificates(observed: &ObservedCluster) -> bool {
 
 /// Returns whether no quorum responds, and no member is ready. A ready member has a quorum, even if the operator cannot reach it.
 pub(crate) fn has_no_serving_member(observed: &ObservedCluster) -> bool {
-    observed.members.is_none() && observed.pods.values().all(|pod| !pod.ready)
+    observed.members.is_none() && observed.pods.values().all(|pod| !pod.is_ready)
 }

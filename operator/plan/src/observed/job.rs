@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 pub struct BackupJob {
     pub name: String,
     pub uid: String,
-    /// What it was created from.
     pub inputs: JobInputs,
     /// Whether it is being deleted. Nothing else is known about it then.
     pub is_terminating: bool,
@@ -20,7 +19,7 @@ pub struct BackupJob {
     /// Whether a container runs, or the next one is about to start.
     pub is_working: bool,
     /// Whether its container is ready, for a Job that runs continuously.
-    pub ready: bool,
+    pub is_ready: bool,
     /// A pod that only a sidecar keeps running.
     pub lingering_pod: Option<String>,
     /// What prevents it from starting, if known, and what the user can do.

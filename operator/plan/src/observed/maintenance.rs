@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{Health, Member, ObservedCluster, Ordinal};
 
-/// Input of the maintenance decisions. Times are seconds since 1970.
+/// Input of the maintenance decisions. Times are Unix times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MaintenanceState {
     /// The current time. This crate reads no clock.
@@ -16,7 +16,6 @@ pub struct MaintenanceState {
     /// Memory in bytes that each reachable member needs for its current data and clients. Members of earlier versions do not
     /// report it.
     pub required_memory: BTreeMap<Ordinal, u64>,
-    /// Active alarms.
     pub alarms: Vec<Alarm>,
     /// Hashes of the members' data by member ID. They are requested only while an alarm reports inconsistent data.
     pub hashes: BTreeMap<u64, DataHash>,
@@ -32,7 +31,7 @@ pub struct MaintenanceState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionAt {
     pub revision: i64,
-    /// Seconds since 1970.
+    /// Unix time.
     pub at: i64,
 }
 
@@ -71,9 +70,14 @@ impl ObservedCluster {
         self.members.as_ref().is_some_and(are_others_stable)
     }
 
+    pub(crate) fn has_alarm(&self, kind: AlarmKind) -> bool {
+        let mut alarms = self.maintenance.alarms.iter();
+        alarms.any(|alarm| alarm.kind == kind)
+    }
+
     fn is_member_stable(&self, member: &Member) -> bool {
         let is_recorded = self.record.members.contains(&member.ordinal);
-        !member.learner && is_stable_member(self, member) && is_recorded
+        !member.is_learner && is_stable_member(self, member) && is_recorded
     }
 }
 
@@ -89,7 +93,7 @@ pub struct Alarm {
 pub enum AlarmKind {
     /// The quota is exceeded. The cluster rejects writes that need space.
     NoSpace,
-    /// A member's data differ from those of the others. The cluster rejects all writes.
+    /// A member's data differs from that of the others. The cluster rejects all writes.
     Corrupt,
 }
 

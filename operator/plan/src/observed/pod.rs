@@ -8,7 +8,6 @@ use crate::Ordinal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatefulSetState {
-    /// Number of its pods.
     pub replicas: i32,
     /// Hash of its pod template.
     pub template: String,
@@ -30,24 +29,24 @@ pub struct StatefulSetState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
     pub uid: String,
-    /// Its creation time, in seconds since 1970.
+    /// Unix time.
     pub created: i64,
     /// Hash of the template from which it was created.
     pub template: String,
     /// Incarnation of the data that it uses: see [`crate::RecordedState::incarnation`].
     pub incarnation: i64,
     /// Whether its annotation prevents it from starting its member.
-    pub halted: bool,
+    pub is_halted: bool,
     /// Whether it is terminating, or will be together with a deleted cluster of the same name.
     pub is_terminating: bool,
-    pub ready: bool,
+    pub is_ready: bool,
     /// Whether it has been ready for so long that it is unlikely to crash soon.
     pub is_available: bool,
     /// Why it does not run, according to the kubelet or because it did not become ready in time.
     pub failure: Option<String>,
-    /// What prevents it from running at present. Unlike a failure, this reverts no change: it may resolve by itself.
+    /// What prevents it from running now. Unlike a failure, this reverts no change: it may resolve by itself.
     pub problem: Option<PodProblem>,
-    /// Whether it crashes repeatedly because the data on its volume are corrupt.
+    /// Whether it crashes repeatedly because the data on its volume is corrupt.
     pub has_corrupt_data: bool,
     /// Name of its unreachable node, if the pod should have terminated already.
     pub unreachable_node: Option<String>,
@@ -87,7 +86,7 @@ pub struct IsolationPod {
     /// Whether its scheduling gate is removed.
     pub may_start: bool,
     /// Whether its member serves.
-    pub ready: bool,
+    pub is_ready: bool,
     pub is_terminating: bool,
 }
 
@@ -108,7 +107,7 @@ pub enum VolumeContent {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     pub uid: String,
-    /// Its creation time, in seconds since 1970.
+    /// Unix time.
     pub created: i64,
     /// Whether it is terminating, or will be soon. It exists as long as a pod uses it, and its volume is deleted with
     /// that pod.
@@ -127,12 +126,12 @@ pub struct Claim {
     pub records_class: bool,
     /// The actual storage class. An admission controller may have replaced the requested one.
     pub actual_class: Option<String>,
-    /// Time since which the file system waits to be resized by the kubelet, in seconds since 1970.
+    /// Time since which the file system waits to be resized by the kubelet, in Unix time.
     pub pending_since: Option<i64>,
     /// Why it cannot be expanded to the size in the spec.
     pub expansion_error: Option<String>,
     /// Whether the cluster owns it, so that Kubernetes deletes it with the cluster.
-    pub owned: bool,
+    pub is_owned: bool,
     /// Whether its annotation marks data from before a recovery.
     pub has_retained_annotation: bool,
     /// Whether its annotation records that a member of this cluster uses it.

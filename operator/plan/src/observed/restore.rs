@@ -19,7 +19,7 @@ pub enum RestoreProgress {
     Running,
     /// The restore failed with this error.
     Failed(String),
-    /// The data are complete on the volume with this ID.
+    /// The data is complete on the volume with this ID.
     Done(String),
 }
 
@@ -71,7 +71,6 @@ pub struct MigrationPod {
     pub pod: Option<String>,
     /// Whether the pod was informed that the source's clients are stopped.
     pub has_switch_over_annotation: bool,
-    /// Its last report.
     pub report: MigrationReport,
 }
 

@@ -4,14 +4,15 @@ use metastore_crd::{
     Compact, DefragmentMembers, DetachCopy, MetaStoreTaskSpec, MoveLeader, RecoverQuorum,
     ReplaceMember, RestoreInPlace,
 };
+use serde::Deserialize;
 
 /// A requested task, with the target that was recorded when it started.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
     pub spec: MetaStoreTaskSpec,
-    /// Its creation time, in seconds since 1970.
+    /// Unix time.
     pub created: i64,
-    /// Its start time, in seconds since 1970.
+    /// Unix time.
     pub started_at: Option<i64>,
     /// ID of the member that it changes.
     pub member: Option<u64>,
@@ -22,7 +23,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// Returns a task that has not started; `created` is its creation time in seconds since 1970.
+    /// Returns a task that has not started; `created` is its creation time in Unix time.
     pub fn new(spec: MetaStoreTaskSpec, created: i64) -> Self {
         Self {
             spec,
@@ -106,7 +107,7 @@ impl<'a> TaskKind<'a> {
         self.priority() == TaskPriority::Emergency
     }
 
-    /// Returns whether Jobs prepare the data that replace those of the cluster.
+    /// Returns whether Jobs prepare the data that replaces that of the cluster.
     pub fn has_restore_jobs(self) -> bool {
         match self {
             Self::Restore(_) | Self::DetachCopy(_) => true,
@@ -119,16 +120,30 @@ impl<'a> TaskKind<'a> {
         }
     }
 
-    /// Returns whether the task destroys data or members, so that its run must stay recorded. `task/history.rs` has the names
-    /// with which these kinds are recorded.
     pub(crate) fn is_destructive(self) -> bool {
+        self.destructive_kind().is_some()
+    }
+
+    fn destructive_kind(self) -> Option<DestructiveKind> {
         match self {
-            Self::Restore(_) | Self::RecoverQuorum(_) | Self::ReplaceMember(_) => true,
+            Self::Restore(_) => Some(DestructiveKind::Restore),
+            Self::RecoverQuorum(_) => Some(DestructiveKind::RecoverQuorum),
+            Self::ReplaceMember(_) => Some(DestructiveKind::ReplaceMember),
             Self::DetachCopy(_)
             | Self::Defragment(_)
             | Self::Compact(_)
             | Self::MoveLeader(_)
-            | Self::Unsupported => false,
+            | Self::Unsupported => None,
         }
     }
+}
+
+/// The kinds of tasks that destroy data or members, so that their runs must stay recorded. The history names a kind by its field
+/// in the spec, and so does this type.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum DestructiveKind {
+    RecoverQuorum,
+    Restore,
+    ReplaceMember,
 }

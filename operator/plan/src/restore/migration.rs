@@ -22,11 +22,11 @@ pub(crate) fn migration_message(observed: &ObservedCluster) -> Option<String> {
                 .into()
         }
         MigrationReport::Replicating(_) if !is_switch_over_requested => format!(
-            "the source's data are replicated continuously (`status.migration`); stop the source's clients, and then run \
+            "the source's data is replicated continuously (`status.migration`); stop the source's clients, and then run \
              `kubectl annotate metastorecluster {name} {}=true`",
             FINISH_MIGRATION.name
         ),
         MigrationReport::Replicating(_) => "the last changes of the source are being replicated and compared".into(),
-        MigrationReport::Other => "the source's data are being copied while it remains in use".into(),
+        MigrationReport::Other => "the source's data is being copied while it remains in use".into(),
     })
 }

@@ -25,8 +25,8 @@ pub fn approval(rollout: &RolloutStatus, template: &str) -> String {
 pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
     let rollout = &observed.record.rollout;
     let mut used = rollout.used_approvals.clone();
-    let present = observed.set.as_ref().map(|set| &set.template);
-    let templates = [present, Some(&observed.template), rollout.wanted.as_ref()];
+    let current = observed.set.as_ref().map(|set| &set.template);
+    let templates = [current, Some(&observed.template), rollout.wanted.as_ref()];
     let mut pending = templates
         .into_iter()
         .flatten()

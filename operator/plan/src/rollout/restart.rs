@@ -55,9 +55,7 @@ pub(crate) fn needs_restart(observed: &ObservedCluster, pod: &Pod) -> bool {
 pub(crate) fn restart_message(observed: &ObservedCluster) -> Option<String> {
     let pods = observed.pods.iter();
     let pending = pods.filter(|(_, pod)| needs_restart(observed, pod));
-    let names: Vec<_> = pending
-        .map(|(ordinal, _)| observed.name_of(*ordinal))
-        .collect();
+    let names = observed.names_of(pending.map(|(ordinal, _)| *ordinal));
     (!names.is_empty()).then(|| {
         format!(
             "members restart on request, one after another; remaining: {}",

@@ -68,8 +68,8 @@ pub const SAFETY_RULES: &[Rule] = &[
         allows: restored_data_needs_stopped_pods,
     },
     Rule {
-        name: "data from before a recovery are never deleted",
-        reason: Reason::DataKept,
+        name: "data from before a recovery is never deleted",
+        reason: Reason::DataRetained,
         allows: keeps_recovery_data,
     },
     Rule {
@@ -93,7 +93,7 @@ fn bootstraps_once(observed: &ObservedCluster, step: &Step) -> bool {
     let blank = |pod: &Pod| matches!(pod.volume, VolumeContent::Blank(_));
     let is_new = !observed.record.is_bootstrapped() && observed.members.is_none();
     match step {
-        // A cluster with initial data must not be bootstrapped without them.
+        // A cluster with initial data must not be bootstrapped without it.
         Step::RecordInitialVolumes { .. } => {
             let empty = observed.cluster.spec.bootstrap.is_none();
             is_new && empty && observed.pods.values().all(blank)
@@ -158,7 +158,7 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
             ..
         }) => members.iter().all(|member| member.id != *id),
         // A ready pod is a member's, even if the other members know it under another name.
-        Some(pod) if pod.ready => false,
+        Some(pod) if pod.is_ready => false,
         _ => observed.member(*ordinal).is_none(),
     }
 }
@@ -188,7 +188,7 @@ fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::PromoteLearner { member } = step else {
         return true;
     };
-    let mut members = observed.members.iter().flatten();
+    let mut members = observed.known_members();
     let may_vote = members.any(|learner| {
         let is_recorded = observed.record.members.contains(&learner.ordinal);
         learner.id == *member && learner.health == Health::Healthy && is_recorded
@@ -200,16 +200,15 @@ fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
 /// the quorum survives one more failure. Clusters of one or two have no spare member and are interrupted briefly;
 /// larger clusters with a missing member wait until it exists.
 fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
-    let members = || observed.members.iter().flatten();
     let ordinal = match step {
         Step::EvictPod { ordinal, .. } => Some(*ordinal),
-        Step::MoveLeader { from, to } if is_leader_being_removed(observed, *from, *to) => {
+        Step::TransferLeadership { from, to } if is_leader_being_removed(observed, *from, *to) => {
             return true;
         }
         // Leadership is transferred only if the restart may follow.
-        Step::MoveLeader { from, .. } => members()
-            .find(|member| member.id == *from)
-            .map(|leader| leader.ordinal),
+        Step::TransferLeadership { from, .. } => {
+            observed.member_by_id(*from).map(|leader| leader.ordinal)
+        }
         _ => return true,
     };
     let Some((ordinal, pod)) =
@@ -221,13 +220,13 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     let is_reachable = observed
         .member(ordinal)
         .is_some_and(|member| member.health != Health::Unreachable);
-    let is_unavailable = !is_reachable && !pod.ready;
+    let is_unavailable = !is_reachable && !pod.is_ready;
     let can_tolerate_restart = observed.voters().count() > 2 || !observed.tolerates_failure();
-    is_unavailable
-        || observed.members.is_some()
-            && can_tolerate_restart
-            && members()
-                .all(|member| member.ordinal == ordinal || is_stable_member(observed, member))
+    let mut others = observed
+        .known_members()
+        .filter(|member| member.ordinal != ordinal);
+    let are_others_stable = others.all(|member| is_stable_member(observed, member));
+    is_unavailable || observed.members.is_some() && can_tolerate_restart && are_others_stable
 }
 
 /// Returns whether the leader is about to be removed. The removal does not wait for unavailable members, so neither

@@ -8,13 +8,13 @@ use crate::members::alarm::{
     CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption,
 };
 use crate::members::history_retention;
-use crate::proposals::{defragment_one, remove};
+use crate::proposals::{defragment_one, remove, scale};
 use crate::{Alarm, AlarmKind, ObservedCluster, Plan, Reason, Step};
 
 /// Minimum time between two defragmentations of a member to free quota, in seconds.
 const MIN_DEFRAGMENT_INTERVAL: i64 = 3600;
 
-/// Proposes steps that resolve the active alarms. While data are inconsistent, members reject compactions as well, so
+/// Proposes steps that resolve the active alarms. While data is inconsistent, members reject compactions as well, so
 /// that alarm is resolved first.
 pub(super) fn resolve_alarms(observed: &ObservedCluster) -> Vec<Plan> {
     let alarms = |kind| active_alarms(observed, kind).collect::<Vec<_>>();
@@ -25,11 +25,11 @@ pub(super) fn resolve_alarms(observed: &ObservedCluster) -> Vec<Plan> {
     }
 }
 
-/// Blocks membership changes while data are inconsistent: the consistent members must remain a majority, and all must
+/// Blocks membership changes while data is inconsistent: the consistent members must remain a majority, and all must
 /// run to be compared. Members without a pod get one, and pods that fail with a former template restart from the
-/// present one.
+/// current one.
 pub(super) fn wait_for_consistent_data(observed: &ObservedCluster) -> Vec<Plan> {
-    if active_alarms(observed, AlarmKind::Corrupt).next().is_none() {
+    if !observed.has_alarm(AlarmKind::Corrupt) {
         return Vec::new();
     }
     // Each pass makes all members hash all their data, so passes are rare.
@@ -39,11 +39,8 @@ pub(super) fn wait_for_consistent_data(observed: &ObservedCluster) -> Vec<Plan> 
     };
     let pods = observed.record.required_pods();
     let set = observed.set.as_ref().filter(|set| set.replicas < pods);
-    let scale = set.map(|set| {
-        let (from, to) = (set.replicas, pods);
-        Plan::new(Step::Scale { from, to }, Reason::Corrupt)
-    });
-    let steps = scale.into_iter().chain(restart_failed_pods(observed));
+    let add_pods = set.map(|set| Plan::new(scale(set, pods), Reason::Corrupt));
+    let steps = add_pods.into_iter().chain(restart_failed_pods(observed));
     steps.chain([wait]).collect()
 }
 

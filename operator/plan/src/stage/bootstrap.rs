@@ -2,7 +2,7 @@
 
 use super::change_issuer::replace_certificates_while_stopped;
 use super::rolling_update::restart_pod;
-use crate::proposals::wait_for_termination;
+use crate::proposals::{scale, wait_for_termination};
 use crate::{
     Health, ObservedCluster, Ordinal, Plan, Pod, Reason, StartMode, Step, VolumeContent,
     object_conflict,
@@ -31,13 +31,9 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
         return recreation.into_iter().flatten().chain([wait]).collect();
     }
     match &observed.set {
-        Some(set) if spec.hibernated && set.replicas > 0 => vec![Plan::new(
-            Step::Scale {
-                from: set.replicas,
-                to: 0,
-            },
-            Reason::Hibernated,
-        )],
+        Some(set) if spec.hibernated && set.replicas > 0 => {
+            vec![Plan::new(scale(set, 0), Reason::Hibernated)]
+        }
         Some(_) if spec.hibernated => {
             let mut plans = replace_certificates_while_stopped(observed);
             plans.push(Plan::wait(Reason::Hibernated));
@@ -81,13 +77,7 @@ pub(super) fn bootstrap_cluster(observed: &ObservedCluster) -> Vec<Plan> {
     };
     let replicas = observed.desired_members();
     if !observed.record.is_bootstrapped() && set.replicas != replicas {
-        return vec![Plan::new(
-            Step::Scale {
-                from: set.replicas,
-                to: replicas,
-            },
-            Reason::Beginning,
-        )];
+        return vec![Plan::new(scale(set, replicas), Reason::Beginning)];
     }
     let blank: Vec<_> = observed
         .pods
@@ -184,7 +174,7 @@ fn start_mode(observed: &ObservedCluster, ordinal: Ordinal) -> Option<StartMode>
     match observed.record.volumes.get(&ordinal)?.initial_members {
         Some(initial_members) => Some(StartMode::NewCluster(initial_members)),
         None => observed.member(ordinal).map(|_| {
-            let members = observed.members.iter().flatten();
+            let members = observed.known_members();
             StartMode::ExistingCluster(members.map(|member| member.ordinal).collect())
         }),
     }
@@ -199,6 +189,6 @@ fn has_outdated_peers(
 ) -> bool {
     let has_not_joined = observed
         .member(ordinal)
-        .is_some_and(|member| member.learner && member.health == Health::Unreachable);
+        .is_some_and(|member| member.is_learner && member.health == Health::Unreachable);
     has_not_joined && matches!(mode, StartMode::ExistingCluster(members) if *members != pod.peers)
 }

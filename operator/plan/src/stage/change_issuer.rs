@@ -5,7 +5,6 @@ use crate::certificates::issuer_change::{next_step, replace_expired};
 use crate::observed::starts_with_new_certificates;
 use crate::{ObservedCluster, Plan, Reason, Step};
 
-/// Proposes the next phase of the change.
 pub(super) fn change_issuer(observed: &ObservedCluster) -> Vec<Plan> {
     let step = next_step(observed);
     let step = step.map(|step| Plan::new(step, Reason::ChangingIssuer));

@@ -13,7 +13,7 @@ pub(super) fn enable_tls(observed: &ObservedCluster) -> Vec<Plan> {
         let step = Step::UpdatePeerUrl { ordinal, member };
         Plan::new(step, Reason::IntroducingTls)
     };
-    let members = observed.members.iter().flatten();
+    let members = observed.known_members();
     members
         .filter(|member| member.peer_scheme != PeerScheme::Https)
         .map(encrypt)

@@ -6,6 +6,7 @@
 
 use super::rolling_update::restart_pod;
 use crate::members::halted_member::halt_keeps_quorum;
+use crate::observed::has_no_serving_member;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, StatefulSetState, Step};
 
 const REASON: Reason = Reason::MemberHalted;
@@ -16,7 +17,8 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     };
     let requested = observed.cluster.spec.halted_member;
-    let desired = requested.filter(|_| !is_quorum_lost(observed) && !is_needed_now(observed, set));
+    let desired =
+        requested.filter(|_| !has_no_serving_member(observed) && !is_needed_now(observed, set));
     let set_halted = (set.halted != desired).then(|| {
         // A halted member restarts before the next one halts.
         let ordinal = desired.filter(|_| set.halted.is_none());
@@ -32,9 +34,9 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
 /// Returns whether a pod runs although the template halts it, or the reverse.
 fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> bool {
     if set.halted == Some(ordinal) {
-        !pod.halted
+        !pod.is_halted
     } else {
-        pod.halted && !pod.ready
+        pod.is_halted && !pod.is_ready
     }
 }
 
@@ -43,19 +45,13 @@ fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> 
 fn is_needed_now(observed: &ObservedCluster, set: &StatefulSetState) -> bool {
     let has_halted = |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);
-        pod.is_some_and(|pod| pod.halted)
+        pod.is_some_and(|pod| pod.is_halted)
     };
     let ordinal = set.halted.filter(|ordinal| !has_halted(ordinal));
     let has_quorum = observed.members.is_some();
     has_quorum
         && ordinal.is_some()
         && !halt_keeps_quorum(observed, &Step::SetHaltedMember { ordinal })
-}
-
-/// Returns whether the others no longer serve. They may be unreachable only for the operator, so their pods must be
-/// unready as well.
-fn is_quorum_lost(observed: &ObservedCluster) -> bool {
-    observed.members.is_none() && observed.pods.values().all(|pod| !pod.ready)
 }
 
 /// Reports which member is halted, or why it is not halted yet.

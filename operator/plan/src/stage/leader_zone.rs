@@ -7,11 +7,7 @@ use crate::{Member, ObservedCluster, Plan, Reason, Step};
 
 /// Transfers leadership to a member in a better zone.
 pub(super) fn transfer_leadership_to_preferred_zone(observed: &ObservedCluster) -> Vec<Plan> {
-    let mut outdated = observed
-        .set
-        .iter()
-        .flat_map(|set| outdated_pods(observed, set));
-    let is_idle = observed.is_stable() && outdated.next().is_none();
+    let is_idle = observed.is_stable() && outdated_pods(observed).next().is_none();
     let leader = observed.voters().find(|member| member.is_leader);
     let Some(leader) = leader.filter(|_| is_idle) else {
         return Vec::new();
@@ -20,7 +16,7 @@ pub(super) fn transfer_leadership_to_preferred_zone(observed: &ObservedCluster) 
         |member: &&Member| leader_zone_rank(observed, member) < leader_zone_rank(observed, leader);
     let candidates = observed.voters().filter(is_better);
     let best = candidates.min_by_key(|member| leader_zone_rank(observed, member));
-    let step = best.map(|best| Step::MoveLeader {
+    let step = best.map(|best| Step::TransferLeadership {
         from: leader.id,
         to: best.id,
     });

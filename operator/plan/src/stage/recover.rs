@@ -6,7 +6,7 @@
 //! (docs/decisions/0031-recovery-from-one-member.md).
 
 use crate::members::recovery::claims_to_retain;
-use crate::proposals::wait_for_termination;
+use crate::proposals::{scale, wait_for_termination};
 use crate::{IsolationPod, ObservedCluster, Ordinal, Plan, Reason, Step};
 
 /// Recovers a cluster without a quorum from one member if a user requested it.
@@ -15,7 +15,9 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
     let wait = || Plan::wait(Reason::Recovering);
     match (&observed.isolation_pod, observed.record.pending_survivor()) {
         (Some(pod), _) if pod.is_terminating => vec![wait()],
-        (Some(pod), Some(survivor)) if pod.ready => vec![plan(Step::RecordRecovery { survivor })],
+        (Some(pod), Some(survivor)) if pod.is_ready => {
+            vec![plan(Step::RecordRecovery { survivor })]
+        }
         (Some(pod), Some(_)) => start_isolation_pod(pod)
             .into_iter()
             .chain(stop_all_pods(observed))
@@ -45,7 +47,7 @@ fn record_survivor(observed: &ObservedCluster, survivor: Ordinal) -> Step {
     let claims = claims_to_retain(observed, survivor);
     Step::RecordSurvivor {
         survivor,
-        kept: claims.map(|(_, claim)| claim.uid.clone()).collect(),
+        retained: claims.map(|(_, claim)| claim.uid.clone()).collect(),
     }
 }
 
@@ -57,10 +59,7 @@ fn start_isolation_pod(isolation_pod: &IsolationPod) -> Option<Step> {
 /// Stops all pods. If their StatefulSet was deleted, a new one without replicas deletes them.
 fn stop_all_pods(observed: &ObservedCluster) -> Option<Step> {
     match &observed.set {
-        Some(set) => (set.replicas > 0).then_some(Step::Scale {
-            from: set.replicas,
-            to: 0,
-        }),
+        Some(set) => (set.replicas > 0).then_some(scale(set, 0)),
         None => (!observed.pods.is_empty()).then_some(Step::CreateStatefulSet { replicas: 0 }),
     }
 }

@@ -36,7 +36,7 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
         return remove(observed, member, Reason::DataUnreadable);
     }
     match &pod.volume {
-        // It is unknown to which member the corrupt data belong.
+        // It is unknown to which member the corrupt data belongs.
         VolumeContent::Unknown if pod.has_corrupt_data && member.is_none() => {
             delete_volume(observed, ordinal).into_iter().collect()
         }
@@ -58,12 +58,8 @@ fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> V
         // Raft adds one learner at a time.
         VolumeContent::Blank(volume) if is_volume_recorded(observed, ordinal, volume) => {
             let add = Plan::new(Step::AddLearner { ordinal }, Reason::ScalingOut);
-            let can_join = member.is_none()
-                && observed
-                    .members
-                    .iter()
-                    .flatten()
-                    .all(|member| !member.learner);
+            let has_learner = observed.known_members().any(|member| member.is_learner);
+            let can_join = member.is_none() && !has_learner;
             can_join.then_some(add).into_iter().collect()
         }
         VolumeContent::Blank(volume) => {
@@ -83,7 +79,7 @@ fn delete_terminating_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Ve
     let Some(member) = observed.member(ordinal) else {
         return delete_volume(observed, ordinal).into_iter().collect();
     };
-    let is_needed = !member.learner && member.health != Health::Unreachable;
+    let is_needed = !member.is_learner && member.health != Health::Unreachable;
     if is_needed && !(has_all_voters(observed) && observed.is_stable_except(ordinal)) {
         return Vec::new();
     }
@@ -98,7 +94,7 @@ fn has_all_voters(observed: &ObservedCluster) -> bool {
 
 /// Reports members on terminating volumes. A single member cannot leave its volume.
 pub(super) fn explain_terminating_volumes(observed: &ObservedCluster) -> Vec<Plan> {
-    let mut members = observed.members.iter().flatten();
+    let mut members = observed.known_members();
     let has_terminating_volume =
         members.any(|member| observed.is_volume_terminating(member.ordinal));
     let wait = (has_terminating_volume && observed.desired_members() > 1)
@@ -110,8 +106,8 @@ pub(super) fn explain_terminating_volumes(observed: &ObservedCluster) -> Vec<Pla
 /// was reverted since may have been the cause.
 fn has_lost_its_data(observed: &ObservedCluster, member: &Member, pod: &Pod) -> bool {
     let set = observed.set.as_ref();
-    let runs_present_template = set.is_some_and(|set| set.template == pod.template);
-    pod.has_corrupt_data && runs_present_template && member.health == Health::Unreachable
+    let runs_current_template = set.is_some_and(|set| set.template == pod.template);
+    pod.has_corrupt_data && runs_current_template && member.health == Health::Unreachable
 }
 
 /// Returns whether a volume is recorded for the ordinal's next member. That of an initial member that was removed
@@ -127,10 +123,8 @@ fn is_volume_recorded(observed: &ObservedCluster, ordinal: Ordinal, volume: &str
 /// Promotes learners as soon as the rules allow it.
 pub(super) fn promote_learners(observed: &ObservedCluster) -> Vec<Plan> {
     let learners = observed
-        .members
-        .iter()
-        .flatten()
-        .filter(|member| member.learner && member.ordinal < observed.desired_members());
+        .known_members()
+        .filter(|member| member.is_learner && member.ordinal < observed.desired_members());
     learners
         .map(|member| {
             Plan::new(

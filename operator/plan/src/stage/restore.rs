@@ -1,6 +1,6 @@
 //! Creates a new cluster from a backup. It is restored into the first member's volume before any member's pod exists,
 //! and the other members then join as in any scale-out (docs/decisions/0032-one-member-restores.md). Data of another
-//! cluster are migrated in the same way while that cluster remains in use.
+//! cluster is migrated in the same way while that cluster remains in use.
 
 use crate::proposals::wait_for_termination;
 use crate::restore::blocked_message;

@@ -21,18 +21,17 @@ pub(super) fn transfer_before_shutdown(observed: &ObservedCluster) -> Vec<Plan> 
         let pod = observed.pods.get(&member.ordinal);
         member.health != Health::Unreachable && pod.is_some_and(|pod| pod.is_terminating)
     };
-    let members = observed.members.iter().flatten().filter(is_terminating);
+    let members = observed.known_members().filter(is_terminating);
     members
         .filter_map(|member| transfer_leadership(observed, member, Reason::LeaderEnding))
         .collect()
 }
 
-/// Rolls out the template for the spec.
 pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
-    let mut outdated: Vec<_> = outdated_pods(observed, set).collect();
+    let mut outdated: Vec<_> = outdated_pods(observed).collect();
     outdated.sort_by_key(|(ordinal, _)| restart_order(observed.member(*ordinal)));
     let mut steps = Vec::new();
     if outdated.is_empty() && observed.record.rollout.template.as_ref() != Some(&set.template) {
@@ -63,11 +62,8 @@ pub(super) fn restart_failed_pods(observed: &ObservedCluster) -> Vec<Plan> {
         let member = observed.member(ordinal);
         member.is_none_or(|member| member.health == Health::Unreachable)
     };
-    let outdated = observed
-        .set
-        .iter()
-        .flat_map(|set| outdated_pods(observed, set));
-    let unavailable = outdated.filter(|(ordinal, pod)| !pod.ready && is_unavailable(*ordinal));
+    let outdated = outdated_pods(observed);
+    let unavailable = outdated.filter(|(ordinal, pod)| !pod.is_ready && is_unavailable(*ordinal));
     unavailable
         .flat_map(|(ordinal, pod)| restart_pod(observed, ordinal, pod, Reason::Updating))
         .collect()
@@ -77,17 +73,13 @@ pub(super) fn restart_failed_pods(observed: &ObservedCluster) -> Vec<Plan> {
 /// only when no other member is still restarting.
 pub(super) fn explain_held_rollout(observed: &ObservedCluster) -> Vec<Plan> {
     let is_restarting = observed.pods.values().any(|pod| pod.is_terminating);
-    let outdated = observed
-        .set
-        .iter()
-        .flat_map(|set| outdated_pods(observed, set));
-    let outdated: Vec<_> = outdated.collect();
+    let outdated: Vec<_> = outdated_pods(observed).collect();
     match outdated[..] {
         [(last, _)] if awaits_approval(observed, last) => {
             vec![Plan::wait(if is_restarting {
                 Reason::Updating
             } else {
-                Reason::WaitingForProceed
+                Reason::WaitingForApproval
             })]
         }
         [(_, pod), ..] if forbids_interruption(observed, pod) => {

@@ -1,8 +1,8 @@
 //! Adjusts the number of members, one at a time.
 
-use crate::proposals::{delete_volume, remove};
+use crate::proposals::{delete_volume, remove, scale};
 use crate::volumes::copied::copied_volumes;
-use crate::{ObservedCluster, Plan, Reason, Step};
+use crate::{ObservedCluster, Plan, Reason};
 
 /// Creates missing pods of existing members: after hibernation, or if a user scaled the StatefulSet.
 pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
@@ -15,8 +15,7 @@ pub(super) fn restore_missing_pods(observed: &ObservedCluster) -> Vec<Plan> {
     if set.replicas >= size || observed.members.is_some() {
         return Vec::new();
     }
-    let (from, to) = (set.replicas, size);
-    vec![Plan::new(Step::Scale { from, to }, Reason::NoQuorum)]
+    vec![Plan::new(scale(set, size), Reason::NoQuorum)]
 }
 
 /// Removes the member with the highest ordinal: first its leadership, then the member, then its pod. Its volume remains
@@ -25,16 +24,15 @@ pub(super) fn scale_in(observed: &ObservedCluster) -> Vec<Plan> {
     let Some(set) = &observed.set else {
         return Vec::new();
     };
-    let (from, to) = (set.replicas, set.replicas - 1);
     let mut proposals = Vec::new();
-    if from > observed.desired_members() {
-        proposals.push(Plan::new(Step::Scale { from, to }, Reason::ScalingIn));
+    if set.replicas > observed.desired_members() {
+        proposals.push(Plan::new(scale(set, set.replicas - 1), Reason::ScalingIn));
     }
-    let members = observed.members.iter().flatten();
+    let members = observed.known_members();
     let mut surplus: Vec<_> = members
         .filter(|member| member.ordinal >= observed.desired_members())
         .collect();
-    surplus.sort_by_key(|member| (!member.learner, -member.ordinal));
+    surplus.sort_by_key(|member| (!member.is_learner, -member.ordinal));
     for member in surplus {
         proposals.extend(remove(observed, member, Reason::ScalingIn));
     }
@@ -54,22 +52,16 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
     let complete = (0..next).all(|ordinal| {
         observed
             .member(ordinal)
-            .is_some_and(|member| !member.learner)
+            .is_some_and(|member| !member.is_learner)
     });
     if !complete && observed.member(next).is_none() {
         return Vec::new();
     }
-    let scale = Plan::new(
-        Step::Scale {
-            from: next,
-            to: next + 1,
-        },
-        Reason::ScalingOut,
-    );
+    let add_pod = Plan::new(scale(set, next + 1), Reason::ScalingOut);
     // A claim of a former member must not be reused. It cannot be renamed and the other members have its data, so it is
     // deleted. Whether its volume is retained depends on the storage class.
     let is_copied = copied_volumes(observed).any(|(ordinal, _)| ordinal == next);
     let delete =
         delete_volume(observed, next).filter(|_| !is_copied || observed.member(next).is_none());
-    delete.into_iter().chain([scale]).collect()
+    delete.into_iter().chain([add_pod]).collect()
 }

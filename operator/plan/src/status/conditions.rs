@@ -13,7 +13,7 @@ use crate::members::recovery::{
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
 use crate::rollout::rejected_change;
-use crate::rules::preconditions::{deferred_change_message, failed_rollout_message};
+use crate::status::details::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;
 use crate::{
     ConditionUpdate, Health, ObservedCluster, Plan, Pod, Reason, Step, low_limit_message,
@@ -31,18 +31,12 @@ pub fn conditions(observed: &ObservedCluster, plan: &Plan) -> Vec<ConditionUpdat
     ]
 }
 
-fn new_condition(
-    condition: ConditionType,
-    status: bool,
-    reason: Reason,
-    message: impl Into<String>,
-) -> ConditionUpdate {
-    ConditionUpdate {
-        condition,
-        status: Some(status),
-        reason,
-        message: message.into(),
-    }
+fn degraded_condition(status: bool, reason: Reason, message: String) -> ConditionUpdate {
+    ConditionUpdate::new(ConditionType::Degraded, status, reason, message)
+}
+
+fn quorum_condition(status: Option<bool>, reason: Reason, message: String) -> ConditionUpdate {
+    ConditionUpdate::new(ConditionType::QuorumLost, status, reason, message)
 }
 
 fn serving_members(observed: &ObservedCluster) -> usize {
@@ -53,17 +47,14 @@ fn serving_members(observed: &ObservedCluster) -> usize {
 }
 
 fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
+    let condition = |status: bool, reason, message: String| {
+        ConditionUpdate::new(ConditionType::Available, status, reason, message)
+    };
     let (serving, voters) = (serving_members(observed), observed.voters().count());
     if observed.members.is_some() && serving >= quorum_size(voters) {
-        return new_condition(
-            ConditionType::Available,
-            true,
-            Reason::AsWanted,
-            format!(
-                "{serving} of {voters} voting members serve{}",
-                replica_advice(observed.desired_members())
-            ),
-        );
+        let advice = replica_advice(observed.desired_members());
+        let message = format!("{serving} of {voters} voting members serve{advice}");
+        return condition(true, Reason::AsWanted, message);
     }
     let no_quorum = || append_cause(observed, "no quorum of members is reachable".into());
     let (reason, message) = if observed.cluster.spec.hibernated {
@@ -75,7 +66,7 @@ fn available(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     } else {
         (Reason::NoQuorum, no_quorum())
     };
-    new_condition(ConditionType::Available, false, reason, message)
+    condition(false, reason, message)
 }
 
 /// Returns whether the members of a new cluster are about to have their first quorum.
@@ -111,7 +102,7 @@ fn progressing(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         Step::RevertTemplate { failed, .. } => Some(failed_rollout_message(failed)),
         _ => reason_details(observed, plan.reason),
     };
-    new_condition(
+    ConditionUpdate::new(
         ConditionType::Progressing,
         is_in_progress(observed, plan),
         plan.reason,
@@ -123,13 +114,9 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(condition) = maintenance::alarm_condition(observed) {
         return condition;
     }
-    let unreachable: Vec<_> = observed
-        .members
-        .iter()
-        .flatten()
-        .filter(|member| member.health == Health::Unreachable)
-        .map(|member| observed.name_of(member.ordinal))
-        .collect();
+    let members = observed.known_members();
+    let unreachable = members.filter(|member| member.health == Health::Unreachable);
+    let unreachable = observed.names_of(unreachable.map(|member| member.ordinal));
     let unreachable_message = (!unreachable.is_empty()).then(|| {
         let message = format!("unreachable: {}", unreachable.join(", "));
         let message = append_cause(observed, message);
@@ -138,23 +125,17 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if rejected_change(observed).is_some() {
         let failed = reason_details(observed, Reason::RolloutFailed);
         let all: Vec<_> = failed.into_iter().chain(unreachable_message).collect();
-        return new_condition(
-            ConditionType::Degraded,
-            true,
-            Reason::RolloutFailed,
-            all.join("; "),
-        );
+        return degraded_condition(true, Reason::RolloutFailed, all.join("; "));
     }
     if let Some(message) = unreachable_message {
-        return new_condition(ConditionType::Degraded, true, plan.reason, message);
+        return degraded_condition(true, plan.reason, message);
     }
     let is_unreachable = observed.members.is_none() && observed.record.is_bootstrapped();
     let lost =
         is_unreachable && !observed.cluster.spec.hibernated && !is_first_start(observed, plan);
     let terminating_volumes = reason_details(observed, Reason::VolumeLeaving).filter(|_| !lost);
     if let Some(message) = terminating_volumes {
-        let reason = Reason::VolumeLeaving;
-        return new_condition(ConditionType::Degraded, true, reason, message);
+        return degraded_condition(true, Reason::VolumeLeaving, message);
     }
     let (reason, message) = if lost {
         let reason = Reason::NoQuorum;
@@ -164,10 +145,9 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     } else {
         (Reason::AsWanted, Reason::AsWanted.sentence().into())
     };
-    new_condition(ConditionType::Degraded, lost, reason, message)
+    degraded_condition(lost, reason, message)
 }
 
-/// Returns the names of members whose data are corrupt.
 fn members_with_corrupt_data(observed: &ObservedCluster) -> impl Iterator<Item = String> {
     let pods = observed.pods.iter().filter(|(_, pod)| pod.has_corrupt_data);
     pods.map(move |(ordinal, _)| observed.name_of(*ordinal))
@@ -180,7 +160,7 @@ fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String
         return message;
     }
     format!(
-        "{}; the data of {} are corrupt: such members are replaced if the others have a quorum",
+        "{}; the data of {} is corrupt: such members are replaced if the others have a quorum",
         message.trim_end_matches('.'),
         names.join(", "),
     )
@@ -189,31 +169,21 @@ fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String
 /// The quorum is lost if the volumes of most members are deleted or corrupt, not if the members are merely unreachable.
 /// If no pod can mount the volumes, the condition is unknown.
 fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
-    let lost =
-        |reason, message: String| new_condition(ConditionType::QuorumLost, true, reason, message);
     if let Some(survivor) = observed.record.pending_survivor() {
         let survivor = observed.name_of(survivor);
-        return lost(
-            Reason::Recovering,
-            format!(
-                "the cluster is being recovered from {survivor}, which becomes its only member"
-            ),
+        let message = format!(
+            "the cluster is being recovered from {survivor}, which becomes its only member"
         );
+        return quorum_condition(Some(true), Reason::Recovering, message);
     }
     if !is_quorum_lost(observed) {
         if is_quorum_possibly_lost(observed) {
             return possible_quorum_loss(observed);
         }
-        return new_condition(
-            ConditionType::QuorumLost,
-            false,
-            Reason::AsWanted,
-            "enough members have data for a quorum",
-        );
+        let message = "enough members have data for a quorum";
+        return quorum_condition(Some(false), Reason::AsWanted, message.into());
     }
-    let lost_names: Vec<_> = lost_members(observed)
-        .map(|ordinal| observed.name_of(ordinal))
-        .collect();
+    let lost_names = observed.names_of(lost_members(observed));
     let solution = match most_up_to_date(observed, with_data(observed)) {
         None => "no member has data: restore a backup by a MetaStoreTask with `restore`".to_owned(),
         Some(survivor) => format!(
@@ -234,15 +204,14 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
         "the volumes of {} {state}: the cluster rejects writes, and no member is replaced; {solution}",
         lost_names.join(", ")
     );
-    lost(Reason::VolumeLost, message)
+    quorum_condition(Some(true), Reason::VolumeLost, message)
 }
 
 /// The operator cannot know whether a volume will return. Deleting a claim deletes its data, so the message must not
 /// suggest that for data that may be the last.
 fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     let unknown: Vec<_> = members_with_unknown_volume(observed).collect();
-    let names = unknown.iter().map(|ordinal| observed.name_of(*ordinal));
-    let names: Vec<_> = names.collect();
+    let names = observed.names_of(unknown.iter().copied());
     let known = with_data(observed).filter(|ordinal| !unknown.contains(ordinal));
     let survivor = most_up_to_date(observed, known);
     let solution = match survivor {
@@ -263,12 +232,8 @@ fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
          their nodes. {solution}",
         names.join(", "),
     );
-    ConditionUpdate {
-        condition: ConditionType::QuorumLost,
-        status: None,
-        reason: Reason::WaitingForPods,
-        message: append_unreachable_node(observed, message),
-    }
+    let message = append_unreachable_node(observed, message);
+    quorum_condition(None, Reason::WaitingForPods, message)
 }
 
 fn up_to_date(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
@@ -286,12 +251,12 @@ fn up_to_date(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     } else {
         plan.reason
     };
-    let message = format!("{updated} of {pods} members run the present spec");
+    let message = format!("{updated} of {pods} members run the current spec");
     let notes = deferred_change_message(observed)
         .into_iter()
         .chain(volumes::changed_class_message(observed))
         .chain(zones::unknown_zones_message(observed))
         .chain(low_limit_message(observed));
     let all: Vec<_> = [message].into_iter().chain(notes).collect();
-    new_condition(ConditionType::UpToDate, is_complete, reason, all.join("; "))
+    ConditionUpdate::new(ConditionType::UpToDate, is_complete, reason, all.join("; "))
 }

@@ -12,7 +12,7 @@ pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
     let required = observed.maintenance.required_memory.values().max()?;
     (allowed < *required).then(|| {
         format!(
-            "the memory limit of {limit} is too low for the present data and clients, and the kernel may kill members: set \
+            "the memory limit of {limit} is too low for the current data and clients, and the kernel may kill members: set \
              `resources.limits.memory` to {}Mi or more",
             round_up(*required) >> 20
         )

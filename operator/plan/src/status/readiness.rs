@@ -28,20 +28,29 @@ pub enum Progress {
 /// Whether the spec of an object is fulfilled, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// How far it is fulfilled.
     pub progress: Progress,
     pub reason: Reason,
     pub message: String,
 }
 
 impl Readiness {
+    fn new(progress: Progress, reason: Reason, message: impl Into<String>) -> Self {
+        Self {
+            progress,
+            reason,
+            message: message.into(),
+        }
+    }
+
+    /// Returns a readiness with the default message of the reason.
+    fn for_reason(progress: Progress, reason: Reason) -> Self {
+        Self::new(progress, reason, reason.sentence())
+    }
+
     /// Returns the readiness of an operation from its condition `Succeeded`.
     pub fn of_operation(succeeded: &ConditionUpdate) -> Self {
-        Self {
-            progress: progress_of_operation(succeeded.status),
-            reason: succeeded.reason,
-            message: succeeded.message.clone(),
-        }
+        let progress = progress_of_operation(succeeded.status);
+        Self::new(progress, succeeded.reason, &succeeded.message)
     }
 
     /// Returns the readiness of a user or role from its condition `Ready`.
@@ -61,17 +70,12 @@ impl Readiness {
     /// Returns the readiness of a schedule. It does not depend on the results of its backups: the first one may be due
     /// in a week. `error` describes what is wrong with its cron expression.
     pub fn of_schedule(error: Option<&str>, has_cluster: bool) -> Self {
-        if error.is_none() && !has_cluster {
-            return Self {
-                progress: Progress::Waiting,
-                reason: Reason::ClusterMissing,
-                message: Reason::ClusterMissing.sentence().into(),
-            };
-        }
-        Self {
-            progress: error.map_or(Progress::Ready, |_| Progress::Stalled),
-            reason: error.map_or(Reason::AsWanted, |_| Reason::Refused),
-            message: error.unwrap_or("the schedule is valid").to_owned(),
+        match error {
+            Some(error) => Self::new(Progress::Stalled, Reason::Refused, error),
+            None if has_cluster => {
+                Self::new(Progress::Ready, Reason::AsWanted, "the schedule is valid")
+            }
+            None => Self::for_reason(Progress::Waiting, Reason::ClusterMissing),
         }
     }
 
@@ -127,11 +131,7 @@ impl Readiness {
             (Some(cause), _) => cause,
             (None, Some(unmet)) => (unmet.reason, unmet.message.clone()),
             (None, None) if votes == Ok(observed.desired_members()) => {
-                return Self {
-                    progress: Progress::Ready,
-                    reason: Reason::AsWanted,
-                    message: Reason::AsWanted.sentence().into(),
-                };
+                return Self::for_reason(Progress::Ready, Reason::AsWanted);
             }
             (None, None) => (plan.reason, plan.reason.sentence().into()),
         };
@@ -157,23 +157,16 @@ fn copied(observed: &ObservedCluster, plan: &Plan) -> Option<Readiness> {
         _ => return None,
     };
     let details = reason_details(observed, plan.reason);
-    Some(Readiness {
-        progress,
-        reason: plan.reason,
-        message: details.unwrap_or_else(|| plan.reason.sentence().into()),
-    })
+    let message = details.unwrap_or_else(|| plan.reason.sentence().into());
+    Some(Readiness::new(progress, plan.reason, message))
 }
 
 /// A hibernated cluster is as requested when no pod is left.
 fn hibernated(observed: &ObservedCluster) -> Readiness {
-    Readiness {
-        progress: if observed.pods.is_empty() {
-            Progress::Ready
-        } else {
-            Progress::Reconciling
-        },
-        reason: Reason::Hibernated,
-        message: Reason::Hibernated.sentence().into(),
+    if observed.pods.is_empty() {
+        Readiness::for_reason(Progress::Ready, Reason::Hibernated)
+    } else {
+        Readiness::for_reason(Progress::Reconciling, Reason::Hibernated)
     }
 }
 

@@ -15,9 +15,7 @@ impl Step {
     pub fn description(&self, observed: &ObservedCluster) -> String {
         let name = |ordinal: &Ordinal| observed.name_of(*ordinal);
         let name_by_id = |id: &u64| {
-            let mut members = observed.members.iter().flatten();
-            let member = members.find(|member| member.id == *id);
-            member.map_or_else(
+            observed.member_by_id(*id).map_or_else(
                 || format!("member {id:016x}"),
                 |member| name(&member.ordinal),
             )
@@ -49,7 +47,7 @@ impl Step {
             Self::RemoveMember { member } => format!("removing {} from the cluster", name_by_id(member)),
             Self::UpdatePeerUrl { ordinal, .. } => format!("changing the peer URL of {} to https", name(ordinal)),
             Self::ChangeIssuer { phase } => issuer_phase_description(*phase).into(),
-            Self::MoveLeader { from, to } => {
+            Self::TransferLeadership { from, to } => {
                 format!("transferring leadership from {} to {}", name_by_id(from), name_by_id(to))
             }
             Self::Scale { from, to } => format!("scaling the StatefulSet from {from} to {}", pods(*to)),
@@ -87,10 +85,10 @@ impl Step {
             }
             Self::TryRestore { .. } => "testing with a Job whether the backup can be restored".into(),
             Self::PrepareRestore { .. } => format!("restoring the backup next to the data of {first}"),
-            Self::RecordRestoredData { .. } => "recording that the restored data replace the present ones".into(),
+            Self::RecordRestoredData { .. } => "recording that the restored data replaces the current data".into(),
             Self::StartOnRestoredData { replicas } => format!("starting {} on the restored data", pods(*replicas)),
             Self::PrepareDetach { .. } => format!("creating the Job that gives the copied data of {first} a new identity"),
-            Self::DetachVolumes => "taking over the copied volumes, whose data are replaced at the next start".into(),
+            Self::DetachVolumes => "taking over the copied volumes, whose data is replaced at the next start".into(),
             Self::Defragment { ordinal } => format!("defragmenting {}", name(ordinal)),
             Self::Compact { revision } => format!("compacting the history up to revision {revision}"),
             Self::DisarmAlarm { alarm } => match alarm.kind {
@@ -124,7 +122,7 @@ fn issuer_phase_description(phase: Option<IssuerPhase>) -> &'static str {
             "making the members trust only the new issuer of certificates"
         }
         Some(IssuerPhase::RestoreClientCertificates) => {
-            "giving clients certificates of the present issuer again, because the change was cancelled"
+            "giving clients certificates of the current issuer again, because the change was cancelled"
         }
         None => "ending the change to another issuer of certificates",
     }

@@ -7,10 +7,25 @@ use crate::Reason;
 /// A condition to write into a status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConditionUpdate {
-    /// Type of the condition.
     pub condition: ConditionType,
-    /// Its status; `None` is `Unknown`.
+    /// `None` is `Unknown`.
     pub status: Option<bool>,
     pub reason: Reason,
     pub message: String,
+}
+
+impl ConditionUpdate {
+    pub fn new(
+        condition: ConditionType,
+        status: impl Into<Option<bool>>,
+        reason: Reason,
+        message: impl Into<String>,
+    ) -> Self {
+        Self {
+            condition,
+            status: status.into(),
+            reason,
+            message: message.into(),
+        }
+    }
 }

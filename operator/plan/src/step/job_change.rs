@@ -5,7 +5,6 @@ pub struct JobChange {
     /// The Job's name.
     pub job: String,
     pub uid: String,
-    /// What is done.
     pub action: JobAction,
 }
 

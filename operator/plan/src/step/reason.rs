@@ -84,7 +84,7 @@ reasons! {
     Detaching => "Detaching",
         "A copy of another cluster gets an identity of its own.";
     DataUnreadable => "DataUnreadable",
-        "The data of a member are corrupt.";
+        "The data of a member is corrupt.";
     CatchingUp => "CatchingUp",
         "A new member receives the log.";
     ScalingOut => "ScalingOut",
@@ -102,7 +102,7 @@ reasons! {
     PreferredZone => "PreferredZone",
         "The leader moves to a zone that `scheduling.leaderZones` prefers.";
     Updating => "Updating",
-        "Members are being updated to the present spec.";
+        "Members are being updated to the current spec.";
     WaitingForPods => "WaitingForPods",
         "Waiting until the pods have started and reported the content of their volumes.";
     NoQuorum => "NoQuorum",
@@ -124,7 +124,7 @@ reasons! {
     Restoring => "Restoring",
         "A backup is being restored into the volume of the first member.";
     Migrating => "Migrating",
-        "The data of another cluster are being migrated.";
+        "The data of another cluster is being migrated.";
     RestoreFailed => "RestoreFailed",
         "The data could not be restored. The logs of the Job `<cluster>-restore` have the cause; delete the Job to try again.";
     JobBlocked => "JobBlocked",
@@ -145,7 +145,7 @@ reasons! {
         "`pod.template` is invalid, or changes what it must not.";
     EnablingAuth => "EnablingAuth",
         "The port for passwords is opened as soon as authentication is enabled.";
-    WaitingForProceed => "WaitingForProceed",
+    WaitingForApproval => "WaitingForProceed",
         "The last member is updated after your approval.";
     InterruptionForbidden => "InterruptionForbidden",
         "Members must restart, but `scheduling.forbidInterruption` forbids it.";
@@ -159,19 +159,19 @@ reasons! {
         "The memory limit is lower than what a member needs for its data and clients.";
     NodeUnreachable => "NodeUnreachable",
         "A pod cannot terminate because its node is unreachable.";
-    DataKept => "DataKept",
+    DataRetained => "DataKept",
         "A volume has data from before a recovery or of a deleted cluster. Delete its claim to replace it with a new member.";
     CertManagerMissing => "CertManagerMissing",
         "The spec requests cert-manager, which is not installed.";
-    NoClientAuthority => "NoClientAuthority",
+    NoClientCa => "NoClientAuthority",
         "The cluster has no CA that can sign the certificate of a user.";
     CertificateEnding => "CertificateEnding",
         "A certificate expires soon and has not been renewed.";
-    SharedAuthority => "SharedAuthority",
+    SharedCa => "SharedAuthority",
         "Clients and members have certificates of the same CA, so a client could act as a member.";
-    RotatingAuthority => "RotatingAuthority",
+    RotatingCa => "RotatingAuthority",
         "A CA is being replaced.";
-    FormerAuthorityTrusted => "FormerAuthorityTrusted",
+    FormerCaTrusted => "FormerAuthorityTrusted",
         "A CA was replaced. The former one remains trusted until its client certificates have expired.";
     ChangingIssuer => "ChangingIssuer",
         "The cluster moves to another issuer of certificates.";
@@ -186,7 +186,7 @@ reasons! {
     AlreadyRun => "AlreadyRun",
         "A task with this name and spec has already run.";
     NoSpace => "NoSpace",
-        "The data have reached the quota, so writes are rejected.";
+        "The data has reached the quota, so writes are rejected.";
     Corrupt => "Corrupt",
         "Members have inconsistent data, so writes are rejected.";
     Defragmenting => "Defragmenting",

@@ -3,7 +3,6 @@
 use metastore_crd::Compact;
 
 use super::State;
-use crate::members::alarm::active_alarms;
 use crate::{AlarmKind, ObservedCluster, Plan, Reason, Step, Task};
 
 /// Returns the revision to compact to now; 0 if there is too little history.
@@ -29,7 +28,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Compact) 
             "the history before revision {revision} is compacted"
         ));
     }
-    if active_alarms(observed, AlarmKind::Corrupt).next().is_some() {
+    if observed.has_alarm(AlarmKind::Corrupt) {
         return State::running("waiting: members have inconsistent data", Vec::new());
     }
     let step = Plan::new(Step::Compact { revision }, Reason::Requested);

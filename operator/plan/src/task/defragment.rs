@@ -22,11 +22,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Defragmen
         is_requested
             && last.is_none_or(|last| task.started_at.is_none_or(|started_at| *last < started_at))
     };
-    let remaining: Vec<_> = members
-        .iter()
-        .filter(|member| is_pending(member))
-        .map(|member| observed.name_of(member.ordinal))
-        .collect();
+    let pending = members.iter().filter(|member| is_pending(member));
+    let remaining = observed.names_of(pending.map(|member| member.ordinal));
     if remaining.is_empty() {
         return State::succeeded("all requested members are defragmented");
     }

@@ -1,12 +1,12 @@
 //! Makes a copy of another cluster independent. This is an in-place restore (`restore.rs`) whose source is not a backup but the
 //! stopped first member, so the cluster and its members get new IDs and their own peer URLs.
 //!
-//! After the new data are recorded, the copy is detached without the task (`stage/stop_copy.rs`, `stage/restored_data.rs`).
+//! After the new data is recorded, the copy is detached without the task (`stage/stop_copy.rs`, `stage/restored_data.rs`).
 
 use std::cmp::Ordering;
 
 use super::State;
-use super::restore::with_job_problem;
+use super::restore::{failed, with_job_problem};
 use crate::proposals::stop_pods;
 use crate::volumes::copied::{is_copy, wrong_domain_message};
 use crate::{ObservedCluster, Plan, Reason, RestoreProgress, Step, Task, VolumeContent};
@@ -46,7 +46,7 @@ fn are_volumes_unknown(observed: &ObservedCluster) -> bool {
         && (observed.pods.is_empty() || pods.any(|pod| pod.volume == VolumeContent::Unknown))
 }
 
-/// Returns the state before the new data are recorded.
+/// Returns the state before the new data is recorded.
 fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
     let first = observed.name_of(0);
     if !observed.claims.contains_key(&0) || observed.is_volume_terminating(0) {
@@ -68,11 +68,7 @@ fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
             Plan::new(step, Reason::Detaching)
         }
         Some(RestoreProgress::Failed(error)) => {
-            return State::Finished {
-                succeeded: false,
-                reason: Reason::RestoreFailed,
-                message: format!("the copy remains stopped, with its data: {error}"),
-            };
+            return failed(format!("the copy remains stopped, with its data: {error}"));
         }
         Some(_) => Plan::wait(Reason::Detaching),
     };
@@ -81,9 +77,5 @@ fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
 }
 
 fn in_progress(message: &str, steps: Vec<Plan>) -> State {
-    State::Running {
-        reason: Reason::Detaching,
-        message: message.to_owned(),
-        steps,
-    }
+    State::in_progress(Reason::Detaching, message, steps)
 }

@@ -12,12 +12,11 @@ use metastore_crd::{ConditionType, MetaStoreTask, MetaStoreTaskSpec, TaskRecord}
 use serde_json::Value;
 
 use crate::hash::hash_of;
+use crate::observed::DestructiveKind;
 use crate::{ConditionUpdate, Reason, TaskKind};
 
 /// Maximum number of recorded runs of each of the two classes. A record has some 250 bytes; names may add 250 more.
 pub const MAX_RECORDS: usize = 256;
-/// Recorded names of the kinds for which [`TaskKind::is_destructive`] holds.
-const DESTRUCTIVE: [&str; 3] = ["restore", "recoverQuorum", "replaceMember"];
 /// Fields of the spec that do not determine what is done.
 const NOT_HASHED: [&str; 2] = ["clusterName", "ttlSecondsAfterFinished"];
 
@@ -30,7 +29,7 @@ pub fn updated(
     now: &Time,
 ) -> Vec<TaskRecord> {
     let mut records = history.to_vec();
-    let mut present = Vec::new();
+    let mut existing = Vec::new();
     for task in tasks {
         let status = task.status.clone().unwrap_or_default();
         let is_next = next.is_some_and(|next| next.metadata.uid == task.metadata.uid);
@@ -39,12 +38,12 @@ pub fn updated(
             continue;
         }
         let former = position(&records, task).map(|index| records.remove(index));
-        present.push(match former {
+        existing.push(match former {
             Some(record) if !is_run_of(&record, task) || status.finished_at.is_none() => record,
             _ => record(task, now),
         });
     }
-    records.extend(present);
+    records.extend(existing);
     without_oldest(records)
 }
 
@@ -63,9 +62,7 @@ pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
     match position(history, task).map(|index| &history[index]) {
         Some(record) => !is_run_of(record, task) || record.finished_at.is_some(),
         None => {
-            let mut harmless = history
-                .iter()
-                .filter(|record| !is_destructive(&record.kind));
+            let mut harmless = history.iter().filter(|record| !is_destructive(record));
             !TaskKind::of(&task.spec).is_destructive() && harmless.nth(MAX_RECORDS - 1).is_some()
         }
     }
@@ -115,8 +112,8 @@ fn needs_record(task: &MetaStoreTask) -> bool {
     task.metadata.generate_name.is_none() || TaskKind::of(&task.spec).is_destructive()
 }
 
-fn is_destructive(kind: &str) -> bool {
-    DESTRUCTIVE.contains(&kind)
+fn is_destructive(record: &TaskRecord) -> bool {
+    serde_json::from_value::<DestructiveKind>(record.kind.as_str().into()).is_ok()
 }
 
 fn record(task: &MetaStoreTask, now: &Time) -> TaskRecord {
@@ -180,7 +177,7 @@ fn without_defaults(value: Value) -> Value {
 fn without_oldest(records: Vec<TaskRecord>) -> Vec<TaskRecord> {
     let (mut destructive, mut harmless) = (0, 0);
     let is_retained = |record: &TaskRecord| {
-        let count = if is_destructive(&record.kind) {
+        let count = if is_destructive(record) {
             &mut destructive
         } else {
             &mut harmless

@@ -28,7 +28,7 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
             observed.name_of(other.ordinal),
         ));
     }
-    if next.learner {
+    if next.is_learner {
         return State::running(format!("waiting: {name} is still a learner"), Vec::new());
     }
     if next.health != Health::Healthy {
@@ -41,6 +41,6 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
         return State::running("waiting: there is no leader", Vec::new());
     };
     let (from, to) = (leader.id, next.id);
-    let step = Plan::new(Step::MoveLeader { from, to }, Reason::Requested);
+    let step = Plan::new(Step::TransferLeadership { from, to }, Reason::Requested);
     State::running(format!("transferring leadership to {name}"), vec![step])
 }

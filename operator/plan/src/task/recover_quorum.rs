@@ -48,11 +48,7 @@ pub fn recovery_status(
 pub(super) fn state(observed: &ObservedCluster, request: &RecoverQuorum) -> State {
     let cluster = &observed.cluster.name;
     let survivor = observed.name_of(request.survivor);
-    let recovering = |message| State::Running {
-        reason: Reason::Recovering,
-        message,
-        steps: Vec::new(),
-    };
+    let recovering = |message: String| State::in_progress(Reason::Recovering, message, Vec::new());
     if request.confirm != observed.cluster.uid {
         return State::rejected(format!("`confirm` is not the uid of {cluster}"));
     }
@@ -66,15 +62,14 @@ pub(super) fn state(observed: &ObservedCluster, request: &RecoverQuorum) -> Stat
     }
     match recovery_blocker(observed, request.survivor) {
         Some(blocker) => State::rejected(blocker),
-        None if request.dry_run => State::Finished {
-            succeeded: true,
-            reason: Reason::DryRun,
-            message: format!(
-                "{cluster} would be recovered from {survivor} alone, and lose all writes that {survivor} has not received{}",
-                uncertain_survivor_reason(observed)
-                    .map_or_else(String::new, |uncertainty| format!("; {uncertainty}")),
-            ),
-        },
+        None if request.dry_run => {
+            let uncertainty = uncertain_survivor_reason(observed);
+            let note = uncertainty.map_or_else(String::new, |reason| format!("; {reason}"));
+            let message = format!(
+                "{cluster} would be recovered from {survivor} alone, and lose all writes that {survivor} has not received{note}"
+            );
+            State::finished(true, Reason::DryRun, message)
+        }
         None => recovering(format!("{cluster} will be recovered from {survivor}")),
     }
 }

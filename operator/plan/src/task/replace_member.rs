@@ -9,7 +9,6 @@ use crate::members::alarm::removal_keeps_consistent_majority;
 use crate::proposals::{delete_volume, remove};
 use crate::{Health, ObservedCluster, Ordinal, Plan, Reason, Step, Task, VolumeContent};
 
-/// Returns the ID of the member to replace.
 pub(super) fn target_member_id(observed: &ObservedCluster, request: &ReplaceMember) -> Option<u64> {
     observed.member(request.ordinal).map(|member| member.id)
 }
@@ -55,7 +54,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
             format!("{name} is being replaced"),
             remove(observed, member, Reason::Requested),
         ),
-        Some(member) if !member.learner && member.health == Health::Healthy => {
+        Some(member) if !member.is_learner && member.health == Health::Healthy => {
             State::succeeded(format!("{name} is replaced, and the new member is a voter"))
         }
         _ => State::running(

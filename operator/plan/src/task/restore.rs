@@ -6,7 +6,7 @@
 //!    members return unchanged. Afterwards the restore cannot be undone, and it is finished without the task
 //!    (`stage/restored_data.rs`).
 //!
-//! The start time of the task is the number of the restored data.
+//! The start time of the task is the incarnation of the restored data.
 
 use std::cmp::Ordering;
 
@@ -33,7 +33,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
             in_progress("members restart on the restored data", Vec::new())
         }
         Ordering::Equal => State::succeeded(format!(
-            "{cluster} uses the restored data{}; the former data remain as data.before-{incarnation} on each volume{}",
+            "{cluster} uses the restored data{}; the former data remains as data.before-{incarnation} on each volume{}",
             selected_backup(observed, " of "),
             skipped_files_note(observed),
         )),
@@ -47,30 +47,23 @@ pub(super) fn with_job_problem(
     mut state: State,
     advice: &str,
 ) -> State {
-    if let State::Running {
-        reason,
-        message,
-        steps,
-    } = &mut state
-    {
-        if let Some(blocked) = blocked_message(observed) {
-            *reason = Reason::JobBlocked;
-            *message = format!("{blocked} of the cluster{advice}");
-            let waits = steps.iter_mut().filter(|plan| plan.step == Step::NoOp);
-            waits.for_each(|plan| plan.reason = Reason::JobBlocked);
-        } else if let Some(retry) = retry_message(observed) {
-            *message = format!("{message}; {retry}");
-        }
+    if state.succeeded.is_some() {
+        return state;
+    }
+    if let Some(blocked) = blocked_message(observed) {
+        state.reason = Reason::JobBlocked;
+        state.message = format!("{blocked} of the cluster{advice}");
+        let steps = state.steps.iter_mut();
+        let waits = steps.filter(|plan| plan.step == Step::NoOp);
+        waits.for_each(|plan| plan.reason = Reason::JobBlocked);
+    } else if let Some(retry) = retry_message(observed) {
+        state.message = format!("{}; {retry}", state.message);
     }
     state
 }
 
 fn in_progress(message: &str, steps: Vec<Plan>) -> State {
-    State::Running {
-        reason: Reason::Restoring,
-        message: message.to_owned(),
-        steps,
-    }
+    State::in_progress(Reason::Restoring, message, steps)
 }
 
 /// Returns the backup if it was found by the name of its cluster, after the text `prefix`.
@@ -87,15 +80,11 @@ fn trial_running(observed: &ObservedCluster, steps: Vec<Plan>) -> State {
     in_progress(&message, steps)
 }
 
-fn failed(message: String) -> State {
-    State::Finished {
-        succeeded: false,
-        reason: Reason::RestoreFailed,
-        message,
-    }
+pub(super) fn failed(message: String) -> State {
+    State::finished(false, Reason::RestoreFailed, message)
 }
 
-/// Returns the state before the data are replaced.
+/// Returns the state before the data is replaced.
 fn replace(observed: &ObservedCluster, incarnation: i64) -> State {
     let Some(restore) = &observed.in_place_restore else {
         return trial_running(observed, Vec::new());

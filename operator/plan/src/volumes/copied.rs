@@ -1,4 +1,4 @@
-//! Volumes that were made for another address: for another namespace, name or domain. Their data contain the IDs and the peer
+//! Volumes that were made for another address: for another namespace, name or domain. Their data contains the IDs and the peer
 //! URLs of the original cluster, so a member on such a volume would join the original
 //! (docs/decisions/0059-copied-volumes.md). Defined here are their detection, their rule and their message. The steps are in
 //! `stage/stop_copy.rs` and `task/detach_copy.rs`.
@@ -32,7 +32,7 @@ pub fn copied_volumes(observed: &ObservedCluster) -> impl Iterator<Item = (Ordin
 pub fn is_copy(observed: &ObservedCluster) -> bool {
     let is_copied = |ordinal: Ordinal| original_host(observed, ordinal).is_some();
     let mut annotated = observed.claims.iter();
-    let mut members = observed.members.iter().flatten();
+    let mut members = observed.known_members();
     copied_volumes(observed).next().is_some()
         && annotated.all(|(ordinal, claim)| claim.host.is_none() || is_copied(*ordinal))
         && members.all(|member| is_copied(member.ordinal))
@@ -75,7 +75,7 @@ pub(crate) fn copied_volume_message(observed: &ObservedCluster) -> Option<String
     let solution = if is_copy(observed) {
         format!(
             "No member starts, because it would join the original cluster. To get an independent cluster with the copied data, run \
-             `kubectl metastore detach-copy {}`, or create a MetaStoreTask with `detachCopy: {{}}`. If the data are not needed, \
+             `kubectl metastore detach-copy {}`, or create a MetaStoreTask with `detachCopy: {{}}`. If the data is not needed, \
              delete the claims",
             observed.cluster.name,
         )

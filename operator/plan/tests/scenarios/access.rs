@@ -14,7 +14,8 @@ use metastore_plan::build::{certificates, stateful_set, user_certificate_object}
 use metastore_plan::names::OPERATOR_USER;
 use serde::Deserialize;
 
-use crate::text::cluster;
+use crate::checks::summary;
+use crate::common::cluster;
 
 const REVISION: u64 = 7;
 
@@ -82,7 +83,7 @@ fn scenario(text: &str) -> (DesiredAccess, ActualAccess, AccessRecord) {
                 let user = User {
                     login: login(text),
                     roles: roles.into_iter().collect(),
-                    essential: [ROOT_NAME, OPERATOR_USER].contains(&name.as_str()),
+                    is_essential: [ROOT_NAME, OPERATOR_USER].contains(&name.as_str()),
                 };
                 (name, user)
             })
@@ -355,30 +356,23 @@ fn objects_are_recorded_before_they_are_created_and_until_they_are_deleted() {
 #[test]
 fn a_condition_reports_the_most_important_problem() {
     let (login, missing) = (Ok(LoginMethod::Certificate), ["app".into(), "web".into()]);
-    let describe = |condition: metastore_plan::ConditionUpdate| {
-        format!("{} {}", condition.reason.name(), condition.message)
-    };
-    expect!["AsWanted The cluster is as the spec requests."].assert_eq(&describe(user_condition(
-        &login,
-        &[],
-        None,
-    )));
-    expect!["RoleMissing the cluster has no role app, web"]
-        .assert_eq(&describe(user_condition(&login, &missing, None)));
-    expect!["Refused too long"].assert_eq(&describe(user_condition(
-        &login,
-        &missing,
-        Some("too long"),
-    )));
-    expect!["SecretMissing there is no Secret ann"].assert_eq(&describe(user_condition(
-        &Err("there is no Secret ann".into()),
-        &missing,
-        None,
-    )));
+    let no_secret = Err("there is no Secret ann".into());
     let permissions: Vec<Permission> =
         serde_yaml::from_str("[{grant: Read, key: z, rangeEnd: b}]").unwrap();
-    expect!["Refused the range from z ends before it starts"]
-        .assert_eq(&describe(role_condition(&permissions, None)));
+    let conditions = [
+        user_condition(&login, &[], None),
+        user_condition(&login, &missing, None),
+        user_condition(&login, &missing, Some("too long")),
+        user_condition(&no_secret, &missing, None),
+        role_condition(&permissions, None),
+    ];
+    expect![[r#"
+        Some(true) AsWanted: The cluster is as the spec requests.
+        Some(false) RoleMissing: the cluster has no role app, web
+        Some(false) Refused: too long
+        Some(false) SecretMissing: there is no Secret ann
+        Some(false) Refused: the range from z ends before it starts"#]]
+    .assert_eq(&conditions.each_ref().map(summary).join("\n"));
 }
 
 #[test]

@@ -1,15 +1,15 @@
 //! Alarms are resolved, or the condition describes what the user can do.
 
-use expect_test::{Expect, expect};
-use metastore_crd::{AutoCompaction, CompactionMode, ConditionType};
+use expect_test::expect;
+use metastore_crd::{AutoCompaction, CompactionMode};
 use metastore_plan::members::history_retention;
-use metastore_plan::{Alarm, AlarmKind, DataHash, DatabaseSize, ObservedCluster, RevisionAt};
+use metastore_plan::{Alarm, AlarmKind, DataHash, ObservedCluster, RevisionAt};
 
-use crate::observed;
-use crate::steps::{check_observed, find_condition};
-use crate::tasks::{check, with_task};
+use crate::checks::{check_degraded, check_observed};
+use crate::fixtures::{STABLE, size};
+use crate::tasks::{check_task, with_task};
+use crate::text::observed;
 
-const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
 const NOW: i64 = 1_000_000;
 
 fn auto_compaction(mode: CompactionMode, retention: &str) -> Option<AutoCompaction> {
@@ -17,20 +17,10 @@ fn auto_compaction(mode: CompactionMode, retention: &str) -> Option<AutoCompacti
     Some(AutoCompaction { mode, retention })
 }
 
-/// Checks the message of the condition `Degraded`.
-fn check_degraded(observed: &ObservedCluster, expected: Expect) {
-    let condition = find_condition(observed, ConditionType::Degraded);
-    expected.assert_eq(&condition.message);
-}
-
 /// Returns three members with a quota of 1000 and an active alarm about it.
 fn with_space_alarm(total: i64) -> ObservedCluster {
     let mut observed = observed(STABLE);
-    let size = DatabaseSize {
-        total,
-        in_use: 100,
-        quota: Some(1000),
-    };
+    let size = size(total, 100, Some(1000));
     let maintenance = &mut observed.maintenance;
     maintenance.now = NOW;
     maintenance.revision = 500;
@@ -54,8 +44,8 @@ fn a_reached_quota_causes_a_compaction_within_the_retention() {
     // The compaction did not free enough space, and is not repeated.
     check_observed(&observed, expect!["(AsWanted)"]);
 
-    let size = observed.maintenance.database_sizes.values_mut();
-    size.for_each(|size| size.total = 300);
+    let sizes = observed.maintenance.database_sizes.values_mut();
+    sizes.for_each(|size| size.total = 300);
     check_observed(&observed, expect!["Defragment { ordinal: 1 } (NoSpace)"]);
     observed.maintenance.defragmented = [(0, NOW), (1, NOW), (2, NOW)].into();
     check_observed(
@@ -71,7 +61,7 @@ fn without_a_retention_nothing_is_compacted_and_the_alarm_remains() {
     check_degraded(
         &observed,
         expect![
-            "writes are rejected: the data have reached the quota, and without `autoCompaction` no history is removed; compact by a MetaStoreTask with `compact`, delete keys and compact, or raise `quotaBackendBytes`"
+            "writes are rejected: the data has reached the quota, and without `autoCompaction` no history is removed; compact by a MetaStoreTask with `compact`, delete keys and compact, or raise `quotaBackendBytes`"
         ],
     );
 }
@@ -159,7 +149,7 @@ fn a_member_with_other_data_than_the_majority_is_replaced() {
 
 #[test]
 fn a_failed_member_that_is_needed_to_find_the_corrupt_one_is_restarted() {
-    let text = "replicas 4 bootstrapped\n0 voter leader\n1 voter\n2 voter outdated\n3 voter unreachable unready failing outdated";
+    let text = "replicas 4 bootstrapped; 0 voter leader; 1 voter; 2 voter outdated; 3 voter unreachable unready failing outdated";
     let mut observed = observed(text);
     observed.maintenance = with_corrupt_alarm(101, [7, 8, 7]).maintenance;
     check_observed(
@@ -173,22 +163,22 @@ fn a_failed_member_that_is_needed_to_find_the_corrupt_one_is_restarted() {
 
 /// With two members of different data, no majority could show which one is corrupt.
 #[test]
-fn the_member_that_shows_which_data_are_correct_is_not_removed() {
-    let text = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unready";
+fn the_member_that_shows_which_data_is_correct_is_not_removed() {
+    let text = "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unready";
     let with_alarm = |task: &str| {
         let mut observed = with_task(text, task);
         observed.maintenance = with_corrupt_alarm(101, [7, 8, 7]).maintenance;
         observed.maintenance.hashes.remove(&102);
         observed
     };
-    check(
+    check_task(
         &with_alarm("replaceMember: {ordinal: 2}"),
         expect!["(Corrupt)"],
         expect![
             "None Requested: waiting: members have inconsistent data, and without orders-2 it may remain unknown which are correct; if its volume is lost with its node, create another task with `fenced: true`"
         ],
     );
-    check(
+    check_task(
         &with_alarm("replaceMember: {ordinal: 2, fenced: true}"),
         expect!["RemoveMember { member: 102 } (Requested)"],
         expect!["None Requested: orders-2 is being replaced"],
@@ -196,7 +186,7 @@ fn the_member_that_shows_which_data_are_correct_is_not_removed() {
 
     // Its volume will be deleted with its pod. The corrupt member is replaced first.
     let mut observed =
-        observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter deleted");
+        observed("replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter deleted");
     observed.maintenance = with_corrupt_alarm(101, [7, 8, 7]).maintenance;
     check_observed(&observed, expect!["RemoveMember { member: 101 } (Corrupt)"]);
     // Without a majority, the user decides.

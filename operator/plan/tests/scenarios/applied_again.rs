@@ -1,12 +1,13 @@
 //! Manifests of a schedule, its backups or its cluster that a GitOps tool applies again after the objects were deleted.
 
 use metastore_crd::BackupRetention;
-use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::copies::copy_name;
 use metastore_plan::backup::{
     BackupPhase, ScheduledBackup, expired, is_needed_for_former_cluster, is_recreated,
     scheduled_name,
 };
+
+use crate::fixtures::scheduled;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -14,12 +15,8 @@ const DAY: i64 = 24 * HOUR;
 /// Returns a backup for a scheduled time that was created at another one.
 fn backup(time: i64, created: i64, succeeded: Option<bool>) -> ScheduledBackup {
     ScheduledBackup {
-        name: scheduled_name("orders-7", time),
-        started_at: created,
-        succeeded,
         progress: BackupPhase::Finished(60),
-        changes: ChangeArchive::Disabled,
-        replacement: 0,
+        ..scheduled(&scheduled_name("orders-7", time), created, succeeded)
     }
 }
 

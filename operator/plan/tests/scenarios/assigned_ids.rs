@@ -7,8 +7,10 @@ use metastore_plan::build::backup_jobs::restore;
 use metastore_plan::build::{stateful_set, template_hash};
 use serde_json::{Value, json};
 
-use crate::objects::check_round_trip;
-use crate::text::{RESTORED, archive, cluster};
+use crate::checks::check_round_trip;
+use crate::common::{archive, cluster};
+use crate::fixtures::source;
+use crate::text::RESTORED;
 
 /// Returns the security context of the pods in a workload.
 fn context(workload: &Value) -> &Value {
@@ -35,9 +37,7 @@ fn members_and_jobs_have_fixed_ids_unless_kubernetes_assigns_them() {
         let set = stateful_set(cluster, 3);
         check_round_trip::<StatefulSet>(&set);
         assert_eq!(*context(&set), expected);
-        let bootstrap = cluster.spec.bootstrap.clone().unwrap();
-        let source = bootstrap.restore.unwrap();
-        let [_, job] = restore(cluster, &source, &archive(), "metastore-operator");
+        let [_, job] = restore(cluster, source(cluster), &archive(), "metastore-operator");
         check_round_trip::<Job>(&job);
         assert_eq!(*context(&job), expected);
     }

@@ -4,30 +4,25 @@ use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{BackupRetention, Destination, MetaStoreBackup};
-use metastore_plan::backup::change_archive::ChangeArchive;
 use metastore_plan::backup::{
     BackupPhase, SAVE_CONTAINER, ScheduledBackup, VERIFY_CONTAINER, backup_file,
     cluster_backup_condition, conditions, expired, has_succeeded, location, schedule_condition,
 };
 use metastore_plan::build::backup_jobs::{backup_destination, remove, save};
 use metastore_plan::cron::{deadline, next};
-use metastore_plan::{BackupJob, ContainerResult};
+use metastore_plan::{BackupJob, ConditionUpdate};
 use serde_json::{Value, json};
 
-use crate::objects::check_round_trip;
-use crate::restore::arguments;
-use crate::text::cluster;
+use crate::checks::{check_round_trip, summary};
+use crate::common::cluster;
+use crate::fixtures::{
+    arguments, backup_on_claim, backup_to, names, scheduled, stored_condition, terminate,
+};
 
 const DAY: i64 = 24 * 3600;
 
-fn backup(destination: &Value) -> MetaStoreBackup {
-    serde_json::from_value(json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreBackup",
-        "metadata": { "name": "monday", "namespace": "shop", "uid": "6f1c2a3b-4d5e" },
-        "spec": { "clusterName": "orders", "destination": destination },
-    }))
-    .unwrap()
+fn save_job(backup: &MetaStoreBackup) -> Value {
+    save(&cluster("{version: 1.0.0}"), backup, &["orders-0".into()])
 }
 
 #[test]
@@ -56,7 +51,7 @@ fn two_backups_never_have_the_same_file() {
 
 #[test]
 fn a_backup_keeps_the_file_name_in_its_status() {
-    let mut backup = backup(&json!({ "claim": { "name": "backups" } }));
+    let mut backup = backup_on_claim();
     expect!["claim://backups/monday-6f1c2a3b.db.gz"]
         .assert_eq(&location(&backup_destination(&backup)));
     for recorded in [
@@ -75,7 +70,7 @@ fn jobs_are_valid_and_no_service_selects_their_pods() {
     let store = json!({ "s3": { "bucket": "backups", "credentialsSecretName": "s3", "endpoint": "http://s3:7070" } });
     let members = ["orders-0".to_owned(), "orders-1".to_owned()];
     for destination in [store, json!({ "claim": { "name": "backups" } })] {
-        let backup = backup(&destination);
+        let backup = backup_to(&destination);
         for job in [
             save(&cluster("{version: 1.0.0}"), &backup, &members),
             save(
@@ -106,7 +101,7 @@ fn jobs_are_valid_and_no_service_selects_their_pods() {
 #[test]
 fn a_pod_gets_the_location_and_a_reference_to_the_key() {
     let describe = |destination: Value| {
-        let job = remove(&cluster("{version: 1.0.0}"), &backup(&destination));
+        let job = remove(&cluster("{version: 1.0.0}"), &backup_to(&destination));
         let container = &job["spec"]["template"]["spec"]["containers"][0];
         let variables = container["env"].as_array().unwrap().iter();
         let secret = variables.filter(|variable| variable["valueFrom"].is_object());
@@ -177,14 +172,10 @@ fn a_pod_gets_the_location_and_a_reference_to_the_key() {
 fn pods_use_the_proxy_of_the_members() {
     let env = "[{name: HTTPS_PROXY, value: 'http://proxy:3128'}, {name: no_proxy, value: .shop}, {name: TZ, value: UTC}]";
     let cluster = cluster(&format!("{{version: 1.0.0, pod: {{env: {env}}}}}"));
-    let job = remove(
-        &cluster,
-        &backup(&json!({ "claim": { "name": "backups" } })),
-    );
+    let job = remove(&cluster, &backup_on_claim());
     check_round_trip::<Job>(&job);
     let container = &job["spec"]["template"]["spec"]["containers"][0];
-    let variables = container["env"].as_array().unwrap().iter();
-    let names: Vec<_> = variables.map(|variable| &variable["name"]).collect();
+    let names = names(&container["env"]);
     assert_eq!(
         names,
         ["HTTPS_PROXY", "no_proxy", "METASTORE_WITHOUT_CHANGES"]
@@ -196,7 +187,7 @@ fn pods_use_the_proxy_of_the_members() {
 fn pods_have_the_labels_annotations_and_limits_of_the_members() {
     let job = |spec: &str| {
         let cluster = cluster(&format!("{{version: 1.0.0, {spec}}}"));
-        let backup = backup(&json!({ "claim": { "name": "backups" } }));
+        let backup = backup_on_claim();
         let job = save(&cluster, &backup, &["orders-0".to_owned()]);
         check_round_trip::<Job>(&job);
         job
@@ -248,12 +239,8 @@ fn pods_use_the_service_account_without_a_kubernetes_token() {
         "virtualHostedStyle": true,
         "serviceAccountName": "archive",
     });
-    let backup = backup(&json!({ "s3": store }));
-    let job = save(
-        &cluster("{version: 1.0.0}"),
-        &backup,
-        &["orders-0".to_owned()],
-    );
+    let backup = backup_to(&json!({ "s3": store }));
+    let job = save_job(&backup);
     check_round_trip::<Job>(&job);
     expect![[r#"
         verify
@@ -277,42 +264,29 @@ fn pods_use_the_service_account_without_a_kubernetes_token() {
 
 #[test]
 fn only_the_container_that_connects_to_members_has_a_certificate() {
-    let backup = backup(&json!({ "claim": { "name": "backups" } }));
-    let job = save(
-        &cluster("{version: 1.0.0}"),
-        &backup,
-        &["orders-0".to_owned()],
-    );
+    let backup = backup_on_claim();
+    let job = save_job(&backup);
     let pod = &job["spec"]["template"]["spec"];
-    let mounts = |container: &Value| -> Vec<String> {
-        let mounts = container["volumeMounts"].as_array().unwrap().iter();
-        mounts
-            .map(|mount| mount["name"].as_str().unwrap().to_owned())
-            .collect()
-    };
     assert_eq!(
-        mounts(&pod["initContainers"][0]),
+        names(&pod["initContainers"][0]["volumeMounts"]),
         ["scratch", "backups", "operator"]
     );
-    assert_eq!(mounts(&pod["containers"][0]), ["scratch", "backups"]);
+    assert_eq!(
+        names(&pod["containers"][0]["volumeMounts"]),
+        ["scratch", "backups"]
+    );
 }
 
 fn check_conditions(job: &BackupJob, expected: Expect) {
     let updates = conditions(job, true);
-    let lines = updates.iter().map(|update| {
-        let (condition, status, reason) =
-            (update.condition.name(), update.status, update.reason.name());
-        format!("{condition} {status:?} {reason}: {}", update.message)
-    });
+    let line =
+        |update: &ConditionUpdate| format!("{} {}", update.condition.name(), summary(update));
+    let lines = updates.iter().map(line);
     expected.assert_eq(&lines.collect::<Vec<_>>().join("\n"));
 }
 
 #[test]
 fn a_failure_is_final_when_the_job_is() {
-    let result = |succeeded, message: &str| ContainerResult {
-        succeeded,
-        message: message.into(),
-    };
     let mut job = BackupJob::default();
     check_conditions(
         &job,
@@ -320,8 +294,7 @@ fn a_failure_is_final_when_the_job_is() {
             Succeeded None BackingUp: A backup is being written or verified.
             Verified None BackingUp: A backup is being written or verified."#]],
     );
-    job.container_results
-        .insert(SAVE_CONTAINER.into(), result(false, "no bucket"));
+    terminate(&mut job, SAVE_CONTAINER, false, "no bucket");
     check_conditions(
         &job,
         expect![[r#"
@@ -333,10 +306,8 @@ fn a_failure_is_final_when_the_job_is() {
         &job,
         expect!["Succeeded Some(false) BackupFailed: no bucket"],
     );
-    job.container_results
-        .insert(SAVE_CONTAINER.into(), result(true, "{}"));
-    job.container_results
-        .insert(VERIFY_CONTAINER.into(), result(false, "another hash"));
+    terminate(&mut job, SAVE_CONTAINER, true, "{}");
+    terminate(&mut job, VERIFY_CONTAINER, false, "another hash");
     check_conditions(
         &job,
         expect![[r#"
@@ -348,17 +319,9 @@ fn a_failure_is_final_when_the_job_is() {
 #[test]
 fn a_backup_without_a_comparable_hash_is_valid() {
     let mut job = BackupJob::default();
-    for (container, message) in [
-        (SAVE_CONTAINER, "{}"),
-        (VERIFY_CONTAINER, r#"{"unproven":"forgotten"}"#),
-    ] {
-        let message = message.to_owned();
-        let succeeded = ContainerResult {
-            succeeded: true,
-            message,
-        };
-        job.container_results.insert(container.into(), succeeded);
-    }
+    terminate(&mut job, SAVE_CONTAINER, true, "{}");
+    let unproven = r#"{"unproven":"forgotten"}"#;
+    terminate(&mut job, VERIFY_CONTAINER, true, unproven);
     job.result = Some(Ok(()));
     check_conditions(
         &job,
@@ -367,15 +330,9 @@ fn a_backup_without_a_comparable_hash_is_valid() {
             Verified None Unproven: forgotten"#]],
     );
     let succeeded = |verified: &str| {
-        let condition = |type_: &str, status: &str| {
-            json!({
-                "type": type_, "status": status, "reason": "X", "message": "",
-                "lastTransitionTime": "1970-01-01T02:00:00Z",
-            })
-        };
         let conditions = [
-            condition("Succeeded", "True"),
-            condition("Verified", verified),
+            stored_condition("Succeeded", "True"),
+            stored_condition("Verified", verified),
         ];
         let status = json!({ "completedAt": "1970-01-01T02:00:00Z", "conditions": conditions });
         has_succeeded(serde_json::from_value(status).ok().as_ref())
@@ -407,78 +364,63 @@ fn the_backup_deadline_allows_one_failed_backup() {
     assert_eq!(deadline("0 0 30 2 *", 0), None);
 }
 
-fn scheduled(name: &str, day: i64, succeeded: Option<bool>) -> ScheduledBackup {
-    ScheduledBackup {
-        name: name.into(),
-        started_at: day * DAY,
-        succeeded,
-        progress: BackupPhase::default(),
-        changes: ChangeArchive::Disabled,
-        replacement: 0,
-    }
+fn on_day(name: &str, day: i64, succeeded: Option<bool>) -> ScheduledBackup {
+    scheduled(name, day * DAY, succeeded)
+}
+
+/// Checks which backups have expired on the hundredth day.
+fn check_expired(backups: &[ScheduledBackup], count: i32, days: Option<i32>, expected: Expect) {
+    let retention = BackupRetention {
+        count,
+        days,
+        ..BackupRetention::default()
+    };
+    let expired = expired(backups, &retention, 100 * DAY);
+    let names: Vec<_> = expired.iter().map(|backup| backup.name.as_str()).collect();
+    expected.assert_eq(&names.join(" "));
 }
 
 #[test]
 fn the_newest_successful_backup_is_retained_at_any_age() {
-    let check = |backups: &[ScheduledBackup], count: i32, days: Option<i32>, expected: Expect| {
-        let retention = BackupRetention {
-            count,
-            days,
-            ..BackupRetention::default()
-        };
-        let expired = expired(backups, &retention, 100 * DAY);
-        let names: Vec<_> = expired.iter().map(|backup| backup.name.as_str()).collect();
-        expected.assert_eq(&names.join(" "));
-    };
     let backups = [
-        scheduled("a", 1, Some(true)),
-        scheduled("b", 2, Some(false)),
-        scheduled("c", 3, Some(true)),
-        scheduled("d", 4, Some(true)),
-        scheduled("e", 5, Some(false)),
-        scheduled("f", 6, None),
+        on_day("a", 1, Some(true)),
+        on_day("b", 2, Some(false)),
+        on_day("c", 3, Some(true)),
+        on_day("d", 4, Some(true)),
+        on_day("e", 5, Some(false)),
+        on_day("f", 6, None),
     ];
-    check(&backups, 14, None, expect!["b"]);
-    check(&backups, 2, None, expect!["a b"]);
-    check(&backups, 1, None, expect!["c a b"]);
-    check(&backups, 14, Some(7), expect!["c a b"]);
-    check(&backups, 14, Some(98), expect!["a b"]);
-    check(&[scheduled("b", 2, Some(false))], 1, Some(1), expect![""]);
+    check_expired(&backups, 14, None, expect!["b"]);
+    check_expired(&backups, 2, None, expect!["a b"]);
+    check_expired(&backups, 1, None, expect!["c a b"]);
+    check_expired(&backups, 14, Some(7), expect!["c a b"]);
+    check_expired(&backups, 14, Some(98), expect!["a b"]);
+    check_expired(&[on_day("b", 2, Some(false))], 1, Some(1), expect![""]);
 }
 
 #[test]
 fn replacement_backups_do_not_displace_scheduled_ones() {
-    let check = |backups: &[ScheduledBackup], days: Option<i32>, expected: Expect| {
-        let retention = BackupRetention {
-            count: 2,
-            days,
-            ..BackupRetention::default()
-        };
-        let expired = expired(backups, &retention, 100 * DAY);
-        let names: Vec<_> = expired.iter().map(|backup| backup.name.as_str()).collect();
-        expected.assert_eq(&names.join(" "));
-    };
     let replacement = |name: &str, day: i64| ScheduledBackup {
         replacement: 1,
-        ..scheduled(name, day, Some(true))
+        ..on_day(name, day, Some(true))
     };
     let mut backups = vec![
-        scheduled("a", 1, Some(true)),
+        on_day("a", 1, Some(true)),
         replacement("b", 2),
-        scheduled("c", 3, Some(true)),
+        on_day("c", 3, Some(true)),
         replacement("d", 4),
         replacement("e", 5),
         replacement("f", 6),
     ];
-    check(&backups, None, expect!["d b"]);
-    check(&backups, Some(96), expect!["d c b a"]);
+    check_expired(&backups, 2, None, expect!["d b"]);
+    check_expired(&backups, 2, Some(96), expect!["d c b a"]);
     // After the next scheduled backup the first replacement expires, and so do the backups before the second one.
-    backups.push(scheduled("g", 7, Some(true)));
-    check(&backups, None, expect!["d b a"]);
-    backups.push(scheduled("h", 8, Some(true)));
-    check(&backups, None, expect!["f e d c b a"]);
+    backups.push(on_day("g", 7, Some(true)));
+    check_expired(&backups, 2, None, expect!["d b a"]);
+    backups.push(on_day("h", 8, Some(true)));
+    check_expired(&backups, 2, None, expect!["f e d c b a"]);
     // The newest backup is retained in any case.
-    check(&[replacement("b", 2)], Some(1), expect![""]);
+    check_expired(&[replacement("b", 2)], 2, Some(1), expect![""]);
 }
 
 /// Checks which backups remain after a hundred days with two backups each.
@@ -489,7 +431,7 @@ fn check_retained(retention: &BackupRetention, expected: Expect) {
         let now = last.as_second() - earlier * DAY / 2;
         retained.push(ScheduledBackup {
             started_at: now,
-            ..scheduled("", 0, Some(true))
+            ..on_day("", 0, Some(true))
         });
         let outdated = expired(&retained, retention, now);
         let outdated: Vec<_> = outdated.iter().map(|backup| backup.started_at).collect();
@@ -538,22 +480,16 @@ fn backups_are_retained_by_hour_day_week_and_month() {
 
 #[test]
 fn the_last_completed_backup_determines_the_condition() {
-    let status = |backups: &[ScheduledBackup]| schedule_condition(backups, 100 * DAY).status;
-    assert_eq!(status(&[scheduled("a", 1, None)]), None);
-    assert_eq!(
-        status(&[
-            scheduled("a", 1, Some(false)),
-            scheduled("b", 2, Some(true))
-        ]),
-        Some(true)
-    );
-    assert_eq!(
-        status(&[
-            scheduled("a", 1, Some(true)),
-            scheduled("b", 2, Some(false))
-        ]),
-        Some(false)
-    );
+    let status = |results: &[Option<bool>]| {
+        let days = (1..).zip(results);
+        let backups: Vec<_> = days
+            .map(|(day, result)| on_day("a", day, *result))
+            .collect();
+        schedule_condition(&backups, 100 * DAY).status
+    };
+    assert_eq!(status(&[None]), None);
+    assert_eq!(status(&[Some(false), Some(true)]), Some(true));
+    assert_eq!(status(&[Some(true), Some(false)]), Some(false));
     let cluster_status = |states: &[Option<bool>]| {
         let schedules: Vec<_> = states
             .iter()
@@ -594,7 +530,7 @@ fn a_stalled_backup_is_reported_before_it_fails() {
     let condition_after = |minutes: i64, last: &BackupPhase, previous: &BackupPhase| {
         let backup = |name: &str, succeeded, progress: &BackupPhase| ScheduledBackup {
             progress: progress.clone(),
-            ..scheduled(name, 0, succeeded)
+            ..on_day(name, 0, succeeded)
         };
         let all = [backup("a", Some(true), previous), backup("b", None, last)];
         let condition = schedule_condition(&all, minutes * 60);

@@ -2,18 +2,18 @@
 
 use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
-use metastore_crd::{MetaStoreBackup, RecoveryTarget};
-use metastore_plan::backup::change_archive::ChangeArchive;
+use metastore_crd::RecoveryTarget;
 use metastore_plan::backup::copies::{has_pending_copy, next};
 use metastore_plan::backup::{
     BackupPhase, FETCH_CONTAINER, SAVE_CONTAINER, ScheduledBackup, conditions,
 };
 use metastore_plan::build::backup_jobs::copy_job;
-use metastore_plan::{BackupFile, BackupJob, ContainerResult};
+use metastore_plan::{BackupFile, BackupJob};
 use serde_json::{Value, json};
 
-use crate::objects::check_round_trip;
-use crate::text::cluster;
+use crate::checks::check_round_trip;
+use crate::common::cluster;
+use crate::fixtures::{backup_to, scheduled, strings, terminate};
 
 /// Returns the Job that copies a backup and all its archived changes to another location.
 fn copy_job_of(from: &Value, to: &Value) -> Value {
@@ -21,13 +21,9 @@ fn copy_job_of(from: &Value, to: &Value) -> Value {
 }
 
 fn copy_job_until(from: &Value, to: &Value, until: Option<RecoveryTarget>) -> Value {
-    let backup: MetaStoreBackup = serde_json::from_value(json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreBackup",
-        "metadata": { "name": "copy", "namespace": "shop", "uid": "7a1c2a3b-4d5e" },
-        "spec": { "clusterName": "orders", "copyOf": "monday", "destination": to },
-    }))
-    .unwrap();
+    let mut backup = backup_to(to);
+    backup.metadata.name = Some("copy".into());
+    backup.spec.copy_of = Some("monday".into());
     let original = BackupFile {
         file: serde_json::from_value(from.clone()).unwrap(),
         search: None,
@@ -47,12 +43,8 @@ fn check(from: &Value, to: &Value, expected: Expect) {
     let list = |value: &Value| value.as_array().unwrap().clone();
     let mut lines = Vec::new();
     for container in [&pod["initContainers"][0], &pod["containers"][0]] {
-        let arguments: Vec<_> = list(&container["args"]).iter().map(text).collect();
-        lines.push(format!(
-            "{}: {}",
-            text(&container["name"]),
-            arguments.join(" ")
-        ));
+        let arguments = strings(&container["args"]).join(" ");
+        lines.push(format!("{}: {arguments}", text(&container["name"])));
         for variable in list(&container["env"]) {
             let secret = &variable["valueFrom"]["secretKeyRef"]["name"];
             lines.push(format!("  {} of {}", text(&variable["name"]), text(secret)));
@@ -83,7 +75,7 @@ fn each_container_has_access_to_one_location() {
               AWS_ACCESS_KEY_ID of old
               AWS_SECRET_ACCESS_KEY of old
               scratch at /scratch
-            save: put --place=s3://new/copy-7a1c2a3b.db.gz
+            save: put --place=s3://new/copy-6f1c2a3b.db.gz
               AWS_ACCESS_KEY_ID of new
               AWS_SECRET_ACCESS_KEY of new
               scratch at /scratch
@@ -112,7 +104,7 @@ fn a_pod_names_each_claim_once() {
             bring: bring --sha256=ab --place=/backups/monday.db.gz
               scratch at /scratch
               original-backups at /backups
-            save: put --place=/backups/copy-7a1c2a3b.db.gz
+            save: put --place=/backups/copy-6f1c2a3b.db.gz
               scratch at /scratch
               backups at /backups
             scratch -, backups new, original-backups old"#]],
@@ -124,7 +116,7 @@ fn a_pod_names_each_claim_once() {
             bring: bring --sha256=ab --place=/backups/monday.db.gz
               scratch at /scratch
               backups at /backups
-            save: put --place=/backups/copies/copy-7a1c2a3b.db.gz
+            save: put --place=/backups/copies/copy-6f1c2a3b.db.gz
               scratch at /scratch
               backups at /backups
             scratch -, backups old"#]],
@@ -152,37 +144,16 @@ fn a_copy_without_its_original_reports_the_cause() {
         format!("{:?} {}", describe[0].status, describe[0].message)
     };
     let mut job = BackupJob::default();
-    let failed = ContainerResult {
-        succeeded: false,
-        message: "no such bucket".into(),
-    };
-    job.container_results.insert(FETCH_CONTAINER.into(), failed);
+    terminate(&mut job, FETCH_CONTAINER, false, "no such bucket");
     expect!["None retrying after an error: no such bucket"].assert_eq(&describe(&job));
     job.result = Some(Err("BackoffLimitExceeded".into()));
     expect!["Some(false) no such bucket"].assert_eq(&describe(&job));
 
-    let succeeded = ContainerResult {
-        succeeded: true,
-        message: "{}".into(),
-    };
     let mut job = BackupJob::default();
-    job.container_results
-        .insert(FETCH_CONTAINER.into(), succeeded.clone());
+    terminate(&mut job, FETCH_CONTAINER, true, "{}");
     expect!["None A backup is being written or verified."].assert_eq(&describe(&job));
-    job.container_results
-        .insert(SAVE_CONTAINER.into(), succeeded);
+    terminate(&mut job, SAVE_CONTAINER, true, "{}");
     expect!["Some(true) the backup is written"].assert_eq(&describe(&job));
-}
-
-fn scheduled(name: &str, started_at: i64, succeeded: Option<bool>) -> ScheduledBackup {
-    ScheduledBackup {
-        name: name.into(),
-        started_at,
-        succeeded,
-        progress: BackupPhase::default(),
-        changes: ChangeArchive::Disabled,
-        replacement: 0,
-    }
 }
 
 #[test]

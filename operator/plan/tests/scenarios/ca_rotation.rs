@@ -4,24 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use expect_test::{Expect, expect};
+use metastore_plan::certificates::ca_rotation::RotationPhase::{
+    ReissueCertificates, Stable, TrustBoth, TrustNewOnly,
+};
+use metastore_plan::certificates::ca_rotation::TlsProbeResult::{Accepted, NoResponse, Rejected};
 use metastore_plan::certificates::ca_rotation::{
     CaState, RotationPhase, TlsProbeResult, TlsProbeResults, is_paused, next, unconfirmed_members,
 };
 use metastore_plan::certificates::condition::{
     CaRotation, CertificateValidity, ca_rotation_condition, observed_condition,
 };
-use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
+use metastore_plan::{ConflictCause, Ordinal};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::observed;
-use crate::seeds::seeds;
+use crate::checks::summary;
+use crate::common::seeds;
+use crate::fixtures::{STABLE, conflict};
+use crate::text::observed;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-
-fn three_members() -> ObservedCluster {
-    observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter")
-}
 
 fn ca_state(phase: RotationPhase) -> CaState {
     CaState {
@@ -38,73 +40,51 @@ fn a_rotation_starts_before_the_ca_expires_or_with_a_new_annotation_value() {
     let requested = |requested: Option<&str>, last_request: Option<&str>| CaState {
         rotation_request: requested.map(str::to_owned),
         rotated_for: last_request.map(str::to_owned),
-        ..ca_state(RotationPhase::Stable)
+        ..ca_state(Stable)
     };
     assert_eq!(next(&requested(None, None), &[]), None);
-    assert_eq!(
-        next(&requested(Some("a"), None), &[]),
-        Some(RotationPhase::TrustBoth)
-    );
+    assert_eq!(next(&requested(Some("a"), None), &[]), Some(TrustBoth));
     assert_eq!(next(&requested(Some("a"), Some("a")), &[]), None);
     assert_eq!(next(&requested(None, Some("a")), &[]), None);
-    let mut expiring = ca_state(RotationPhase::Stable);
+    let mut expiring = ca_state(Stable);
     expiring.remaining_lifetime = 364 * DAY;
-    assert_eq!(next(&expiring, &[]), Some(RotationPhase::TrustBoth));
+    assert_eq!(next(&expiring, &[]), Some(TrustBoth));
 }
 
 #[test]
 fn a_phase_continues_until_all_members_have_confirmed_it() {
-    let (accepted, rejected, no_response) = (
-        TlsProbeResult::Accepted,
-        TlsProbeResult::Rejected,
-        TlsProbeResult::NoResponse,
-    );
-    let unconfirmed = |text: &str, phase, results: [(TlsProbeResult, TlsProbeResult); 3]| {
+    let unconfirmed = |phase, results: [(TlsProbeResult, TlsProbeResult); 3]| {
         let results = results.map(|(signer, other)| TlsProbeResults { signer, other });
-        unconfirmed_members(&observed(text), phase, &(0..).zip(results).collect())
+        unconfirmed_members(&observed(STABLE), phase, &(0..).zip(results).collect())
     };
-    let text = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
     let mixed = [
-        (accepted, accepted),
-        (accepted, rejected),
-        (rejected, accepted),
+        (Accepted, Accepted),
+        (Accepted, Rejected),
+        (Rejected, Accepted),
     ];
-    assert_eq!(unconfirmed(text, RotationPhase::TrustBoth, mixed), [1, 2]);
+    assert_eq!(unconfirmed(TrustBoth, mixed), [1, 2]);
+    assert_eq!(unconfirmed(ReissueCertificates, mixed), [2]);
+    assert_eq!(unconfirmed(TrustNewOnly, mixed), [0, 2]);
     assert_eq!(
-        unconfirmed(text, RotationPhase::ReissueCertificates, mixed),
-        [2]
-    );
-    assert_eq!(
-        unconfirmed(text, RotationPhase::TrustNewOnly, mixed),
-        [0, 2]
-    );
-    assert_eq!(
-        unconfirmed(
-            text,
-            RotationPhase::TrustNewOnly,
-            [(accepted, no_response); 3]
-        ),
+        unconfirmed(TrustNewOnly, [(Accepted, NoResponse); 3]),
         [0, 1, 2]
     );
+    assert_eq!(next(&ca_state(ReissueCertificates), &[2]), None);
     assert_eq!(
-        next(&ca_state(RotationPhase::ReissueCertificates), &[2]),
-        None
-    );
-    assert_eq!(
-        next(&ca_state(RotationPhase::ReissueCertificates), &[]),
-        Some(RotationPhase::TrustNewOnly)
+        next(&ca_state(ReissueCertificates), &[]),
+        Some(TrustNewOnly)
     );
 
     // An unreachable member may return with outdated files.
     let no_reports = BTreeMap::new();
-    let unreachable = observed("replicas 3 bootstrapped no-quorum\n0\n1 no-pod\n2 no-pod");
+    let unreachable = observed("replicas 3 bootstrapped no-quorum; 0; 1 no-pod; 2 no-pod");
     assert_eq!(
-        unconfirmed_members(&unreachable, RotationPhase::TrustBoth, &no_reports),
+        unconfirmed_members(&unreachable, TrustBoth, &no_reports),
         [0, 1, 2]
     );
     let hibernated =
-        observed("replicas 3 bootstrapped no-quorum hibernated\n0 no-pod\n1 no-pod\n2 no-pod");
-    assert!(unconfirmed_members(&hibernated, RotationPhase::TrustBoth, &no_reports).is_empty());
+        observed("replicas 3 bootstrapped no-quorum hibernated; 0 no-pod; 1 no-pod; 2 no-pod");
+    assert!(unconfirmed_members(&hibernated, TrustBoth, &no_reports).is_empty());
 }
 
 #[test]
@@ -118,38 +98,23 @@ fn the_former_ca_is_trusted_until_its_certificates_expire_unless_now_is_requeste
         };
         next(&ca, unconfirmed)
     };
-    assert_eq!(
-        next(RotationPhase::TrustBoth, "a", &[]),
-        Some(RotationPhase::ReissueCertificates)
-    );
-    assert_eq!(next(RotationPhase::ReissueCertificates, "a", &[]), None);
-    assert_eq!(next(RotationPhase::ReissueCertificates, "b", &[]), None);
-    assert_eq!(
-        next(RotationPhase::ReissueCertificates, "a/now", &[2]),
-        None
-    );
-    assert_eq!(
-        next(RotationPhase::ReissueCertificates, "a/now", &[]),
-        Some(RotationPhase::TrustNewOnly)
-    );
+    assert_eq!(next(TrustBoth, "a", &[]), Some(ReissueCertificates));
+    assert_eq!(next(ReissueCertificates, "a", &[]), None);
+    assert_eq!(next(ReissueCertificates, "b", &[]), None);
+    assert_eq!(next(ReissueCertificates, "a/now", &[2]), None);
+    assert_eq!(next(ReissueCertificates, "a/now", &[]), Some(TrustNewOnly));
     // Adding the suffix is no new request.
-    assert_eq!(next(RotationPhase::Stable, "a/now", &[]), None);
-    assert_eq!(
-        next(RotationPhase::Stable, "b/now", &[]),
-        Some(RotationPhase::TrustBoth)
-    );
+    assert_eq!(next(Stable, "a/now", &[]), None);
+    assert_eq!(next(Stable, "b/now", &[]), Some(TrustBoth));
 }
 
 #[test]
 fn no_phase_starts_while_clients_use_certificates_of_an_earlier_one() {
-    let conflict = ObjectConflict {
-        kind: "Secret".into(),
-        name: "orders-client-tls".into(),
-        cause: ConflictCause::Rejected("field is immutable when `immutable` is set".into()),
-    };
-    assert!(!is_paused(&three_members().cluster, &[]));
-    assert!(is_paused(&three_members().cluster, &[conflict]));
-    let paused = observed("replicas 3 bootstrapped paused\n0 voter leader\n1 voter\n2 voter");
+    let cause = ConflictCause::Rejected("field is immutable when `immutable` is set".into());
+    let conflict = conflict("Secret orders-client-tls", cause);
+    assert!(!is_paused(&observed(STABLE).cluster, &[]));
+    assert!(is_paused(&observed(STABLE).cluster, &[conflict]));
+    let paused = observed("replicas 3 bootstrapped paused; 0 voter leader; 1 voter; 2 voter");
     assert!(is_paused(&paused.cluster, &[]));
 }
 
@@ -181,7 +146,7 @@ impl World {
             trusted: BTreeSet::from([0]),
         };
         Self {
-            phase: RotationPhase::Stable,
+            phase: Stable,
             signer: 0,
             other: None,
             members: [files.clone(), files.clone(), files],
@@ -190,9 +155,7 @@ impl World {
 
     /// The content of every Secret.
     fn secret_files(&self) -> Files {
-        let other = self
-            .other
-            .filter(|_| self.phase != RotationPhase::TrustNewOnly);
+        let other = self.other.filter(|_| self.phase != TrustNewOnly);
         Files {
             issuer: self.signer,
             trusted: other.into_iter().chain([self.signer]).collect(),
@@ -203,9 +166,9 @@ impl World {
         let probe = |member: &Files, presented: Option<u32>| {
             let accepts = presented.is_some_and(|presented| member.trusted.contains(&presented));
             if accepts && member.issuer == self.signer {
-                TlsProbeResult::Accepted
+                Accepted
             } else {
-                TlsProbeResult::Rejected
+                Rejected
             }
         };
         let members = self.members.iter().map(|member| TlsProbeResults {
@@ -217,12 +180,12 @@ impl World {
 
     fn start_phase(&mut self, phase: RotationPhase) {
         match phase {
-            RotationPhase::TrustBoth => self.other = Some(self.signer + 1),
-            RotationPhase::ReissueCertificates => {
+            TrustBoth => self.other = Some(self.signer + 1),
+            ReissueCertificates => {
                 self.other = Some(std::mem::replace(&mut self.signer, self.other.unwrap()))
             }
-            RotationPhase::TrustNewOnly => {}
-            RotationPhase::Stable => self.other = None,
+            TrustNewOnly => {}
+            Stable => self.other = None,
         }
         self.phase = phase;
     }
@@ -243,9 +206,9 @@ impl World {
 /// Returns the number of passes of a rotation while members reload their files at random times; `None` if a connection
 /// failed.
 fn rotate(seed: u64, waits_for_members: bool) -> Option<u32> {
-    let (observed, mut random) = (three_members(), StdRng::seed_from_u64(seed));
+    let (observed, mut random) = (observed(STABLE), StdRng::seed_from_u64(seed));
     let mut world = World::new();
-    world.start_phase(RotationPhase::TrustBoth);
+    world.start_phase(TrustBoth);
     for round in 0..1000 {
         if random.random_bool(0.3) {
             let member = random.random_range(0..3);
@@ -263,7 +226,7 @@ fn rotate(seed: u64, waits_for_members: bool) -> Option<u32> {
         if !world.all_can_connect() {
             return None;
         }
-        if world.phase == RotationPhase::Stable {
+        if world.phase == Stable {
             assert_eq!(world.signer, 1);
             return Some(round);
         }
@@ -277,7 +240,7 @@ fn all_connections_work_during_a_rotation_only_if_members_confirm_each_phase() {
     assert!((0..1000).any(|seed| rotate(seed, false).is_none()));
 }
 
-/// Returns a certificate that is valid for this number of days from 1970 on.
+/// Returns a certificate that is valid for this number of days from the Unix epoch on.
 fn certificate(file: &'static str, days: i64) -> CertificateValidity {
     CertificateValidity {
         secret: "orders".into(),
@@ -299,31 +262,24 @@ fn a_certificate_counts_as_expiring_when_its_renewal_is_overdue() {
 
 #[test]
 fn the_condition_names_what_certificates_wait_for() {
-    let check = |condition: metastore_plan::ConditionUpdate, expected: Expect| {
-        let status = condition.status.unwrap();
-        expected.assert_eq(&format!(
-            "{status} {}: {}",
-            condition.reason.name(),
-            condition.message
-        ));
-    };
+    let check = |condition, expected: Expect| expected.assert_eq(&summary(&condition));
     check(
         observed_condition(&[], &[], 0),
-        expect!["true AsWanted: all certificates exist"],
+        expect!["Some(true) AsWanted: all certificates exist"],
     );
     let missing =
         ["a is not there", "b has no ca.crt"].map(|problem| format!("the Secret {problem}"));
     check(
         observed_condition(&missing, &[], 0),
         expect![
-            "false SecretMissing: the Secret a is not there; the Secret b has no ca.crt: members cannot start until this is corrected"
+            "Some(false) SecretMissing: the Secret a is not there; the Secret b has no ca.crt: members cannot start until this is corrected"
         ],
     );
     let expiring = ["tls.crt", "ca.crt"].map(|file| certificate(file, 90));
     check(
         observed_condition(&[], &expiring, 80 * 24 * 3600),
         expect![
-            "true CertificateEnding: tls.crt in the Secret orders expires on 1970-04-01; ca.crt in the Secret orders expires on 1970-04-01: it has not been renewed"
+            "Some(true) CertificateEnding: tls.crt in the Secret orders expires on 1970-04-01; ca.crt in the Secret orders expires on 1970-04-01: it has not been renewed"
         ],
     );
     let rotation = |secret: &str, phase, unconfirmed: &[Ordinal]| CaRotation {
@@ -333,23 +289,23 @@ fn the_condition_names_what_certificates_wait_for() {
         until: None,
     };
     let rotations = [
-        rotation("orders-ca", RotationPhase::TrustBoth, &[0, 2]),
-        rotation("orders-peer-ca", RotationPhase::Stable, &[]),
+        rotation("orders-ca", TrustBoth, &[0, 2]),
+        rotation("orders-peer-ca", Stable, &[]),
     ];
     check(
-        ca_rotation_condition(&three_members(), &rotations),
+        ca_rotation_condition(&observed(STABLE), &rotations),
         expect![
-            "true RotatingAuthority: orders-ca: members start to trust the next CA; not confirmed yet by orders-0, orders-2; orders-peer-ca: only one CA is left"
+            "Some(true) RotatingAuthority: orders-ca: members start to trust the next CA; not confirmed yet by orders-0, orders-2; orders-peer-ca: only one CA is left"
         ],
     );
     let waiting = CaRotation {
         until: Some(90 * 24 * 3600),
-        ..rotation("orders-ca", RotationPhase::ReissueCertificates, &[])
+        ..rotation("orders-ca", ReissueCertificates, &[])
     };
     check(
-        ca_rotation_condition(&three_members(), &[waiting]),
+        ca_rotation_condition(&observed(STABLE), &[waiting]),
         expect![
-            "true FormerAuthorityTrusted: orders-ca: the former CA is trusted until its last client certificate expires on 1970-04-01"
+            "Some(true) FormerAuthorityTrusted: orders-ca: the former CA is trusted until its last client certificate expires on 1970-04-01"
         ],
     );
 }

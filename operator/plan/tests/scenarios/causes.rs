@@ -2,29 +2,25 @@
 
 use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
-use metastore_plan::status::readiness::{Progress, Readiness};
-use metastore_plan::{
-    ConflictCause, ObjectConflict, ObservedCluster, PodProblem, conditions, plan,
-};
+use metastore_plan::status::readiness::Progress;
+use metastore_plan::{ObservedCluster, PodProblem};
 
-use crate::observed;
-use crate::steps::{check_observed, find_condition};
+use crate::checks::{check_observed, find_condition, readiness, summary};
+use crate::fixtures::refuse;
+use crate::text::observed;
+
+const OVERVIEW: [ConditionType; 3] = [
+    ConditionType::Available,
+    ConditionType::Progressing,
+    ConditionType::Degraded,
+];
 
 fn check(observed: &ObservedCluster, types: &[ConditionType], expected: Expect) {
     let line = |type_: &ConditionType| {
         let condition = find_condition(observed, *type_);
-        let (name, reason) = (type_.name(), condition.reason.name());
-        format!(
-            "{name}={:?} {reason}: {}",
-            condition.status, condition.message
-        )
+        format!("{}={}", type_.name(), summary(&condition))
     };
     expected.assert_eq(&types.iter().map(line).collect::<Vec<_>>().join("\n"));
-}
-
-fn readiness(observed: &ObservedCluster) -> Readiness {
-    let plan = plan(observed);
-    Readiness::of_cluster(observed, &plan, &conditions(observed, &plan))
 }
 
 #[test]
@@ -38,7 +34,7 @@ fn a_new_cluster_names_the_problem_of_its_first_pod() {
         PodProblem::Crashing("volume crashes, exit code 1: permission denied".into()),
     ];
     let line = |problem: PodProblem| {
-        let mut new = observed("replicas 2 unrecorded\n0 empty\n1 unknown unready");
+        let mut new = observed("replicas 2 unrecorded; 0 empty; 1 unknown unready");
         new.pods.get_mut(&1).unwrap().problem = Some(problem);
         let (progressing, ready) = (
             find_condition(&new, ConditionType::Progressing),
@@ -61,16 +57,11 @@ fn a_new_cluster_names_the_problem_of_its_first_pod() {
 
 #[test]
 fn members_that_are_killed_for_memory_explain_a_lost_quorum() {
-    let mut killed = observed("replicas 3 bootstrapped no-quorum\n0 unready\n1 unready\n2 unready");
+    let mut killed = observed("replicas 3 bootstrapped no-quorum; 0 unready; 1 unready; 2 unready");
     killed.pods.get_mut(&1).unwrap().problem = Some(PodProblem::OutOfMemory("metastore".into()));
-    let types = [
-        ConditionType::Available,
-        ConditionType::Progressing,
-        ConditionType::Degraded,
-    ];
     check(
         &killed,
-        &types,
+        &OVERVIEW,
         expect![[r#"
         Available=Some(false) NoQuorum: no quorum of members is reachable; the container metastore of orders-1 was killed for lack of memory: raise `resources.limits.memory`
         Progressing=Some(false) OutOfMemory: the container metastore of orders-1 was killed for lack of memory: raise `resources.limits.memory`
@@ -82,7 +73,7 @@ fn members_that_are_killed_for_memory_explain_a_lost_quorum() {
 fn a_pod_without_a_node_stalls_the_cluster_only_after_its_deadline() {
     let progress = |pod: &str| {
         let mut growing = observed(&format!(
-            "replicas 2 bootstrapped\n0 voter leader\n1 unknown {pod}"
+            "replicas 2 bootstrapped; 0 voter leader; 1 unknown {pod}"
         ));
         growing.record.had_operation = true;
         readiness(&growing).progress
@@ -93,7 +84,7 @@ fn a_pod_without_a_node_stalls_the_cluster_only_after_its_deadline() {
 
 #[test]
 fn a_change_without_a_node_is_not_mistaken_for_a_lost_volume() {
-    let mut single = observed("replicas 1 bootstrapped no-quorum\n0 unknown unschedulable");
+    let mut single = observed("replicas 1 bootstrapped no-quorum; 0 unknown unschedulable");
     // Its volume may be on a node that no longer exists.
     assert_eq!(
         find_condition(&single, ConditionType::QuorumLost).status,
@@ -125,7 +116,7 @@ fn a_new_cluster_does_not_start_in_a_domain_that_does_not_exist() {
             "Available=Some(false) DomainUnknown: the members have not started yet; names in the domain cluster.local cannot be resolved, and this Kubernetes uses k8s.example: set `clusterDomain` to k8s.example"
         ],
     );
-    let mut started = in_wrong_domain("replicas 1 bootstrapped no-quorum\n0 initial");
+    let mut started = in_wrong_domain("replicas 1 bootstrapped no-quorum; 0 initial");
     check(
         &started,
         &[ConditionType::Progressing],
@@ -146,11 +137,11 @@ fn a_new_cluster_does_not_start_in_a_domain_that_does_not_exist() {
 #[test]
 fn a_claim_that_a_quota_refuses_is_reported() {
     let mut new = observed("replicas 1 set=1 unrecorded");
-    new.conflicts.push(ObjectConflict {
-        kind: "PersistentVolumeClaim".into(),
-        name: "data-orders-0".into(),
-        cause: ConflictCause::Rejected("exceeded quota".into()),
-    });
+    refuse(
+        &mut new,
+        "PersistentVolumeClaim data-orders-0",
+        "exceeded quota",
+    );
     check(
         &new,
         &[ConditionType::Progressing],
@@ -162,15 +153,10 @@ fn a_claim_that_a_quota_refuses_is_reported() {
 
 #[test]
 fn a_healthy_new_cluster_reports_no_problem() {
-    let types = [
-        ConditionType::Available,
-        ConditionType::Progressing,
-        ConditionType::Degraded,
-    ];
-    let mut starting = observed("replicas 1 unrecorded no-quorum\n0 empty initial assigned");
+    let mut starting = observed("replicas 1 unrecorded no-quorum; 0 empty initial assigned");
     check(
         &starting,
-        &types,
+        &OVERVIEW,
         expect![[r#"
         Available=Some(false) Starting: the members have not started yet
         Progressing=Some(true) Starting: Members are starting. They count as stable when they have been ready for 15 seconds.
@@ -179,11 +165,11 @@ fn a_healthy_new_cluster_reports_no_problem() {
     starting.maintenance.now = 120;
     check_observed(&starting, expect!["(NoQuorum)"]);
     let serving = observed(
-        "replicas 3 bootstrapped unrecorded\n0 voter leader recent\n1 voter recent\n2 voter recent",
+        "replicas 3 bootstrapped unrecorded; 0 voter leader recent; 1 voter recent; 2 voter recent",
     );
     check(
         &serving,
-        &types,
+        &OVERVIEW,
         expect![[r#"
         Available=Some(true) AsWanted: 3 of 3 voting members serve
         Progressing=Some(true) Starting: Members are starting. They count as stable when they have been ready for 15 seconds.

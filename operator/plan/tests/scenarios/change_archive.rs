@@ -13,31 +13,23 @@ use metastore_plan::backup::{BackupPhase, ScheduledBackup, expired};
 use metastore_plan::build::backup_jobs::{
     change_archive_job, has_former_certificate, remove, restore, save,
 };
-use metastore_plan::{BackupJob, ClusterObject, ContainerResult, IssuerChange};
+use metastore_plan::{BackupJob, ClusterObject, IssuerChange};
 use serde_json::{Value, json};
 
-use crate::objects::check_round_trip;
-use crate::restore::{arguments, source};
-use crate::text::{RESTORED, archive, cluster};
+use crate::checks::{check_round_trip, summary};
+use crate::common::{archive, cluster};
+use crate::fixtures::{arguments, backup_on_claim, scheduled, source, stored_condition, terminate};
+use crate::text::RESTORED;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 
 fn backup(status: &Value) -> MetaStoreBackup {
-    serde_json::from_value(json!({
-        "apiVersion": "metastore.io/v1alpha1",
-        "kind": "MetaStoreBackup",
-        "metadata": {
-            "name": "monday", "namespace": "shop", "uid": "6f1c2a3b-4d5e", "creationTimestamp": "1970-01-01T01:00:00Z",
-        },
-        "spec": {
-            "clusterName": "orders",
-            "destination": { "claim": { "name": "backups" } },
-            "continuous": { "intervalSeconds": 5 },
-        },
-        "status": status,
-    }))
-    .unwrap()
+    let mut backup = backup_on_claim();
+    backup.metadata.creation_timestamp = serde_yaml::from_str("'1970-01-01T01:00:00Z'").unwrap();
+    backup.spec.continuous = serde_yaml::from_str("{intervalSeconds: 5}").unwrap();
+    backup.status = serde_json::from_value(status.clone()).unwrap();
+    backup
 }
 
 #[test]
@@ -111,7 +103,7 @@ fn changes_are_removed_with_their_backup() {
     let mut check = |expected: Expect| {
         let job = remove(&cluster("{version: 1.0.0}"), &backup);
         check_round_trip::<Job>(&job);
-        // An older program accepts no additional arguments.
+        // An older binary accepts no additional arguments.
         expect![[r#"
             remove
             --place=/backups/monday-6f1c2a3b.db.gz"#]]
@@ -154,11 +146,8 @@ fn a_restore_includes_the_changes_up_to_the_requested_point() {
         };
         let [_, job] = restore(&cluster, source, &archive, "keeper");
         let arguments = arguments(&job);
-        let (program_arguments, flags) = arguments.split_once("\n--\n").unwrap();
-        assert!(
-            program_arguments.contains("\n--changes\n"),
-            "{program_arguments}"
-        );
+        let (own_arguments, flags) = arguments.split_once("\n--\n").unwrap();
+        assert!(own_arguments.contains("\n--changes\n"), "{own_arguments}");
         flags.lines().last().unwrap().to_owned()
     };
     assert_eq!(last_flag("{}"), "--mark-compacted");
@@ -169,27 +158,19 @@ fn a_restore_includes_the_changes_up_to_the_requested_point() {
 
 #[test]
 fn a_backup_has_a_condition_for_its_change_archive() {
-    let result = |message: &str| ContainerResult {
-        succeeded: true,
-        message: message.into(),
-    };
-    let check = |job: &BackupJob, expected: Expect| {
-        let condition = archive_condition(job);
-        let (status, reason) = (condition.status, condition.reason.name());
-        expected.assert_eq(&format!("{status:?} {reason}: {}", condition.message));
-    };
+    let check =
+        |job: &BackupJob, expected: Expect| expected.assert_eq(&summary(&archive_condition(job)));
     let mut job = BackupJob::default();
     check(
         &job,
         expect!["None BackingUp: not all changes are archived yet"],
     );
-    job.container_results
-        .insert(ARCHIVE_CONTAINER.into(), result("no bucket"));
+    terminate(&mut job, ARCHIVE_CONTAINER, true, "no bucket");
     check(
         &job,
         expect!["None BackingUp: retrying after an error: no bucket"],
     );
-    job.ready = true;
+    job.is_ready = true;
     check(
         &job,
         expect!["Some(true) AsWanted: changes since the backup are archived continuously"],
@@ -200,44 +181,24 @@ fn a_backup_has_a_condition_for_its_change_archive() {
 
 #[test]
 fn the_change_archive_ends_after_a_permanent_error_or_a_failed_backup() {
-    let condition = |type_: &str, status: &str| {
-        json!({
-            "type": type_, "status": status, "reason": "X", "message": "",
-            "lastTransitionTime": "1970-01-01T02:00:00Z",
-        })
-    };
-    let state = |conditions: &[Value]| {
+    let state = |conditions: &[(&str, &str)]| {
+        let stored = |(type_, status): &(&str, &str)| stored_condition(type_, status);
+        let conditions: Vec<_> = conditions.iter().map(stored).collect();
         let status = json!({ "completedAt": "1970-01-01T02:00:00Z", "conditions": conditions });
         ChangeArchive::for_backup(&backup(&status))
     };
     assert_eq!(state(&[]), ChangeArchive::Pending { since: HOUR });
-    assert_eq!(
-        state(&[condition("Continuous", "True")]),
-        ChangeArchive::Running
-    );
-    assert_eq!(
-        state(&[condition("Continuous", "False")]),
-        ChangeArchive::Ended
-    );
-    assert_eq!(
-        state(&[condition("Succeeded", "False")]),
-        ChangeArchive::Ended
-    );
-    let pending = [
-        condition("Succeeded", "True"),
-        condition("Continuous", "Unknown"),
-    ];
+    assert_eq!(state(&[("Continuous", "True")]), ChangeArchive::Running);
+    assert_eq!(state(&[("Continuous", "False")]), ChangeArchive::Ended);
+    assert_eq!(state(&[("Succeeded", "False")]), ChangeArchive::Ended);
+    let pending = [("Succeeded", "True"), ("Continuous", "Unknown")];
     assert_eq!(state(&pending), ChangeArchive::Pending { since: 2 * HOUR });
 }
 
 fn successful_backup(name: &str, started_at: i64, changes: ChangeArchive) -> ScheduledBackup {
     ScheduledBackup {
-        name: name.into(),
-        started_at,
-        succeeded: Some(true),
-        progress: BackupPhase::default(),
         changes,
-        replacement: 0,
+        ..scheduled(name, started_at, Some(true))
     }
 }
 

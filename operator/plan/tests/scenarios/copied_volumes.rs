@@ -7,32 +7,21 @@ use metastore_crd::MetaStoreTask;
 use metastore_plan::build::backup_jobs::detach_job;
 use metastore_plan::build::{HOST_ANNOTATION, claim_annotation_patches, object_meta};
 use metastore_plan::names::member_host;
-use metastore_plan::status::readiness::Readiness;
 use metastore_plan::writes::{ObservedObjects, Write, writes};
-use metastore_plan::{
-    BackupJob, InPlaceRestore, JobInputs, ObservedCluster, VolumeContent, conditions, plan,
-};
+use metastore_plan::{BackupJob, JobInputs, ObservedCluster, VolumeContent, plan};
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::restore::arguments;
-use crate::steps::check_observed;
-use crate::tasks::{STABLE, STARTED_AT, check, with_task};
-use crate::text::{original_host, restore_progress};
+use crate::checks::{check_observed, check_round_trip, describe_readiness};
+use crate::fixtures::{STABLE, arguments};
+use crate::in_place_restore::with_jobs;
+use crate::tasks::{STARTED_AT, check_task, with_task};
+use crate::text::{observed, original_host};
 
 const DETACH: &str = "detachCopy: {}";
 const STOPPED: &str = "no-pod copied-claim";
 
 /// Returns the text for a cluster without a quorum whose three ordinals are in the same state.
 fn all(flags: &str, state: &str) -> String {
-    format!("replicas 3 no-quorum {flags}\n0 {state}\n1 {state}\n2 {state}")
-}
-
-fn ready(observed: &ObservedCluster) -> String {
-    let plan = plan(observed);
-    let ready = Readiness::of_cluster(observed, &plan, &conditions(observed, &plan));
-    let reason = ready.reason.name();
-    format!("{:?} {reason}: {}", ready.progress, ready.message)
+    format!("replicas 3 no-quorum {flags}; 0 {state}; 1 {state}; 2 {state}")
 }
 
 /// Returns the hosts with which claims are annotated next.
@@ -46,18 +35,14 @@ fn new_hosts(observed: &ObservedCluster) -> Vec<String> {
 }
 
 fn with_job(progress: &str) -> ObservedCluster {
-    let mut observed = with_task(&all("set=0", STOPPED), DETACH);
-    observed.in_place_restore = Some(InPlaceRestore {
-        trial: restore_progress(progress),
-        restoration: restore_progress(progress),
-    });
-    observed
+    let observed = with_task(&all("set=0", STOPPED), DETACH);
+    with_jobs(observed, progress, progress)
 }
 
 #[test]
 fn claims_record_the_host_of_their_member() {
     let running =
-        observed("replicas 3 bootstrapped\n0 voter leader unmarked\n1 voter\n2 foreign unmarked");
+        observed("replicas 3 bootstrapped; 0 voter leader unmarked; 1 voter; 2 foreign unmarked");
     assert_eq!(new_hosts(&running), [member_host(&running.cluster, 0)]);
     let mut hibernated = observed(&all("bootstrapped hibernated", "no-pod unmarked"));
     assert_eq!(new_hosts(&hibernated).len(), 3);
@@ -78,7 +63,7 @@ fn a_copy_gets_no_pods_and_says_how_it_becomes_independent() {
     ] {
         check_observed(&observed(&all(flags, STOPPED)), expect!["(VolumeCopied)"]);
     }
-    expect!["Waiting VolumeCopied: the volume of orders-0 was made for orders-0.orders-peer.live.svc.cluster.local. No member starts, because it would join the original cluster. To get an independent cluster with the copied data, run `kubectl metastore detach-copy orders`, or create a MetaStoreTask with `detachCopy: {}`. If the data are not needed, delete the claims"].assert_eq(&ready(&observed(&all("no-set", STOPPED))));
+    expect!["Waiting VolumeCopied: the volume of orders-0 was made for orders-0.orders-peer.live.svc.cluster.local. No member starts, because it would join the original cluster. To get an independent cluster with the copied data, run `kubectl metastore detach-copy orders`, or create a MetaStoreTask with `detachCopy: {}`. If the data is not needed, delete the claims"].assert_eq(&describe_readiness(&observed(&all("no-set", STOPPED))));
 }
 
 #[test]
@@ -94,19 +79,19 @@ fn pods_that_were_copied_with_their_stateful_set_are_stopped() {
     let stop = || expect!["Scale { from: 3, to: 0 } (VolumeCopied)"];
     check_observed(&observed(&all("", "unready copied-claim")), stop());
     // Members of an older image have started, and respond.
-    let running = "replicas 3 bootstrapped\n0 voter leader copied-claim\n1 voter copied-claim\n2 voter copied-claim";
+    let running = "replicas 3 bootstrapped; 0 voter leader copied-claim; 1 voter copied-claim; 2 voter copied-claim";
     check_observed(&observed(running), stop());
 }
 
 #[test]
 fn what_a_pod_finds_on_a_volume_snapshot_is_recorded_on_its_claim() {
     let found = observed(
-        "replicas 3 no-quorum\n0 copied-data unmarked\n1 empty unmarked\n2 unknown unmarked",
+        "replicas 3 no-quorum; 0 copied-data unmarked; 1 empty unmarked; 2 unknown unmarked",
     );
     assert_eq!(new_hosts(&found), [original_host(0)]);
     check_observed(&found, expect!["Scale { from: 3, to: 0 } (VolumeCopied)"]);
     let stopped =
-        "replicas 3 no-quorum\n0 no-pod copied-claim\n1 no-pod unmarked\n2 no-pod unmarked";
+        "replicas 3 no-quorum; 0 no-pod copied-claim; 1 no-pod unmarked; 2 no-pod unmarked";
     check_observed(&observed(stopped), expect!["(VolumeCopied)"]);
 }
 
@@ -115,7 +100,7 @@ fn a_copy_in_another_kubernetes_needs_its_domain() {
     let mut copy = with_task(&all("", "unready"), DETACH);
     let host = member_host(&copy.cluster, 0);
     copy.pods.get_mut(&0).unwrap().volume = VolumeContent::Copied(host);
-    check(
+    check_task(
         &copy,
         expect!["(VolumeCopied)"],
         expect![
@@ -130,30 +115,30 @@ fn a_copy_in_another_kubernetes_needs_its_domain() {
 #[test]
 fn one_copied_volume_does_not_stop_a_cluster() {
     let serving = observed(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable copied-data",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable copied-data",
     );
     check_observed(&serving, expect!["(VolumeCopied)"]);
-    expect!["Waiting VolumeCopied: the volume of orders-2 was made for orders-2.orders-peer.live.svc.cluster.local. No member starts on it. To replace it with a new member: `kubectl delete --ignore-not-found pvc/data-orders-2 pod/orders-2`"].assert_eq(&ready(&serving));
+    expect!["Waiting VolumeCopied: the volume of orders-2 was made for orders-2.orders-peer.live.svc.cluster.local. No member starts on it. To replace it with a new member: `kubectl delete --ignore-not-found pvc/data-orders-2 pod/orders-2`"].assert_eq(&describe_readiness(&serving));
     // The kubelet of this pod has another domain. The cluster is still repaired.
-    let mut misplaced = observed("replicas 3 bootstrapped\n0 voter leader\n1 learner\n2 unready");
+    let mut misplaced = observed("replicas 3 bootstrapped; 0 voter leader; 1 learner; 2 unready");
     let host = member_host(&misplaced.cluster, 2);
     misplaced.pods.get_mut(&2).unwrap().volume = VolumeContent::Copied(host);
     check_observed(&misplaced, expect!["Promote { member: 101 } (ScalingOut)"]);
-    let without_quorum = "replicas 3 bootstrapped no-quorum\n0 unready\n1 unready\n2 copied-data";
+    let without_quorum = "replicas 3 bootstrapped no-quorum; 0 unready; 1 unready; 2 copied-data";
     check_observed(&observed(without_quorum), expect!["(VolumeCopied)"]);
-    let unused = observed(&format!("{STABLE}\n3 {STOPPED}"));
+    let unused = observed(&format!("{STABLE}; 3 {STOPPED}"));
     check_observed(&unused, expect!["(AsWanted)"]);
 }
 
 #[test]
 fn no_pod_is_created_for_a_copied_volume_among_the_own() {
-    let woken = format!("replicas 3 bootstrapped no-quorum\n0 no-pod\n1 no-pod\n2 {STOPPED}");
+    let woken = format!("replicas 3 bootstrapped no-quorum; 0 no-pod; 1 no-pod; 2 {STOPPED}");
     check_observed(
         &observed(&woken),
         expect!["Scale { from: 0, to: 2 } (NoQuorum)"],
     );
     let serving =
-        format!("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable {STOPPED}");
+        format!("replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable {STOPPED}");
     check_observed(&observed(&serving), expect!["(VolumeCopied)"]);
 }
 
@@ -164,24 +149,24 @@ fn a_job_gives_a_stopped_copy_a_new_identity() {
         &task("no-set", STOPPED),
         expect!["Create { replicas: 0 } (VolumeCopied)"],
     );
-    check(
+    check_task(
         &task("", "copied-data"),
         expect!["Scale { from: 3, to: 0 } (Detaching)"],
         expect!["None Detaching: members are being stopped"],
     );
-    check(
+    check_task(
         &task("set=0", STOPPED),
         expect!["PrepareDetach { incarnation: 10000 } (Detaching)"],
         expect!["None Detaching: a Job gives the data of orders-0 a new identity"],
     );
     check_observed(&with_job("running"), expect!["(Detaching)"]);
     expect!["Reconciling Detaching: A copy of another cluster gets an identity of its own."]
-        .assert_eq(&ready(&with_job("running")));
+        .assert_eq(&describe_readiness(&with_job("running")));
     check_observed(
         &with_job("done"),
         expect![[r#"Exchange { incarnation: 10000, volume: "new-0" } (Detaching)"#]],
     );
-    check(
+    check_task(
         &with_job("failed"),
         expect!["(VolumeCopied)"],
         expect![
@@ -199,7 +184,7 @@ fn a_job_that_cannot_start_is_reported_and_follows_the_corrected_spec() {
         pending_reason: Some("no node: correct the spec".into()),
         ..BackupJob::default()
     }];
-    check(
+    check_task(
         &copy,
         expect!["(JobBlocked)"],
         expect!["None JobBlocked: no node: correct the spec of the cluster"],
@@ -219,19 +204,19 @@ fn members_start_after_all_claims_are_taken_over() {
     check_observed(&copy, expect!["DetachVolumes (Detaching)"]);
     copy.task = None;
     check_observed(&copy, expect!["DetachVolumes (Detaching)"]);
-    let interrupted = format!("replicas 3 no-quorum\n0 no-pod\n1 no-pod\n2 {STOPPED}");
+    let interrupted = format!("replicas 3 no-quorum; 0 no-pod; 1 no-pod; 2 {STOPPED}");
     check_observed(
         &recorded(&interrupted),
         expect!["DetachVolumes (Detaching)"],
     );
-    check(
+    check_task(
         &recorded(&all("set=0", "no-pod")),
         expect!["Renew { replicas: 3 } (Detaching)"],
         expect!["None Detaching: members start with their new identity"],
     );
-    let mut started = recorded("replicas 3 bootstrapped\n0 voter leader\n1 empty\n2 empty");
+    let mut started = recorded("replicas 3 bootstrapped; 0 voter leader; 1 empty; 2 empty");
     started.set.as_mut().unwrap().incarnation = STARTED_AT;
-    check(
+    check_task(
         &started,
         expect![[r#"Adopt { ordinal: 1, volume: "new-1" } (ScalingOut)"#]],
         expect![
@@ -242,21 +227,21 @@ fn members_start_after_all_claims_are_taken_over() {
 
 #[test]
 fn only_a_copy_with_its_first_volume_is_detached() {
-    check(
+    check_task(
         &with_task(STABLE, DETACH),
         expect!["(AsWanted)"],
         expect!["Some(false) Refused: orders is no copy of another cluster; nothing was changed"],
     );
     let unknown = with_task(&all("", "unknown unmarked unready"), DETACH);
-    check(
+    check_task(
         &unknown,
         expect!["(WaitingForPods)"],
         expect![
             "None Requested: waiting until the pods have reported the content of their volumes"
         ],
     );
-    let incomplete = with_task(&format!("replicas 3 no-quorum\n1 {STOPPED}"), DETACH);
-    check(
+    let incomplete = with_task(&format!("replicas 3 no-quorum; 1 {STOPPED}"), DETACH);
+    check_task(
         &incomplete,
         expect!["(VolumeCopied)"],
         expect![
@@ -268,11 +253,7 @@ fn only_a_copy_with_its_first_volume_is_detached() {
 #[test]
 fn a_backup_can_replace_the_data_of_a_copy() {
     let request = "restore: {source: {backupName: monday}, confirm: 6f1c}";
-    let mut copy = with_task(&all("set=0", STOPPED), request);
-    copy.in_place_restore = Some(InPlaceRestore {
-        trial: restore_progress("done"),
-        restoration: restore_progress("ready"),
-    });
+    let mut copy = with_jobs(with_task(&all("set=0", STOPPED), request), "done", "ready");
     check_observed(&copy, expect!["Prepare { incarnation: 10000 } (Restoring)"]);
     copy.record.incarnation = STARTED_AT;
     check_observed(&copy, expect!["DetachVolumes (Detaching)"]);

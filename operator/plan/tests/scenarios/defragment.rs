@@ -1,10 +1,11 @@
 //! Automatic defragmentation.
 
 use expect_test::{Expect, expect};
-use metastore_plan::{DatabaseSize, ObservedCluster, cron};
+use metastore_plan::{ObservedCluster, cron};
 
-use crate::observed;
-use crate::steps::check_observed;
+use crate::checks::check_observed;
+use crate::fixtures::{STABLE, size};
+use crate::text::observed;
 
 const MIB: i64 = 1 << 20;
 const HOUR: i64 = 3600;
@@ -14,7 +15,7 @@ const DAY: i64 = 24 * HOUR;
 const THREE: i64 = 100 * DAY + 3 * HOUR;
 
 fn stable(change: impl FnOnce(&mut ObservedCluster)) -> ObservedCluster {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut observed = observed(STABLE);
     observed.maintenance.now = THREE;
     change(&mut observed);
     observed
@@ -62,11 +63,7 @@ fn a_large_reclaimable_share_is_defragmented_once_a_day() {
     let check = |total: i64, in_use: i64, last: Option<i64>, expected: Expect| {
         let filled = stable(|observed| {
             observed.cluster.spec.defragment.reclaimable_percent = Some(50);
-            let size = DatabaseSize {
-                total: total * MIB,
-                in_use: in_use * MIB,
-                quota: None,
-            };
+            let size = size(total * MIB, in_use * MIB, None);
             observed.maintenance.database_sizes = [(2, size)].into();
             observed.maintenance.defragmented = last.map(|last| (2, last)).into_iter().collect();
         });
@@ -85,7 +82,7 @@ fn a_large_reclaimable_share_is_defragmented_once_a_day() {
 #[test]
 fn defragmentation_waits_while_a_member_is_unreachable() {
     let mut unreachable =
-        observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unready");
+        observed("replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unready");
     unreachable.maintenance.now = THREE;
     unreachable.cluster.spec.defragment.schedule = Some("0 3 * * *".into());
     check_observed(&unreachable, expect!["(MemberAway)"]);

@@ -1,7 +1,6 @@
 //! TLS is enabled in a running cluster, and all connections keep working.
 
 use expect_test::{Expect, expect};
-use metastore_crd::ConditionType;
 use metastore_plan::build::{initial_cluster, stateful_set, template_hash};
 use metastore_plan::{
     AcceptedSchemes, ClusterObject, Health, ObservedCluster, Ordinal, PeerScheme, Reason, Step,
@@ -10,16 +9,15 @@ use metastore_plan::{
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::observed;
-use crate::rollout_steps::{apply_step, restart_pod};
-use crate::seeds::seeds;
-use crate::steps::{check_observed, find_condition};
-use crate::text::cluster;
+use crate::checks::{check_observed, check_up_to_date};
+use crate::common::{cluster, seeds};
+use crate::fixtures::STABLE;
+use crate::rollout_steps::{apply_step, restart_pod, set_all_templates};
+use crate::text::observed;
 
 const PLAIN: &str = "{version: 1.0.0, tls: {enabled: false}}";
 /// The spec when TLS is enabled: clients without TLS are still accepted.
 const TLS_ENABLED: &str = "{version: 1.0.0, tls: {client: {plaintext: true}}}";
-const THREE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
 
 fn cluster_in_state(tls_rollout: TlsRollout, spec: &str) -> ClusterObject {
     ClusterObject {
@@ -93,8 +91,8 @@ fn a_cluster_without_data_starts_with_tls() {
 }
 
 #[test]
-fn a_joining_member_gets_the_present_peer_urls() {
-    let mut observed = observed(THREE);
+fn a_joining_member_gets_the_current_peer_urls() {
+    let mut observed = observed(STABLE);
     observed.cluster.tls_rollout = TlsRollout::InProgress;
     observed.members.as_mut().unwrap()[1].peer_scheme = PeerScheme::HttpAcceptsTls;
     expect!["orders-0=https://orders-0.orders-peer.shop.svc.cluster.local:2380,orders-1=http://orders-1.orders-peer.shop.svc.cluster.local:2380,orders-3=http://orders-3.orders-peer.shop.svc.cluster.local:2380"]
@@ -103,7 +101,7 @@ fn a_joining_member_gets_the_present_peer_urls() {
 
 /// Returns a cluster whose members all accept both TLS and plaintext, and have plaintext peer URLs.
 fn while_enabling(change: impl FnOnce(&mut ObservedCluster)) -> ObservedCluster {
-    let mut observed = observed(THREE);
+    let mut observed = observed(STABLE);
     observed.cluster.tls_rollout = TlsRollout::InProgress;
     for member in observed.members.iter_mut().flatten() {
         member.peer_scheme = PeerScheme::HttpAcceptsTls;
@@ -143,30 +141,21 @@ fn peer_urls_change_to_https_after_all_members_accept_tls() {
 
 #[test]
 fn the_condition_names_the_remaining_steps() {
-    let check = |observed: &ObservedCluster, expected: Expect| {
-        let condition = find_condition(observed, ConditionType::UpToDate);
-        assert_eq!(condition.status, Some(false));
-        expected.assert_eq(&format!(
-            "{}: {}",
-            condition.reason.name(),
-            condition.message
-        ));
-    };
-    check(
+    check_up_to_date(
         &while_enabling(|observed| {
             observed.members.as_mut().unwrap()[1].peer_scheme = PeerScheme::Https
         }),
         expect![
-            "IntroducingTls: members accept both TLS and plaintext; orders-0, orders-2 are still reached with plaintext"
+            "Some(false) IntroducingTls: members accept both TLS and plaintext; orders-0, orders-2 are still reached with plaintext"
         ],
     );
     let waiting = while_enabling(|observed| {
         observed.cluster.tls_rollout = TlsRollout::WaitingForCertificates
     });
-    check(
+    check_up_to_date(
         &waiting,
         expect![
-            "SecretMissing: members use no TLS until its certificates exist; see the condition CertificatesReady"
+            "Some(false) SecretMissing: members use no TLS until its certificates exist; see the condition CertificatesReady"
         ],
     );
     assert_eq!(plan(&waiting).reason, Reason::SecretMissing);
@@ -184,20 +173,14 @@ struct SimulatedCluster {
 impl SimulatedCluster {
     /// Returns members without TLS, just after it was enabled in the spec.
     fn new() -> Self {
-        let mut observed = observed(THREE);
+        let mut observed = observed(STABLE);
         let plain = cluster(PLAIN);
         let (flags, hash) = (flags(&plain), template_hash(&plain));
         observed.cluster.spec = cluster(TLS_ENABLED).spec;
         for member in observed.members.iter_mut().flatten() {
             member.peer_scheme = PeerScheme::Http;
         }
-        for pod in observed.pods.values_mut() {
-            pod.template.clone_from(&hash);
-        }
-        if let Some(set) = &mut observed.set {
-            set.template.clone_from(&hash);
-        }
-        observed.record.rollout.template = Some(hash);
+        set_all_templates(&mut observed, &hash);
         Self {
             observed,
             pods: [flags.clone(), flags.clone(), flags.clone()],

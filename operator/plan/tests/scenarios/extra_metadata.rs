@@ -9,10 +9,10 @@ use metastore_plan::build::{
 use metastore_plan::writes::{ObservedObjects, Write, writes};
 use serde_json::{Value, json};
 
-use crate::observed;
-use crate::steps::check_observed;
+use crate::checks::check_observed;
+use crate::fixtures::STABLE;
+use crate::text::observed;
 
-const RUNNING: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
 const EXTRA: &str = "{labels: {app.kubernetes.io/part-of: shop}, annotations: {owner: ann}}";
 
 fn with_metadata(state: &str, extra: &str) -> ObservedCluster {
@@ -24,8 +24,8 @@ fn with_metadata(state: &str, extra: &str) -> ObservedCluster {
 
 #[test]
 fn new_objects_have_the_metadata_and_no_member_restarts() {
-    let mut observed = with_metadata(RUNNING, EXTRA);
-    let plain = template_hash(&with_metadata(RUNNING, "{}").cluster);
+    let mut observed = with_metadata(STABLE, EXTRA);
+    let plain = template_hash(&with_metadata(STABLE, "{}").cluster);
     assert_eq!(template_hash(&observed.cluster), plain);
     let issuers = "{clientIssuer: {name: a}, peerIssuer: {name: b}}";
     observed.cluster.spec.tls.cert_manager = serde_yaml::from_str(issuers).unwrap();
@@ -54,7 +54,7 @@ fn patch(extra: &str, object: &Value) -> Option<Value> {
         secret_metadata: vec![metadata()],
         ..ObservedObjects::default()
     };
-    let writes = writes(&with_metadata(RUNNING, extra), &objects, "").into_iter();
+    let writes = writes(&with_metadata(STABLE, extra), &objects, "").into_iter();
     let mut patches = writes.filter_map(|write| match write {
         Write::PatchClaim { patch, .. } | Write::PatchSecret { patch, .. } => Some(patch),
         _ => None,
@@ -89,7 +89,7 @@ fn existing_objects_gain_and_lose_only_what_the_spec_has_named() {
 
 #[test]
 fn the_stateful_set_is_recreated_once_for_future_claims() {
-    let mut observed = with_metadata(RUNNING, EXTRA);
+    let mut observed = with_metadata(STABLE, EXTRA);
     check_observed(&observed, expect!["LetGo (Updating)"]);
     let claim = stateful_set(&observed.cluster, 3)["spec"]["volumeClaimTemplates"][0].take();
     let metadata = serde_json::from_value(claim["metadata"].clone()).unwrap();
@@ -101,6 +101,6 @@ fn the_stateful_set_is_recreated_once_for_future_claims() {
         &with_metadata("replicas 3 set=3", EXTRA),
         expect!["LetGo (Updating)"],
     );
-    let degraded = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable";
+    let degraded = "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable";
     check_observed(&with_metadata(degraded, EXTRA), expect!["(MemberAway)"]);
 }

@@ -1,143 +1,93 @@
 //! A member that is stopped so that a user can inspect its volume.
 
-use expect_test::{Expect, expect};
+use expect_test::expect;
 use metastore_plan::build::{set_halted_pod, stateful_set};
-use metastore_plan::{ObservedCluster, Reason, reason_details};
+use metastore_plan::{Reason, reason_details};
 
-use crate::observed;
-use crate::steps::check_observed;
-use crate::text::cluster;
-
-/// Returns a cluster whose spec names a halted member.
-fn with_halted_member(ordinal: i32, text: &str) -> ObservedCluster {
-    let mut observed = observed(text);
-    observed.cluster.spec.halted_member = Some(ordinal);
-    observed
-}
-
-fn check(ordinal: i32, text: &str, expected: Expect) {
-    check_observed(&with_halted_member(ordinal, text), expected);
-}
+use crate::checks::{check, check_steps};
+use crate::common::cluster;
+use crate::text::observed;
 
 #[test]
 fn a_member_transfers_leadership_before_it_is_halted() {
-    check(
-        0,
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter",
-        expect!["Halt { ordinal: Some(0) } (MemberHalted)"],
-    );
-    check(
-        0,
-        "replicas 3 bootstrapped halted=0\n0 voter leader\n1 voter\n2 voter",
-        expect!["MoveLeader { from: 100, to: 101 } (MemberHalted)"],
-    );
-    check(
-        0,
-        "replicas 3 bootstrapped halted=0\n0 voter\n1 voter leader\n2 voter",
-        expect![[r#"Restart { ordinal: 0, pod: "pod-0" } (MemberHalted)"#]],
-    );
-    check(
-        0,
-        "replicas 3 bootstrapped halted=0\n0 voter unreachable halted\n1 voter leader\n2 voter",
-        expect!["(MemberHalted)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped halt=0; 0 voter leader; 1 voter; 2 voter
+            => Halt { ordinal: Some(0) } (MemberHalted)
+        replicas 3 bootstrapped halt=0 halted=0; 0 voter leader; 1 voter; 2 voter
+            => MoveLeader { from: 100, to: 101 } (MemberHalted)
+        replicas 3 bootstrapped halt=0 halted=0; 0 voter; 1 voter leader; 2 voter
+            => Restart { ordinal: 0, pod: "pod-0" } (MemberHalted)
+        replicas 3 bootstrapped halt=0 halted=0; 0 voter unreachable halted; 1 voter leader; 2 voter
+            => (MemberHalted)
+    "#]]);
 }
 
 #[test]
 fn a_member_that_the_quorum_needs_is_not_halted() {
-    let needed = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unready";
-    check(1, needed, expect!["(MemberHalted)"]);
+    let needed =
+        "replicas 3 bootstrapped halt=1; 0 voter leader; 1 voter; 2 voter unreachable unready";
+    check(needed, expect!["(MemberHalted)"]);
     expect!["`haltedMember` names orders-1, which will be stopped when all other members are stable and have a quorum without it"
     ]
-    .assert_eq(&reason_details(&with_halted_member(1, needed), Reason::MemberHalted).unwrap());
-    for text in [
-        "replicas 1 bootstrapped\n0 voter leader",
-        "replicas 2 bootstrapped\n0 voter leader\n1 voter",
-    ] {
-        check(0, text, expect!["(MemberHalted)"]);
-    }
-    // An unreachable member can be halted: it does not restart until the user has finished.
-    check(
-        2,
-        needed,
-        expect!["Halt { ordinal: Some(2) } (MemberHalted)"],
-    );
+    .assert_eq(&reason_details(&observed(needed), Reason::MemberHalted).unwrap());
+    check_steps(expect![[r#"
+        replicas 1 bootstrapped halt=0; 0 voter leader
+            => (MemberHalted)
+        replicas 2 bootstrapped halt=0; 0 voter leader; 1 voter
+            => (MemberHalted)
+        // An unreachable member can be halted: it does not restart until the user has finished.
+        replicas 3 bootstrapped halt=2; 0 voter leader; 1 voter; 2 voter unreachable unready
+            => Halt { ordinal: Some(2) } (MemberHalted)
+    "#]]);
 }
 
 #[test]
 fn a_halted_member_is_restarted_on_request_or_when_the_quorum_needs_it() {
-    let halted =
-        "replicas 3 bootstrapped halted=1\n0 voter leader\n1 voter unreachable halted\n2 voter";
-    check_observed(
-        &observed(halted),
-        expect!["Halt { ordinal: None } (MemberHalted)"],
-    );
-    // The previously halted member must restart first.
-    check(2, halted, expect!["Halt { ordinal: None } (MemberHalted)"]);
-    check_observed(
-        &observed("replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable halted\n2 voter"),
-        expect![[r#"Restart { ordinal: 1, pod: "pod-1" } (MemberHalted)"#]],
-    );
-    check(
-        1,
-        "replicas 3 bootstrapped no-quorum halted=1\n0 unready\n1 halted\n2 unready",
-        expect!["Halt { ordinal: None } (MemberHalted)"],
-    );
-    check(
-        1,
-        "replicas 3 bootstrapped no-quorum\n0 unready\n1 halted\n2 unready",
-        expect![[r#"Restart { ordinal: 1, pod: "pod-1" } (MemberHalted)"#]],
-    );
-    // The members are unreachable only for the operator.
-    check(
-        1,
-        "replicas 3 bootstrapped no-quorum halted=1\n0\n1 halted\n2",
-        expect!["(NoQuorum)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped halted=1; 0 voter leader; 1 voter unreachable halted; 2 voter
+            => Halt { ordinal: None } (MemberHalted)
+        // The previously halted member must restart first.
+        replicas 3 bootstrapped halt=2 halted=1; 0 voter leader; 1 voter unreachable halted; 2 voter
+            => Halt { ordinal: None } (MemberHalted)
+        replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable halted; 2 voter
+            => Restart { ordinal: 1, pod: "pod-1" } (MemberHalted)
+        replicas 3 bootstrapped halt=1 no-quorum halted=1; 0 unready; 1 halted; 2 unready
+            => Halt { ordinal: None } (MemberHalted)
+        replicas 3 bootstrapped halt=1 no-quorum; 0 unready; 1 halted; 2 unready
+            => Restart { ordinal: 1, pod: "pod-1" } (MemberHalted)
+        // The members are unreachable only for the operator.
+        replicas 3 bootstrapped halt=1 no-quorum halted=1; 0; 1 halted; 2
+            => (NoQuorum)
+    "#]]);
 }
 
 #[test]
 fn a_requested_halt_is_withdrawn_when_the_quorum_needs_the_member() {
-    let needed =
-        "replicas 3 bootstrapped halted=0\n0 voter\n1 voter leader\n2 voter unreachable unready";
-    check(0, needed, expect!["Halt { ordinal: None } (MemberHalted)"]);
-    check(
-        0,
-        &needed.replace(" halted=0", ""),
-        expect!["(MemberHalted)"],
-    );
-    // A single pass without a quorum is no reason, and the member has already stopped.
-    check(
-        0,
-        "replicas 3 bootstrapped no-quorum halted=0 set=3\n0 no-pod\n1\n2",
-        expect!["(NoQuorum)"],
-    );
-    // The member was stopped to be halted, and its next pod would wait.
-    check(
-        0,
-        "replicas 3 bootstrapped halted=0 set=3\n0 voter unreachable no-pod\n1 voter leader\n2 voter unreachable unready",
-        expect!["Halt { ordinal: None } (MemberHalted)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped halt=0 halted=0; 0 voter; 1 voter leader; 2 voter unreachable unready
+            => Halt { ordinal: None } (MemberHalted)
+        replicas 3 bootstrapped halt=0; 0 voter; 1 voter leader; 2 voter unreachable unready
+            => (MemberHalted)
+        // A single pass without a quorum is no reason, and the member has already stopped.
+        replicas 3 bootstrapped halt=0 no-quorum halted=0 set=3; 0 no-pod; 1; 2
+            => (NoQuorum)
+        // The member was stopped to be halted, and its next pod would wait.
+        replicas 3 bootstrapped halt=0 halted=0 set=3; 0 voter unreachable no-pod; 1 voter leader; 2 voter unreachable unready
+            => Halt { ordinal: None } (MemberHalted)
+    "#]]);
 }
 
 #[test]
 fn a_halted_member_keeps_its_volume_and_its_pod() {
-    // Its data are corrupt, or those of a removed member.
-    check(
-        1,
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable corrupt\n2 voter",
-        expect!["Halt { ordinal: Some(1) } (MemberHalted)"],
-    );
-    check(
-        1,
-        "replicas 3 bootstrapped halted=1\n0 voter leader\n1 foreign halted\n2 voter",
-        expect!["(MemberHalted)"],
-    );
-    check(
-        1,
-        "replicas 3 bootstrapped halted=1\n0 voter leader\n1 voter unreachable halted outdated\n2 voter",
-        expect!["(MemberHalted)"],
-    );
+    check_steps(expect![[r#"
+        // Its data is corrupt, or that of a removed member.
+        replicas 3 bootstrapped halt=1; 0 voter leader; 1 voter unreachable corrupt; 2 voter
+            => Halt { ordinal: Some(1) } (MemberHalted)
+        replicas 3 bootstrapped halt=1 halted=1; 0 voter leader; 1 foreign halted; 2 voter
+            => (MemberHalted)
+        replicas 3 bootstrapped halt=1 halted=1; 0 voter leader; 1 voter unreachable halted outdated; 2 voter
+            => (MemberHalted)
+    "#]]);
 }
 
 #[test]

@@ -1,23 +1,30 @@
 //! In-place restores, requested by a task.
 
-use expect_test::expect;
+use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::MetaStoreTask;
 use metastore_plan::build::backup_jobs::{restore_job, restore_trial_job};
 use metastore_plan::{InPlaceRestore, ObservedCluster};
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::restore::arguments;
-use crate::tasks::{STABLE, STARTED_AT, check, with_task};
-use crate::text::{archive, restore_progress};
+use crate::checks::{check_observed, check_round_trip};
+use crate::common::archive;
+use crate::fixtures::{STABLE, arguments};
+use crate::tasks::{STARTED_AT, check_task, describe_condition, with_task};
+use crate::text::{observed, restore_progress};
 
 const TASK: &str = "restore: {source: {backupName: monday}, confirm: 6f1c}";
-const STOPPED: &str = "replicas 3 bootstrapped no-quorum set=0\n0 no-pod\n1 no-pod\n2 no-pod";
+const STOPPED: &str = "replicas 3 bootstrapped no-quorum set=0; 0 no-pod; 1 no-pod; 2 no-pod";
 
 /// Returns a cluster with this progress of testing and restoring a backup.
 pub(crate) fn with_progress(text: &str, trial: &str, prepared: &str) -> ObservedCluster {
-    let mut observed = with_task(text, TASK);
+    with_jobs(with_task(text, TASK), trial, prepared)
+}
+
+pub(crate) fn with_jobs(
+    mut observed: ObservedCluster,
+    trial: &str,
+    prepared: &str,
+) -> ObservedCluster {
     observed.in_place_restore = Some(InPlaceRestore {
         trial: restore_progress(trial),
         restoration: restore_progress(prepared),
@@ -25,28 +32,34 @@ pub(crate) fn with_progress(text: &str, trial: &str, prepared: &str) -> Observed
     observed
 }
 
-/// Returns the same cluster after the status has recorded the restored data.
+fn after_trial(text: &str) -> ObservedCluster {
+    with_progress(text, "done", "ready")
+}
+
+/// Returns a cluster after the status has recorded the restored data.
 fn with_recorded_data(text: &str) -> ObservedCluster {
     let mut observed = with_task(text, TASK);
     observed.record.incarnation = STARTED_AT;
     observed
 }
 
+fn trial_running() -> Expect {
+    expect![
+        "None Restoring: a Job tests whether the backup can be restored; the cluster remains available"
+    ]
+}
+
 #[test]
 fn a_backup_is_tried_while_the_cluster_serves() {
-    check(
+    check_task(
         &with_progress(STABLE, "ready", "ready"),
         expect!["Try { incarnation: 10000 } (Restoring)"],
-        expect![
-            "None Restoring: a Job tests whether the backup can be restored; the cluster remains available"
-        ],
+        trial_running(),
     );
-    check(
+    check_task(
         &with_progress(STABLE, "running", "ready"),
         expect!["(AsWanted)"],
-        expect![
-            "None Restoring: a Job tests whether the backup can be restored; the cluster remains available"
-        ],
+        trial_running(),
     );
 }
 
@@ -55,7 +68,7 @@ fn a_task_reports_which_backup_was_found() {
     let backup = "claim://backups/monday-6f1c2a3b.db.gz";
     let mut tried = with_progress(STABLE, "running", "ready");
     tried.selected_backup = Some(backup.into());
-    check(
+    check_task(
         &tried,
         expect!["(AsWanted)"],
         expect![
@@ -63,33 +76,33 @@ fn a_task_reports_which_backup_was_found() {
         ],
     );
     let mut restored =
-        with_recorded_data("replicas 3 bootstrapped\n0 voter leader\n1 empty\n2 empty");
+        with_recorded_data("replicas 3 bootstrapped; 0 voter leader; 1 empty; 2 empty");
     restored.set.as_mut().unwrap().incarnation = STARTED_AT;
     restored.selected_backup = Some(backup.into());
-    let condition = crate::tasks::describe_condition(&restored, restored.task.as_ref().unwrap());
+    let condition = describe_condition(&restored, restored.task.as_ref().unwrap());
     expect![
-        "Some(true) AsWanted: orders uses the restored data of claim://backups/monday-6f1c2a3b.db.gz; the former data remain as data.before-10000 on each volume"
+        "Some(true) AsWanted: orders uses the restored data of claim://backups/monday-6f1c2a3b.db.gz; the former data remains as data.before-10000 on each volume"
     ]
     .assert_eq(&condition);
 }
 
 #[test]
 fn a_backup_that_is_missing_or_damaged_changes_nothing() {
-    check(
+    check_task(
         &with_progress(STABLE, "missing", "missing"),
         expect!["(AsWanted)"],
         expect![
             "Some(false) Refused: the backup does not exist or is incomplete; nothing was changed"
         ],
     );
-    check(
+    check_task(
         &with_progress(STABLE, "failed", "ready"),
         expect!["(AsWanted)"],
         expect![
             "Some(false) RestoreFailed: the backup cannot be restored; nothing was changed: no space left"
         ],
     );
-    check(
+    check_task(
         &with_task(
             STABLE,
             "restore: {source: {backupName: monday}, confirm: other}",
@@ -101,17 +114,13 @@ fn a_backup_that_is_missing_or_damaged_changes_nothing() {
 
 #[test]
 fn members_are_stopped_before_the_backup_replaces_their_data() {
-    check(
-        &with_progress(STABLE, "done", "ready"),
+    check_task(
+        &after_trial(STABLE),
         expect!["Scale { from: 3, to: 0 } (Restoring)"],
         expect!["None Restoring: members are being stopped"],
     );
-    check(
-        &with_progress(
-            "replicas 3 bootstrapped no-quorum set=0\n0 terminating\n1 no-pod\n2 no-pod",
-            "done",
-            "ready",
-        ),
+    check_task(
+        &after_trial("replicas 3 bootstrapped no-quorum set=0; 0 terminating; 1 no-pod; 2 no-pod"),
         expect!["(Restoring)"],
         expect!["None Restoring: members are being stopped"],
     );
@@ -128,34 +137,27 @@ fn members_are_stopped_before_the_backup_replaces_their_data() {
         ),
     ] {
         let observed = with_progress(STOPPED, "done", prepared);
-        crate::steps::check_observed(&observed, step);
-        let condition =
-            crate::tasks::describe_condition(&observed, observed.task.as_ref().unwrap());
+        check_observed(&observed, step);
+        let condition = describe_condition(&observed, observed.task.as_ref().unwrap());
         assert_eq!(condition, expected);
     }
 }
 
 #[test]
 fn a_recreated_cluster_without_a_quorum_of_volumes_can_restore_a_backup() {
-    let recreated = "replicas 3\n0 unready\n1 empty\n2 empty";
-    check(
+    let recreated = "replicas 3; 0 unready; 1 empty; 2 empty";
+    check_task(
         &with_progress(recreated, "ready", "ready"),
         expect!["Try { incarnation: 10000 } (Restoring)"],
-        expect![
-            "None Restoring: a Job tests whether the backup can be restored; the cluster remains available"
-        ],
+        trial_running(),
     );
-    check(
-        &with_progress(recreated, "done", "ready"),
+    check_task(
+        &after_trial(recreated),
         expect!["Scale { from: 3, to: 0 } (Restoring)"],
         expect!["None Restoring: members are being stopped"],
     );
-    check(
-        &with_progress(
-            "replicas 3 set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-            "done",
-            "ready",
-        ),
+    check_task(
+        &after_trial("replicas 3 set=0; 0 no-pod; 1 no-pod; 2 no-pod"),
         expect!["Prepare { incarnation: 10000 } (Restoring)"],
         expect!["None Restoring: the backup is being restored on the volume of orders-0"],
     );
@@ -163,11 +165,9 @@ fn a_recreated_cluster_without_a_quorum_of_volumes_can_restore_a_backup() {
 
 #[test]
 fn a_terminating_claim_is_gone_before_the_restore_creates_a_new_one() {
-    check(
-        &with_progress(
-            "replicas 3 bootstrapped no-quorum set=0\n0 no-pod deleted\n1 no-pod\n2 no-pod",
-            "done",
-            "ready",
+    check_task(
+        &after_trial(
+            "replicas 3 bootstrapped no-quorum set=0; 0 no-pod deleted; 1 no-pod; 2 no-pod",
         ),
         expect!["(Restoring)"],
         expect!["None Restoring: the backup is being restored on the volume of orders-0"],
@@ -176,11 +176,9 @@ fn a_terminating_claim_is_gone_before_the_restore_creates_a_new_one() {
 
 #[test]
 fn a_restore_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
-    check(
-        &with_progress(
-            "replicas 3 bootstrapped no-quorum set=0\n0 no-pod\n1 terminating overdue\n2 no-pod",
-            "done",
-            "ready",
+    check_task(
+        &after_trial(
+            "replicas 3 bootstrapped no-quorum set=0; 0 no-pod; 1 terminating overdue; 2 no-pod",
         ),
         expect!["(NodeUnreachable)"],
         expect![
@@ -191,7 +189,7 @@ fn a_restore_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
 
 #[test]
 fn members_keep_their_data_if_the_restore_fails_or_is_cancelled() {
-    check(
+    check_task(
         &with_progress(STOPPED, "done", "failed"),
         expect!["Scale { from: 0, to: 3 } (NoQuorum)"],
         expect![
@@ -200,26 +198,26 @@ fn members_keep_their_data_if_the_restore_fails_or_is_cancelled() {
     );
     let mut cancelled = with_progress(STOPPED, "done", "running");
     (cancelled.task, cancelled.in_place_restore) = (None, None);
-    crate::steps::check_observed(&cancelled, expect!["Scale { from: 0, to: 3 } (NoQuorum)"]);
+    check_observed(&cancelled, expect!["Scale { from: 0, to: 3 } (NoQuorum)"]);
 }
 
 #[test]
 fn pods_start_with_the_new_data_after_all_former_ones_have_ended() {
     let condition = || expect!["None Restoring: members restart on the restored data"];
-    check(
+    check_task(
         &with_recorded_data(STOPPED),
         expect!["Renew { replicas: 3 } (Restoring)"],
         condition(),
     );
     // A user scaled the StatefulSet.
-    check(
-        &with_recorded_data("replicas 3 bootstrapped no-quorum\n0\n1\n2"),
+    check_task(
+        &with_recorded_data("replicas 3 bootstrapped no-quorum; 0; 1; 2"),
         expect!["Scale { from: 3, to: 0 } (Restoring)"],
         condition(),
     );
-    check(
+    check_task(
         &with_recorded_data(
-            "replicas 3 bootstrapped no-quorum set=0\n0 terminating\n1 no-pod\n2 no-pod",
+            "replicas 3 bootstrapped no-quorum set=0; 0 terminating; 1 no-pod; 2 no-pod",
         ),
         expect!["(Restoring)"],
         condition(),
@@ -229,13 +227,13 @@ fn pods_start_with_the_new_data_after_all_former_ones_have_ended() {
 #[test]
 fn the_first_member_starts_with_the_new_data_and_the_others_join() {
     let mut observed =
-        with_recorded_data("replicas 3 bootstrapped\n0 voter leader\n1 empty\n2 empty");
+        with_recorded_data("replicas 3 bootstrapped; 0 voter leader; 1 empty; 2 empty");
     observed.set.as_mut().unwrap().incarnation = STARTED_AT;
-    check(
+    check_task(
         &observed,
         expect![[r#"Adopt { ordinal: 1, volume: "new-1" } (ScalingOut)"#]],
         expect![
-            "Some(true) AsWanted: orders uses the restored data; the former data remain as data.before-10000 on each volume"
+            "Some(true) AsWanted: orders uses the restored data; the former data remains as data.before-10000 on each volume"
         ],
     );
 }

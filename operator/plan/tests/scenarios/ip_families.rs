@@ -1,24 +1,21 @@
 //! IPv4, IPv6 and both. Kubernetes assigns the addresses of pods and services.
 
 use k8s_openapi::api::core::v1::Service;
-use metastore_plan::build::{certificate_objects, desired_objects, stateful_set};
+use metastore_plan::build::{certificate_objects, stateful_set};
 use serde_json::{Value, json};
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::text::cluster;
+use crate::checks::check_round_trip;
+use crate::common::cluster;
+use crate::fixtures::applied_object;
+use crate::text::observed;
 
 /// Returns the specs of the service for clients and of the members' service.
 fn services(client_service: &str) -> [Value; 2] {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader");
+    let mut observed = observed("replicas 3 bootstrapped; 0 voter leader");
     observed.cluster.spec.client_service = serde_yaml::from_str(client_service).unwrap();
-    let objects = desired_objects(&observed);
     ["orders", "orders-peer"].map(|name| {
-        let mut services = objects.iter().filter(|object| object["kind"] == "Service");
-        let service = services
-            .find(|service| service["metadata"]["name"] == name)
-            .unwrap();
-        check_round_trip::<Service>(service);
+        let service = applied_object(&observed, "Service", name);
+        check_round_trip::<Service>(&service);
         service["spec"].clone()
     })
 }

@@ -9,7 +9,7 @@ use metastore_plan::certificates::condition::{
     expired_before_change_condition, issuer_change_condition,
 };
 use metastore_plan::names::secrets;
-use metastore_plan::writes::{ObservedObjects, Write, writes};
+use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{
     ClusterObject, ExpiredCertificates, Health, IssuerChange, ObservedCluster, Ordinal, Reason,
     Step, plan, rollout,
@@ -17,10 +17,11 @@ use metastore_plan::{
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::observed;
-use crate::rollout_steps::{apply_step, restart_pod};
-use crate::seeds::seeds;
-use crate::text::cluster;
+use crate::checks::summary;
+use crate::common::{cluster, seeds};
+use crate::fixtures::{STABLE, deleted_certificates};
+use crate::rollout_steps::{apply_step, restart_pod, set_all_templates};
+use crate::text::observed;
 
 const OPERATOR: &str = "{}";
 const ISSUER: &str = "{certManager: {clientIssuer: {name: web}, peerIssuer: {name: web}}}";
@@ -31,6 +32,11 @@ fn tls(text: &str) -> Tls {
     cluster(&format!("{{version: 1.0.0, tls: {text}}}"))
         .spec
         .tls
+}
+
+fn issued_secrets(cluster: &ClusterObject) -> Vec<String> {
+    let all = certificates(cluster).into_iter();
+    all.map(|certificate| certificate.secret).collect()
 }
 
 /// What a client or member presents and trusts. Each issuer is represented by the name of its Secret for peers.
@@ -55,13 +61,13 @@ impl Side {
 
 /// Returns the issuer of a cluster's certificates, and both issuers during a change.
 fn issuers(cluster: &ClusterObject) -> (String, BTreeSet<String>) {
-    let present = secrets(cluster).peer;
+    let current = secrets(cluster).peer;
     let other = cluster
         .with_other_issuer()
         .map(|other| secrets(&other).peer);
     (
-        present.clone(),
-        [present].into_iter().chain(other).collect(),
+        current.clone(),
+        [current].into_iter().chain(other).collect(),
     )
 }
 
@@ -120,15 +126,11 @@ struct SimulatedCluster {
 
 impl SimulatedCluster {
     fn new(from: &str, to: &str) -> Self {
-        let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+        let mut observed = observed(STABLE);
         observed.cluster.spec.tls = tls(from);
         let (template, client) = (member(&observed.cluster), client(&observed.cluster));
         let hash = template_hash(&observed.cluster);
-        for pod in observed.pods.values_mut() {
-            pod.template.clone_from(&hash);
-        }
-        observed.set.as_mut().unwrap().template.clone_from(&hash);
-        observed.record.rollout.template = Some(hash);
+        set_all_templates(&mut observed, &hash);
         Self {
             requested: tls(to),
             record: observed.cluster.issuer_status(None),
@@ -178,6 +180,17 @@ impl SimulatedCluster {
         self.observed.template = template_hash(&self.observed.cluster);
     }
 
+    /// Records a phase, whether or not it is due.
+    fn enter(&mut self, phase: Option<IssuerPhase>) {
+        self.observe();
+        self.apply(&Step::ChangeIssuer { phase });
+        self.observe();
+    }
+
+    fn deleted_certificates(&self) -> Vec<String> {
+        deleted_certificates(&self.observed, &ObservedObjects::default())
+    }
+
     fn restart(&mut self, ordinal: Ordinal) {
         self.pods[usize::try_from(ordinal).unwrap()] = self.template.clone();
         restart_pod(&mut self.observed, ordinal);
@@ -219,6 +232,23 @@ fn steps(from: &str, to: &str, event: impl FnMut() -> (Option<Ordinal>, usize)) 
     steps_with_return(from, to, usize::MAX, event)
 }
 
+/// Returns events in which no pod fails, and the clients take turns.
+fn alternating_clients() -> impl FnMut() -> (Option<Ordinal>, usize) {
+    let mut count = 0;
+    move || {
+        count += 1;
+        (None, count % 2)
+    }
+}
+
+fn random_events(seed: u64) -> impl FnMut() -> (Option<Ordinal>, usize) {
+    let mut random = StdRng::seed_from_u64(seed);
+    move || {
+        let fails = random.random_bool(0.2).then(|| random.random_range(0..3));
+        (fails, random.random_range(0..4))
+    }
+}
+
 /// Returns all steps if the user requests the former issuer again after the first `returns` of them.
 fn steps_with_return(
     from: &str,
@@ -245,9 +275,9 @@ fn steps_with_return(
         if plan.step != Step::NoOp {
             steps.push(plan.step.name());
         } else if plan.reason == Reason::AsWanted && simulated.record.phase.is_none() {
-            let present = &simulated.record.present;
-            assert_eq!(present.cert_manager, tls(last).cert_manager);
-            assert_eq!(present.secrets, tls(last).secrets);
+            let current = &simulated.record.present;
+            assert_eq!(current.cert_manager, tls(last).cert_manager);
+            assert_eq!(current.secrets, tls(last).secrets);
             let members = &simulated.pods;
             assert!(members.iter().all(|member| member.trusts.len() == 1));
             return steps.join(" ");
@@ -258,24 +288,15 @@ fn steps_with_return(
 
 #[test]
 fn all_clients_and_members_can_connect_while_the_issuer_changes() {
-    let mut count = 0;
-    let each = || {
-        count += 1;
-        (None, count % 2)
-    };
     expect!["ChangeIssuer Retemplate Restart Restart MoveLeader Restart Remember ChangeIssuer ChangeIssuer Retemplate Restart Restart MoveLeader Restart Remember ChangeIssuer Retemplate Restart Restart MoveLeader Restart Remember ChangeIssuer"]
-        .assert_eq(&steps(OPERATOR, ISSUER, each));
+        .assert_eq(&steps(OPERATOR, ISSUER, alternating_clients()));
     let all = [OPERATOR, ISSUER, OTHER_ISSUER, PROVIDED];
     let pairs = all
         .iter()
         .flat_map(|from| all.iter().map(move |to| (from, to)));
     for (from, to) in pairs.filter(|(from, to)| from != to) {
         for seed in seeds(20) {
-            let mut random = StdRng::seed_from_u64(seed);
-            let steps = steps(from, to, || {
-                let fails = random.random_bool(0.2).then(|| random.random_range(0..3));
-                (fails, random.random_range(0..4))
-            });
+            let steps = steps(from, to, random_events(seed));
             assert!(steps.ends_with("ChangeIssuer"), "{steps}");
         }
     }
@@ -290,17 +311,9 @@ fn a_change_can_be_cancelled_in_every_phase() {
         (ISSUER, PROVIDED),
         (PROVIDED, OPERATOR),
     ] {
-        let mut count = 0;
-        let all_steps = steps(from, to, || {
-            count += 1;
-            (None, count % 2)
-        });
+        let all_steps = steps(from, to, alternating_clients());
         for returns in 0..=all_steps.split(' ').count() {
-            let mut random = StdRng::seed_from_u64(returns as u64);
-            steps_with_return(from, to, returns, || {
-                let fails = random.random_bool(0.2).then(|| random.random_range(0..3));
-                (fails, random.random_range(0..4))
-            });
+            steps_with_return(from, to, returns, random_events(returns as u64));
         }
     }
 }
@@ -308,16 +321,11 @@ fn a_change_can_be_cancelled_in_every_phase() {
 #[test]
 fn a_cancelled_change_ends_when_clients_have_their_former_certificates() {
     let mut simulated = SimulatedCluster::new(OPERATOR, ISSUER);
-    let change = |simulated: &mut SimulatedCluster, phase| {
-        simulated.observe();
-        simulated.apply(&Step::ChangeIssuer { phase });
-        simulated.observe();
-    };
-    change(&mut simulated, Some(IssuerPhase::TrustBoth));
-    change(&mut simulated, Some(IssuerPhase::ReplaceClientCertificates));
+    simulated.enter(Some(IssuerPhase::TrustBoth));
+    simulated.enter(Some(IssuerPhase::ReplaceClientCertificates));
     let approval = simulated.observed.cluster.issuer_approval();
     simulated.requested = tls(OPERATOR);
-    change(&mut simulated, Some(IssuerPhase::RestoreClientCertificates));
+    simulated.enter(Some(IssuerPhase::RestoreClientCertificates));
     let cluster = &mut simulated.observed.cluster;
     assert_eq!(
         (approval, cluster.issuer_approval()),
@@ -326,15 +334,12 @@ fn a_cancelled_change_ends_when_clients_have_their_former_certificates() {
     cluster.issuer_change.is_approved = false;
     let condition = issuer_change_condition(cluster, &["of no interest".into()]).unwrap();
     assert_eq!(condition.reason, Reason::IssuerUnapproved);
-    expect!["the change was cancelled, and members still trust both issuers; the Secret orders-client-tls has a certificate of the present issuer again: restart all clients that read it only at startup, and replace copies. Then end it: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-issuer=cancel-1-6f1c`"]
+    expect!["the change was cancelled, and members still trust both issuers; the Secret orders-client-tls has a certificate of the current issuer again: restart all clients that read it only at startup, and replace copies. Then end it: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-issuer=cancel-1-6f1c`"]
         .assert_eq(&condition.message);
     // Nothing renews the certificates of the other issuer after that.
     simulated.observed.cluster.issuer_change.is_approved = true;
-    let deleted = writes(&simulated.observed, &ObservedObjects::default(), "").into_iter();
-    let deleted = deleted
-        .filter(|write| matches!(write, Write::Delete(object) if object["kind"] == "Certificate"));
-    assert_eq!(deleted.count(), 4);
-    change(&mut simulated, None);
+    assert_eq!(simulated.deleted_certificates().len(), 4);
+    simulated.enter(None);
     assert_eq!(simulated.record.present.number, 0);
     // An approval that the user has left must not apply to the next change.
     simulated.requested = tls(ISSUER);
@@ -343,7 +348,7 @@ fn a_cancelled_change_ends_when_clients_have_their_former_certificates() {
 }
 
 /// Returns the steps until the change has ended or nothing more happens, if certificates of the current issuer have expired. Members
-/// that present them accept no connections.
+/// thnow them accept no connections.
 fn steps_after_expiry(simulated: &mut SimulatedCluster, expired: ExpiredCertificates) -> String {
     let members = simulated.observed.members.take();
     let former = simulated.template.clone();
@@ -370,7 +375,7 @@ fn steps_after_expiry(simulated: &mut SimulatedCluster, expired: ExpiredCertific
                 member.health = Health::Unreachable;
             }
             let pod = simulated.observed.pods.get_mut(&member.ordinal).unwrap();
-            (pod.ready, pod.is_available) = (serves, serves);
+            (pod.is_ready, pod.is_available) = (serves, serves);
         }
         simulated.observed.members = members;
     }
@@ -391,7 +396,7 @@ fn members_with_expired_certificates_move_together_when_none_serves() {
             simulated.apply(&Step::ChangeIssuer { phase });
         }
         for pod in simulated.observed.pods.values_mut() {
-            (pod.ready, pod.is_available) = (false, false);
+            (pod.is_ready, pod.is_available) = (false, false);
         }
         let steps = steps_after_expiry(&mut simulated, ExpiredCertificates::Members);
         let start = "ChangeIssuer Retemplate Restart Restart Restart";
@@ -480,13 +485,10 @@ fn the_certificates_of_two_issuers_are_in_different_secrets() {
     let mut simulated = SimulatedCluster::new(OPERATOR, ISSUER);
     simulated.observe();
     let cluster = &simulated.observed.cluster;
-    let names = |cluster: &ClusterObject| -> BTreeSet<String> {
-        let all = certificates(cluster).into_iter();
-        all.map(|certificate| certificate.secret).collect()
-    };
-    let (present, next) = (names(cluster), names(&cluster.with_other_issuer().unwrap()));
-    assert_eq!((present.len(), next.len()), (4, 4));
-    assert!(present.is_disjoint(&next), "{present:?}, {next:?}");
+    let names = |cluster: &ClusterObject| BTreeSet::from_iter(issued_secrets(cluster));
+    let (current, next) = (names(cluster), names(&cluster.with_other_issuer().unwrap()));
+    assert_eq!((current.len(), next.len()), (4, 4));
+    assert!(current.is_disjoint(&next), "{current:?}, {next:?}");
 }
 
 /// Otherwise they could expire before the user has replaced them and approves the next phase.
@@ -502,13 +504,10 @@ fn client_certificates_are_renewed_until_the_user_provides_others() {
             IssuerPhase::TrustBoth,
             IssuerPhase::ReplaceClientCertificates,
         ] {
-            simulated.observe();
-            simulated.apply(&Step::ChangeIssuer { phase: Some(phase) });
+            simulated.enter(Some(phase));
         }
-        simulated.observe();
         let cluster = &simulated.observed.cluster;
-        let issued = certificates(cluster).into_iter();
-        let names: Vec<_> = issued.map(|certificate| certificate.secret).collect();
+        let names = issued_secrets(cluster);
         let client = "orders-client-tls".to_owned();
         assert_eq!(names.contains(&client), is_renewed, "{from}, {to}");
         // Otherwise the operator copies the certificate of the next issuer into this Secret.
@@ -520,15 +519,10 @@ fn client_certificates_are_renewed_until_the_user_provides_others() {
 #[test]
 fn the_certificates_of_a_former_issuer_are_no_longer_requested() {
     for (number, expected) in [
-        (0, vec!["server-tls", "peer-tls", "operator-tls"]),
+        (0, "orders-server-tls orders-peer-tls orders-operator-tls"),
         (
             1,
-            vec![
-                "server-tls-1",
-                "peer-tls-1",
-                "operator-tls-1",
-                "client-tls-1",
-            ],
+            "orders-server-tls-1 orders-peer-tls-1 orders-operator-tls-1 orders-client-tls-1",
         ),
     ] {
         let mut simulated = SimulatedCluster::new(ISSUER, OTHER_ISSUER);
@@ -539,19 +533,9 @@ fn the_certificates_of_a_former_issuer_are_no_longer_requested() {
             IssuerPhase::ReplaceMemberCertificates,
             IssuerPhase::TrustNewOnly,
         ] {
-            simulated.observe();
-            simulated.apply(&Step::ChangeIssuer { phase: Some(phase) });
+            simulated.enter(Some(phase));
         }
-        simulated.observe();
-        let all = writes(&simulated.observed, &ObservedObjects::default(), "").into_iter();
-        let deleted = all.filter_map(|write| match write {
-            Write::Delete(object) => {
-                let name = object["metadata"]["name"].as_str().unwrap();
-                Some(name.trim_start_matches("orders-").to_owned())
-            }
-            _ => None,
-        });
-        assert_eq!(deleted.collect::<Vec<_>>(), expected);
+        assert_eq!(simulated.deleted_certificates().join(" "), expected);
     }
 }
 
@@ -560,24 +544,10 @@ fn the_certificates_of_a_former_issuer_are_no_longer_requested() {
 fn until_a_change_starts_cert_manager_stops_when_the_operator_issues_certificates() {
     let mut simulated = SimulatedCluster::new(ISSUER, OPERATOR);
     simulated.observe();
-    let deleted = |simulated: &SimulatedCluster| {
-        let all = writes(&simulated.observed, &ObservedObjects::default(), "").into_iter();
-        let names = all.filter_map(|write| match write {
-            Write::Delete(object) => Some(object["metadata"]["name"].as_str().unwrap().to_owned()),
-            _ => None,
-        });
-        names.collect::<BTreeSet<_>>()
-    };
     let next = simulated.observed.cluster.with_other_issuer().unwrap();
-    let issued = certificates(&next)
-        .into_iter()
-        .map(|certificate| certificate.secret);
-    assert_eq!(deleted(&simulated), issued.collect::<BTreeSet<_>>());
-    simulated.apply(&Step::ChangeIssuer {
-        phase: Some(IssuerPhase::TrustBoth),
-    });
-    simulated.observe();
-    assert!(deleted(&simulated).is_empty());
+    assert_eq!(simulated.deleted_certificates(), issued_secrets(&next));
+    simulated.enter(Some(IssuerPhase::TrustBoth));
+    assert!(simulated.deleted_certificates().is_empty());
 }
 
 /// Otherwise the next phase would start although members do not run the current one.
@@ -585,27 +555,20 @@ fn until_a_change_starts_cert_manager_stops_when_the_operator_issues_certificate
 fn a_new_operator_version_defers_no_template_that_a_phase_needs() {
     let mut simulated = SimulatedCluster::new(OPERATOR, ISSUER);
     simulated.observe();
-    let started = Step::ChangeIssuer {
-        phase: Some(IssuerPhase::TrustBoth),
-    };
     let is_deferred = |simulated: &SimulatedCluster| {
         let mut observed = simulated.observed.clone();
-        let present = observed.set.as_ref().unwrap().template.clone();
-        observed.record.rollout.wanted = Some(present);
+        let current = observed.set.as_ref().unwrap().template.clone();
+        observed.record.rollout.wanted = Some(current);
         observed.record.rollout.operator = Some("an earlier version".into());
         observed.template = "another".into();
         let observed = rollout::defer_operator_change(observed, "2.0.0", true);
         observed.record.rollout.held.is_some()
     };
     assert!(is_deferred(&simulated));
-    simulated.apply(&started);
-    simulated.observe();
+    simulated.enter(Some(IssuerPhase::TrustBoth));
     assert!(!is_deferred(&simulated));
     // This phase has the template of the previous one, and may last for weeks.
-    simulated.apply(&Step::ChangeIssuer {
-        phase: Some(IssuerPhase::ReplaceClientCertificates),
-    });
-    simulated.observe();
+    simulated.enter(Some(IssuerPhase::ReplaceClientCertificates));
     assert!(is_deferred(&simulated));
 }
 
@@ -620,17 +583,9 @@ fn the_condition_describes_what_the_change_waits_for() {
         cluster.issuer_change.is_prepared = is_prepared;
         // The simulated user has approved the change, because the clients have the current certificate.
         cluster.issuer_change.is_approved = false;
-        let missing: Vec<_> = missing
-            .iter()
-            .map(|message| (*message).to_owned())
-            .collect();
+        let missing: Vec<_> = missing.iter().map(ToString::to_string).collect();
         let condition = issuer_change_condition(cluster, &missing).unwrap();
-        assert_eq!(condition.status, Some(true));
-        expected.assert_eq(&format!(
-            "{}: {}",
-            condition.reason.name(),
-            condition.message
-        ));
+        expected.assert_eq(&summary(&condition));
     };
     check(
         ISSUER,
@@ -638,7 +593,7 @@ fn the_condition_describes_what_the_change_waits_for() {
         false,
         &["the Secret orders-peer-tls-1 does not exist"],
         expect![
-            "ChangingIssuer: the next issuer issues its certificates: the Secret orders-peer-tls-1 does not exist"
+            "Some(true) ChangingIssuer: the next issuer issues its certificates: the Secret orders-peer-tls-1 does not exist"
         ],
     );
     check(
@@ -646,7 +601,7 @@ fn the_condition_describes_what_the_change_waits_for() {
         Some(IssuerPhase::TrustBoth),
         false,
         &[],
-        expect!["ChangingIssuer: members start to trust the next issuer as well"],
+        expect!["Some(true) ChangingIssuer: members start to trust the next issuer as well"],
     );
     let replaced = Some(IssuerPhase::ReplaceClientCertificates);
     check(
@@ -655,7 +610,7 @@ fn the_condition_describes_what_the_change_waits_for() {
         true,
         &[],
         expect![
-            "IssuerUnapproved: members trust both issuers; the Secret orders-client-tls has a certificate of the new issuer and the CAs of both: restart all clients that read it only at startup, and replace copies. Then continue: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-issuer=1-6f1c`"
+            "Some(true) IssuerUnapproved: members trust both issuers; the Secret orders-client-tls has a certificate of the new issuer and the CAs of both: restart all clients that read it only at startup, and replace copies. Then continue: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-issuer=1-6f1c`"
         ],
     );
     check(
@@ -664,7 +619,7 @@ fn the_condition_describes_what_the_change_waits_for() {
         true,
         &[],
         expect![
-            "IssuerUnapproved: members trust both issuers; give each client a certificate of the new issuer, and let it trust the CAs in `client.crt` of the Secret orders-trust-1. Then continue: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-issuer=1-6f1c`"
+            "Some(true) IssuerUnapproved: members trust both issuers; give each client a certificate of the new issuer, and let it trust the CAs in `client.crt` of the Secret orders-trust-1. Then continue: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-issuer=1-6f1c`"
         ],
     );
     assert_eq!(

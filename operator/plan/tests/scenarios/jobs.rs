@@ -16,12 +16,12 @@ use metastore_plan::{
 };
 use serde_json::{Value, json};
 
+use crate::checks::check_observed;
+use crate::common::{archive, cluster};
+use crate::fixtures::{STABLE, source, stored_condition};
 use crate::in_place_restore::with_progress;
-use crate::observed;
-use crate::restore::source;
-use crate::steps::check_observed;
-use crate::tasks::{self, STABLE};
-use crate::text::{RESTORED, archive, cluster};
+use crate::tasks::check_task;
+use crate::text::{RESTORED, observed};
 
 const MISSING_CLAIM: &str = "persistentvolumeclaim \"backups\" not found.";
 
@@ -41,12 +41,8 @@ fn save_job() -> Value {
 }
 
 fn restore_job(cluster: &ClusterObject) -> Value {
-    let [_, job] = restore(
-        cluster,
-        source(&self::cluster(RESTORED)),
-        &archive(),
-        "keeper",
-    );
+    let restored = self::cluster(RESTORED);
+    let [_, job] = restore(cluster, source(&restored), &archive(), "keeper");
     job
 }
 
@@ -173,8 +169,8 @@ fn a_failed_attempt_ends_despite_a_sidecar() {
 #[test]
 fn a_job_is_ready_with_its_own_container() {
     let [_, _, _, job, ..] = all_jobs(&cluster("{version: 1.0.0, pod: {labels: {team: shop}}}"));
-    assert!(state(&job, &[pod(&job, &running(), true)]).ready);
-    assert!(!state(&job, &[pod(&job, &exited(1, "no bucket"), true)]).ready);
+    assert!(state(&job, &[pod(&job, &running(), true)]).is_ready);
+    assert!(!state(&job, &[pod(&job, &exited(1, "no bucket"), true)]).is_ready);
 }
 
 #[test]
@@ -239,14 +235,12 @@ fn a_waiting_backup_names_the_cause_and_starts_again_when_it_is_corrected() {
 #[test]
 fn a_backup_that_has_succeeded_can_be_restored_unless_it_fails_its_verification() {
     let check = |succeeded: &str, verified: &str| {
-        let conditions = [("Succeeded", succeeded), ("Verified", verified)].map(|(name, status)| {
-            json!({ "type": name, "status": status, "reason": "", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z" })
-        });
-        is_restorable(
-            backup(1, &json!({ "conditions": conditions }))
-                .status
-                .as_ref(),
-        )
+        let conditions = [
+            stored_condition("Succeeded", succeeded),
+            stored_condition("Verified", verified),
+        ];
+        let backup = backup(1, &json!({ "conditions": conditions }));
+        is_restorable(backup.status.as_ref())
     };
     assert!(check("True", "True") && check("True", "Unknown"));
     assert!(!check("True", "False") && !check("Unknown", "Unknown"));
@@ -254,7 +248,7 @@ fn a_backup_that_has_succeeded_can_be_restored_unless_it_fails_its_verification(
 
 /// Returns a new cluster with the Job that restores its data.
 fn restoring(progress: &str, job: impl Fn(&Value) -> BackupJob) -> ObservedCluster {
-    let mut observed = observed(&format!("replicas 3 no-set backup={progress}\n0 no-pod"));
+    let mut observed = observed(&format!("replicas 3 no-set backup={progress}; 0 no-pod"));
     observed.restore_jobs = vec![job(&restore_job(&observed.cluster))];
     observed
 }
@@ -280,7 +274,7 @@ fn a_waiting_restore_names_the_cause() {
     job["metadata"]["name"] = json!("trial-1");
     in_place.restore_jobs = vec![blocked(&job)];
     in_place.restore_jobs[0].inputs = JobInputs::for_cluster(&in_place.cluster);
-    tasks::check(
+    check_task(
         &in_place,
         expect!["(AsWanted)"],
         expect![[

@@ -1,5 +1,4 @@
-//! Plans for observed states. A state is a line for the cluster and a line for each ordinal; the expected result is the
-//! next step.
+//! Plans for observed states, which are written in the notation of `text.rs`.
 
 // A panic is how a test fails.
 #![allow(clippy::unwrap_used)]
@@ -14,11 +13,15 @@ mod budget;
 mod ca_rotation;
 mod causes;
 mod change_archive;
+mod checks;
+#[path = "../common/mod.rs"]
+mod common;
 mod copied_volumes;
 mod corrupt_member;
 mod defragment;
 mod encryption;
 mod extra_metadata;
+mod fixtures;
 mod halted_member;
 mod in_place_restore;
 mod ip_families;
@@ -44,8 +47,6 @@ mod rolling_update;
 mod rollout_steps;
 mod schedules;
 mod scheduling;
-#[path = "../seeds/mod.rs"]
-mod seeds;
 mod steps;
 mod tasks;
 mod terminating_volumes;
@@ -55,5 +56,3 @@ mod upgrade;
 mod volumes;
 mod writes;
 mod zones;
-
-pub(crate) use text::observed;

@@ -4,14 +4,15 @@ use expect_test::{Expect, expect};
 use metastore_crd::ConditionType;
 use metastore_plan::low_limit_message;
 
-use crate::observed;
-use crate::steps::find_condition;
+use crate::checks::find_condition;
+use crate::fixtures::STABLE;
+use crate::text::observed;
 
 const MIB: u64 = 1 << 20;
 
 /// Checks the condition `UpToDate` of a cluster with this memory limit, whose members need these numbers of MiB.
 fn check(limit: Option<&str>, required: &[u64], expected: Expect) {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut observed = observed(STABLE);
     let resources = limit.map(|limit| format!("{{limits: {{memory: {limit}}}}}"));
     let resources = resources.map(|resources| serde_yaml::from_str(&resources).unwrap());
     observed.cluster.spec.resources = resources;
@@ -26,26 +27,21 @@ fn check(limit: Option<&str>, required: &[u64], expected: Expect) {
 
 #[test]
 fn a_memory_limit_below_the_need_of_any_member_is_reported() {
-    check(
-        Some("512Mi"),
-        &[400, 513, 300],
-        expect![
-            "3 of 3 members run the present spec; the memory limit of 512Mi is too low for the present data and clients, and the kernel may kill members: set `resources.limits.memory` to 640Mi or more"
-        ],
-    );
     // The message is the same after a few more writes.
-    check(
-        Some("512Mi"),
-        &[400, 600, 300],
-        expect![
-            "3 of 3 members run the present spec; the memory limit of 512Mi is too low for the present data and clients, and the kernel may kill members: set `resources.limits.memory` to 640Mi or more"
-        ],
-    );
+    for most in [513, 600] {
+        check(
+            Some("512Mi"),
+            &[400, most, 300],
+            expect![
+                "3 of 3 members run the current spec; the memory limit of 512Mi is too low for the current data and clients, and the kernel may kill members: set `resources.limits.memory` to 640Mi or more"
+            ],
+        );
+    }
 }
 
 #[test]
 fn a_sufficient_or_unknown_memory_limit_is_not_reported() {
-    let expected = || expect!["3 of 3 members run the present spec"];
+    let expected = || expect!["3 of 3 members run the current spec"];
     check(Some("512Mi"), &[400, 512, 300], expected());
     check(Some("1G"), &[900], expected());
     check(None, &[5_000], expected());

@@ -8,11 +8,10 @@ use metastore_plan::{
     MigrationPod, MigrationReport, ObservedCluster, Reason, RestoreProgress, reason_details,
 };
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::restore::arguments;
-use crate::steps::check_observed;
-use crate::text::cluster;
+use crate::checks::{check_observed, check_round_trip};
+use crate::common::cluster;
+use crate::fixtures::{arguments, names};
+use crate::text::observed;
 
 const MIGRATED: &str = "{version: 1.0.0, bootstrap: {migrate: \
     {endpoints: ['https://etcd-0:2379', 'https://etcd-1:2379'], tlsSecretName: etcd, userSecretName: etcd-root}}}";
@@ -36,39 +35,28 @@ fn running_migration(is_informed: bool, report: MigrationReport) -> RestoreProgr
 
 #[test]
 fn the_migration_continues_until_the_annotation_finishes_it() {
-    let check = |restoration, switch_over, expected: Expect| {
-        check_observed(&with_restore_progress(restoration, switch_over), expected);
-    };
-    check(
+    let before =
+        |progress, expected| check_observed(&with_restore_progress(progress, false), expected);
+    let after =
+        |progress, expected| check_observed(&with_restore_progress(progress, true), expected);
+    let running = |is_informed| running_migration(is_informed, MigrationReport::Replicating(7));
+    before(
         RestoreProgress::MigrationPending,
-        false,
         expect!["Restore (Migrating)"],
     );
-    let replicating = MigrationReport::Replicating(7);
-    check(
-        running_migration(false, replicating),
-        false,
-        expect!["(Migrating)"],
-    );
-    check(
-        running_migration(false, replicating),
-        true,
+    before(running(false), expect!["(Migrating)"]);
+    after(
+        running(false),
         expect![[r#"SwitchOver { pod: "orders-restore-x7k" } (Migrating)"#]],
     );
-    check(
-        running_migration(true, replicating),
-        true,
-        expect!["(Migrating)"],
-    );
+    after(running(true), expect!["(Migrating)"]);
     // The pod was restarted on another node, and is notified as soon as it runs.
-    check(
+    after(
         RestoreProgress::Migrating(MigrationPod::default()),
-        true,
         expect!["(Migrating)"],
     );
-    check(
+    after(
         RestoreProgress::Done("new-0".into()),
-        true,
         expect![[r#"Inherit { volume: "new-0" } (Restoring)"#]],
     );
 }
@@ -83,7 +71,7 @@ fn the_condition_describes_what_the_migration_waits_for() {
         MigrationReport::Replicating(7),
         false,
         expect![
-            "the source's data are replicated continuously (`status.migration`); stop the source's clients, and then run `kubectl annotate metastorecluster orders metastore.io/finish-migration=true`"
+            "the source's data is replicated continuously (`status.migration`); stop the source's clients, and then run `kubectl annotate metastorecluster orders metastore.io/finish-migration=true`"
         ],
     );
     check(
@@ -126,11 +114,7 @@ fn the_job_migrates_to_a_cluster_of_one_with_the_same_revisions() {
         --disable-auth"#]]
     .assert_eq(&arguments(&job));
     let pod = &job["spec"]["template"]["spec"];
-    let names = |list: &str| -> Vec<&str> {
-        let items = pod[list].as_array().unwrap().iter();
-        items.map(|item| item["name"].as_str().unwrap()).collect()
-    };
-    assert_eq!(names("volumes"), ["wishes", "data", "source"]);
+    assert_eq!(names(&pod["volumes"]), ["wishes", "data", "source"]);
     let user = &pod["containers"][0]["env"][2];
     assert_eq!(user["value"], "$(SOURCE_NAME):$(SOURCE_PASSWORD)");
 }

@@ -2,18 +2,17 @@
 
 use expect_test::expect;
 use metastore_crd::ConditionType;
+use metastore_plan::PeerScheme::{Http, Https};
+use metastore_plan::TlsRollout::{Complete, InProgress, WaitingForCertificates};
 use metastore_plan::build::claim_annotation_patches;
 use metastore_plan::certificates::tls_rollout;
 use metastore_plan::{
-    ConflictCause, DatabaseSize, ObjectConflict, ObservedCluster, PeerScheme, PodProblem,
-    RestoreProgress, Step, TlsRollout, plan,
+    ObservedCluster, PeerScheme, PodProblem, RestoreProgress, Step, TlsRollout, plan,
 };
 
-use crate::observed;
-use crate::steps::{check_observed, find_condition};
-use crate::text::STORAGE;
-
-const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
+use crate::checks::{check_observed, find_condition};
+use crate::fixtures::{STABLE, refuse, size};
+use crate::text::{STORAGE, observed};
 
 /// Returns a cluster whose StatefulSet and last pod have a template that the spec no longer requests.
 fn after_wrong_template(text: &str, desired: &str) -> ObservedCluster {
@@ -28,10 +27,10 @@ fn after_wrong_template(text: &str, desired: &str) -> ObservedCluster {
 #[test]
 fn a_member_without_a_node_gets_the_corrected_template_at_once() {
     for text in [
-        "replicas 1 bootstrapped no-quorum\n0 unknown unschedulable",
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unknown unschedulable",
+        "replicas 1 bootstrapped no-quorum; 0 unknown unschedulable",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unknown unschedulable",
         // Kubernetes reports nothing about a member that merely does not become ready.
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable",
     ] {
         check_observed(
             &after_wrong_template(text, "new"),
@@ -54,7 +53,7 @@ fn a_member_without_a_node_gets_the_corrected_template_at_once() {
 
 #[test]
 fn only_the_last_stable_template_is_applied_while_another_member_is_unreachable() {
-    let text = "replicas 5 bootstrapped\n0 voter leader\n1 voter\n2 voter\n3 voter unreachable terminating\n4 voter unreachable unschedulable";
+    let text = "replicas 5 bootstrapped; 0 voter leader; 1 voter; 2 voter; 3 voter unreachable terminating; 4 voter unreachable unschedulable";
     check_observed(
         &after_wrong_template(text, "new"),
         expect![[r#"Retemplate { template: "new" } (Updating)"#]],
@@ -81,9 +80,9 @@ fn with_missing_class(text: &str, desired: Option<&str>) -> ObservedCluster {
 #[test]
 fn a_claim_without_a_volume_gets_the_corrected_class() {
     for text in [
-        "replicas 1 unrecorded\n0 unknown unschedulable",
+        "replicas 1 unrecorded; 0 unknown unschedulable",
         // The volume of this member was lost.
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unknown unschedulable",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unknown unschedulable",
     ] {
         for desired in [Some("fast"), None] {
             let mut cluster = with_missing_class(text, desired);
@@ -102,7 +101,7 @@ fn a_claim_without_a_volume_gets_the_corrected_class() {
 
 #[test]
 fn the_claim_of_a_restore_gets_the_corrected_class() {
-    let restored = with_missing_class("replicas 3 no-set backup=running\n0 no-pod", Some("fast"));
+    let restored = with_missing_class("replicas 3 no-set backup=running; 0 no-pod", Some("fast"));
     check_observed(
         &restored,
         expect![[r#"Discard { ordinal: 0, claim: "claim-0" } (ReplacingVolumes)"#]],
@@ -113,7 +112,7 @@ fn the_claim_of_a_restore_gets_the_corrected_class() {
 fn a_claim_that_has_or_will_get_data_is_not_deleted_before_the_bootstrap() {
     let corrected = |pod: &str| {
         let mut cluster =
-            with_missing_class(&format!("replicas 1 unrecorded\n0 {pod}"), Some("fast"));
+            with_missing_class(&format!("replicas 1 unrecorded; 0 {pod}"), Some("fast"));
         cluster.set.as_mut().unwrap().class = Some("fast".into());
         cluster
     };
@@ -137,8 +136,8 @@ fn a_claim_that_has_or_will_get_data_is_not_deleted_before_the_bootstrap() {
 #[test]
 fn a_new_volume_that_cannot_be_mounted_gets_the_corrected_class() {
     for text in [
-        "replicas 1 unrecorded\n0 unknown unready unmarked",
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 unknown unready unmarked",
+        "replicas 1 unrecorded; 0 unknown unready unmarked",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 unknown unready unmarked",
     ] {
         let mut cluster = with_missing_class(text, Some("fast"));
         cluster.set.as_mut().unwrap().class = Some("fast".into());
@@ -160,7 +159,7 @@ fn a_new_volume_that_cannot_be_mounted_gets_the_corrected_class() {
 
 #[test]
 fn a_restore_that_did_not_fit_gets_a_larger_volume() {
-    let mut cluster = observed("replicas 3 no-set backup=ready\n0 no-pod unmarked");
+    let mut cluster = observed("replicas 3 no-set backup=ready; 0 no-pod unmarked");
     cluster.cluster.spec.storage.size = "16Gi".into();
     // A user has prepared this claim.
     check_observed(&cluster, expect!["Restore (Restoring)"]);
@@ -173,7 +172,7 @@ fn a_restore_that_did_not_fit_gets_a_larger_volume() {
 
 #[test]
 fn the_claim_of_a_migration_is_never_deleted_after_the_switch_over() {
-    let mut cluster = observed("replicas 3 no-set backup=ready\n0 no-pod unmarked");
+    let mut cluster = observed("replicas 3 no-set backup=ready; 0 no-pod unmarked");
     cluster.restoration = Some(RestoreProgress::MigrationPending);
     cluster.cluster.spec.storage.size = "16Gi".into();
     cluster.claims.get_mut(&0).unwrap().recorded_size = Some(STORAGE);
@@ -184,15 +183,11 @@ fn the_claim_of_a_migration_is_never_deleted_after_the_switch_over() {
 
 #[test]
 fn a_size_that_is_too_small_changes_nothing() {
-    let text = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unknown unschedulable";
+    let text = "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unknown unschedulable";
     let mut cluster = observed(text);
     cluster.cluster.spec.storage.size = "8Mi".into();
     cluster.claims.get_mut(&2).unwrap().capacity = 0;
-    let size = DatabaseSize {
-        total: 0,
-        in_use: 0,
-        quota: None,
-    };
+    let size = size(0, 0, None);
     cluster.maintenance.database_sizes.insert(0, size);
     assert!(claim_annotation_patches(&cluster).is_empty());
     check_observed(&cluster, expect!["(VolumeTooSmall)"]);
@@ -204,13 +199,13 @@ fn a_size_that_a_quota_refuses_can_be_corrected() {
     new.set.as_mut().unwrap().storage = 100 * STORAGE;
     check_observed(&new, expect!["LetGo (ReplacingVolumes)"]);
 
-    let mut joining = observed("replicas 2 bootstrapped set=2\n0 voter leader recent");
+    let mut joining = observed("replicas 2 bootstrapped set=2; 0 voter leader recent");
     joining.set.as_mut().unwrap().storage = 100 * STORAGE;
-    joining.conflicts.push(ObjectConflict {
-        kind: "PersistentVolumeClaim".into(),
-        name: "data-orders-1".into(),
-        cause: ConflictCause::Rejected("exceeded quota".into()),
-    });
+    refuse(
+        &mut joining,
+        "PersistentVolumeClaim data-orders-1",
+        "exceeded quota",
+    );
     check_observed(&joining, expect!["LetGo (ReplacingVolumes)"]);
 }
 
@@ -254,16 +249,12 @@ fn members_move_to_smaller_volumes_if_their_data_fit() {
         &cluster,
         expect!["RemoveMember { member: 101 } (ReplacingVolumes)"],
     );
-    let size = DatabaseSize {
-        total: 400 << 20,
-        in_use: 0,
-        quota: None,
-    };
+    let size = size(400 << 20, 0, None);
     cluster.maintenance.database_sizes.insert(2, size);
     check_observed(&cluster, expect!["(VolumeTooSmall)"]);
     expect!["volumes of 1Gi are too small for orders-2, which needs twice the size of its data and 256Mi: raise `storage.size`"].assert_eq(&find_condition(&cluster, ConditionType::UpToDate).message);
 
-    let single = shrinking("replicas 1 bootstrapped\n0 voter leader");
+    let single = shrinking("replicas 1 bootstrapped; 0 voter leader");
     check_observed(&single, expect!["(AsWanted)"]);
     expect!["the volume of orders-0 is larger than 1Gi, and no other member has its data: set `replicas` to 3 until it is replaced"].assert_eq(&find_condition(&single, ConditionType::UpToDate).message);
 }
@@ -284,28 +275,21 @@ fn a_volume_that_a_user_has_expanded_keeps_its_size() {
 fn tls_can_be_taken_back_until_a_member_relies_on_it() {
     let is_pending = |flags: &str, state: TlsRollout, last: PeerScheme| {
         let mut cluster = observed(&format!(
-            "replicas 2 bootstrapped {flags}\n0 voter leader\n1 voter"
+            "replicas 2 bootstrapped {flags}; 0 voter leader; 1 voter"
         ));
         cluster.cluster.tls_rollout = state;
         let members = cluster.members.as_mut().unwrap();
-        (members[0].peer_scheme, members[1].peer_scheme) = (PeerScheme::Http, last);
+        (members[0].peer_scheme, members[1].peer_scheme) = (Http, last);
         tls_rollout::is_pending(&cluster)
     };
-    assert!(is_pending(
-        "",
-        TlsRollout::WaitingForCertificates,
-        PeerScheme::Http
-    ));
-    assert!(is_pending(
-        "changed failed",
-        TlsRollout::InProgress,
-        PeerScheme::Http
-    ));
-    assert!(!is_pending(
-        "changed failed",
-        TlsRollout::InProgress,
-        PeerScheme::Https
-    ));
-    assert!(!is_pending("", TlsRollout::InProgress, PeerScheme::Http));
-    assert!(!is_pending("", TlsRollout::Complete, PeerScheme::Https));
+    for (flags, state, last, expected) in [
+        ("", WaitingForCertificates, Http, true),
+        ("changed failed", InProgress, Http, true),
+        ("changed failed", InProgress, Https, false),
+        ("", InProgress, Http, false),
+        ("", Complete, Https, false),
+    ] {
+        let actual = is_pending(flags, state, last);
+        assert_eq!(actual, expected, "{flags} {state:?} {last:?}");
+    }
 }

@@ -3,7 +3,7 @@
 use metastore_plan::build::monitoring_objects;
 use serde_json::Value;
 
-use crate::text::cluster;
+use crate::common::cluster;
 
 const OPERATORS_RULES: &str =
     include_str!("../../../../charts/metastore-operator/templates/monitoring.yaml");

@@ -8,12 +8,13 @@ use metastore_plan::build::{
     stateful_set,
 };
 use metastore_plan::object_conflict::conflict_message;
-use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, ObservedCluster};
+use metastore_plan::{ClusterObject, ConflictCause, ObservedCluster};
 use serde_json::Value;
 
-use crate::observed;
-use crate::steps::{check_observed, find_condition};
-use crate::text::cluster;
+use crate::checks::{check_observed, check_up_to_date, find_condition};
+use crate::common::cluster;
+use crate::fixtures::{conflict, refuse};
+use crate::text::observed;
 
 fn rejected() -> ConflictCause {
     ConflictCause::Rejected("exceeded quota".into())
@@ -21,13 +22,8 @@ fn rejected() -> ConflictCause {
 
 /// Returns an observed state with a conflict about an object such as `Service orders`.
 fn with_conflict(object: &str, cause: ConflictCause, text: &str) -> ObservedCluster {
-    let (kind, name) = object.split_once(' ').unwrap();
     let mut observed = observed(text);
-    observed.conflicts.push(ObjectConflict {
-        kind: kind.into(),
-        name: name.into(),
-        cause,
-    });
+    observed.conflicts.push(conflict(object, cause));
     observed
 }
 
@@ -54,7 +50,7 @@ fn a_new_cluster_waits_for_the_deletion_of_its_predecessor() {
     let stuck = with_conflict(
         claim,
         ConflictCause::Terminating,
-        "replicas 3 no-set\n0 terminating overdue",
+        "replicas 3 no-set; 0 terminating overdue",
     );
     check_observed(&stuck, expect!["(NodeUnreachable)"]);
     // The same applies to a pod of that cluster that still restores data into the first member's volume.
@@ -65,11 +61,9 @@ fn a_new_cluster_waits_for_the_deletion_of_its_predecessor() {
     );
     check_observed(&restoring, expect!["(FormerEnding)"]);
     // A user must resolve this conflict.
-    observed.conflicts.push(ObjectConflict {
-        kind: "Service".into(),
-        name: "orders".into(),
-        cause: ConflictCause::NameTaken,
-    });
+    observed
+        .conflicts
+        .push(conflict("Service orders", ConflictCause::NameTaken));
     check_observed(&observed, expect!["(ObjectInTheWay)"]);
 }
 
@@ -90,17 +84,17 @@ fn no_member_starts_on_a_volume_of_another_owner() {
         observed
     };
     check_observed(
-        &growing("replicas 3 bootstrapped\n0 voter leader\n1 voter"),
+        &growing("replicas 3 bootstrapped; 0 voter leader; 1 voter"),
         expect!["(ObjectInTheWay)"],
     );
     // A user scaled the StatefulSet.
     check_observed(
-        &growing("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 empty"),
+        &growing("replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 empty"),
         expect!["(ObjectInTheWay)"],
     );
     // The other members are still managed.
     check_observed(
-        &growing("replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable empty"),
+        &growing("replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable empty"),
         expect!["RemoveMember { member: 101 } (VolumeLost)"],
     );
 }
@@ -108,7 +102,7 @@ fn no_member_starts_on_a_volume_of_another_owner() {
 #[test]
 fn members_are_managed_even_if_other_objects_are_rejected() {
     const LOST: &str =
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable empty\n2 voter";
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable empty; 2 voter";
     for cause in [ConflictCause::NameTaken, rejected()] {
         let observed = with_conflict("Service orders", cause, LOST);
         check_observed(
@@ -143,24 +137,20 @@ fn the_condition_names_objects_that_could_not_be_updated() {
         let observed = with_conflict(
             "Service orders",
             cause,
-            "replicas 1 bootstrapped\n0 voter leader",
+            "replicas 1 bootstrapped; 0 voter leader",
         );
-        let condition = find_condition(&observed, ConditionType::UpToDate);
-        assert_eq!(condition.status, Some(false));
-        expected.assert_eq(&format!(
-            "{}: {}",
-            condition.reason.name(),
-            condition.message
-        ));
+        check_up_to_date(&observed, expected);
     };
     check(
         rejected(),
-        expect!["ObjectRefused: the Service orders could not be applied: exceeded quota"],
+        expect![
+            "Some(false) ObjectRefused: the Service orders could not be applied: exceeded quota"
+        ],
     );
     check(
         ConflictCause::NameTaken,
         expect![
-            "ObjectInTheWay: the Service orders does not belong to the cluster; delete it, or give the cluster another name; if it belongs to the cluster after all: `kubectl label service orders metastore.io/cluster=orders`"
+            "Some(false) ObjectInTheWay: the Service orders does not belong to the cluster; delete it, or give the cluster another name; if it belongs to the cluster after all: `kubectl label service orders metastore.io/cluster=orders`"
         ],
     );
 }
@@ -170,11 +160,7 @@ fn the_condition_quotes_a_policy_in_full_for_every_object() {
     let policy = "p".repeat(430);
     let mut observed = observed("replicas 3 no-set");
     for name in ["a", "b", "c", "d", "e"] {
-        observed.conflicts.push(ObjectConflict {
-            kind: "Secret".into(),
-            name: name.into(),
-            cause: ConflictCause::Rejected(policy.clone()),
-        });
+        refuse(&mut observed, &format!("Secret {name}"), &policy);
     }
     let (_, message) = conflict_message(&observed).unwrap();
     assert_eq!(message.matches(&policy).count(), 5);

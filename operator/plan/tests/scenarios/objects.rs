@@ -6,47 +6,22 @@ use k8s_openapi::api::core::v1::{Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use metastore_plan::build::{
-    certificate_objects, certificates, desired_objects, monitoring_objects, obsolete_objects,
-    stateful_set, template_hash,
+    Certificate, certificate_objects, certificates, desired_objects, monitoring_objects,
+    obsolete_objects, stateful_set, template_hash,
 };
 use metastore_plan::{ClusterObject, ObservedCluster};
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::observed;
-use crate::text::cluster;
+use crate::checks::{check_round_trip, check_table};
+use crate::common::cluster;
+use crate::fixtures::{STABLE, applied_object};
+use crate::text::observed;
 
 const CHARTS_TEST: &str = include_str!("../../../../charts/metastore/templates/tests/serves.yaml");
 
-/// Checks that an object survives a round trip through its type, so that no field is misspelt or misplaced.
-pub(crate) fn check_round_trip<T: DeserializeOwned + serde::Serialize>(object: &Value) {
-    let typed: T = serde_json::from_value(object.clone()).unwrap();
-    let reserialized = serde_json::to_value(&typed).unwrap();
-    fn compare(path: &str, expected: &Value, actual: &Value) {
-        match expected {
-            Value::Object(fields) => {
-                for (name, value) in fields {
-                    // Null removes a field that another client has set.
-                    let empty =
-                        value.as_object().is_some_and(serde_json::Map::is_empty) || value.is_null();
-                    assert!(empty || !actual[name].is_null(), "{path}.{name} is unknown");
-                    compare(&format!("{path}.{name}"), value, &actual[name]);
-                }
-            }
-            Value::Array(items) => {
-                for (position, item) in items.iter().enumerate() {
-                    compare(&format!("{path}[{position}]"), item, &actual[position]);
-                }
-            }
-            _ => assert_eq!(expected, actual, "{path}"),
-        }
-    }
-    compare("", object, &reserialized);
-}
-
 #[test]
 fn all_objects_are_valid_in_kubernetes() {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut observed = observed(STABLE);
     observed.cluster.spec.network_policy.enabled = true;
     for object in desired_objects(&observed) {
         match object["kind"].as_str().unwrap() {
@@ -62,7 +37,7 @@ fn all_objects_are_valid_in_kubernetes() {
 
 #[test]
 fn the_objects_of_a_plain_cluster() {
-    let observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let observed = observed(STABLE);
     let mut all = desired_objects(&observed);
     all.push(stateful_set(&observed.cluster, 3));
     let yaml: Vec<_> = all
@@ -97,24 +72,17 @@ fn objects_that_are_no_longer_requested_are_deleted() {
 
 /// Returns `minAvailable` of the disruption budget.
 fn min_available(observed: &ObservedCluster) -> String {
-    let objects = desired_objects(observed);
-    let mut budgets = objects
-        .iter()
-        .filter(|object| object["kind"] == "PodDisruptionBudget");
-    budgets.next().unwrap()["spec"]["minAvailable"].to_string()
+    applied_object(observed, "PodDisruptionBudget", "orders")["spec"]["minAvailable"].to_string()
 }
 
 #[test]
 fn the_network_policy_admits_selected_clients_and_the_operator() {
     let ports = |clients: &str| {
-        let mut observed = observed("replicas 1 bootstrapped\n0 voter leader");
+        let mut observed = observed("replicas 1 bootstrapped; 0 voter leader");
         let spec = format!("{{enabled: true, clients: [{clients}]}}");
         observed.cluster.spec.network_policy = serde_yaml::from_str(&spec).unwrap();
-        let objects = desired_objects(&observed);
-        let mut objects = objects.iter();
-        let policy = objects.find(|object| object["kind"] == "NetworkPolicy");
-        let policy = policy.unwrap();
-        check_round_trip::<NetworkPolicy>(policy);
+        let policy = applied_object(&observed, "NetworkPolicy", "orders");
+        check_round_trip::<NetworkPolicy>(&policy);
         policy["spec"]["ingress"][1].clone()
     };
     let all_clients = ports("");
@@ -144,31 +112,25 @@ fn the_network_policy_admits_selected_clients_and_the_operator() {
 
 #[test]
 fn the_budget_leaves_a_quorum_whatever_is_changed() {
-    let check = |text: &str, expected: Expect| {
-        expected.assert_eq(&min_available(&observed(text)));
-    };
-    check("replicas 1 bootstrapped\n0 voter leader", expect!["0"]);
-    check(
-        "replicas 2 bootstrapped\n0 voter leader\n1 voter",
-        expect!["1"],
-    );
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter",
-        expect!["2"],
-    );
-    check(
-        "replicas 5 bootstrapped\n0 voter leader\n1 voter\n2 voter\n3 learner",
-        expect!["3"],
-    );
-    check(
-        "replicas 5 bootstrapped\n0 voter leader\n1 voter\n2 voter\n3 voter\n4 voter",
-        expect!["3"],
-    );
-    check("replicas 3", expect!["2"]);
-    // A member is being replaced, so no other one can be evicted.
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 empty\n2 voter",
-        expect!["2"],
+    check_table(
+        min_available,
+        expect![[r#"
+            replicas 1 bootstrapped; 0 voter leader
+                => 0
+            replicas 2 bootstrapped; 0 voter leader; 1 voter
+                => 1
+            replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter
+                => 2
+            replicas 5 bootstrapped; 0 voter leader; 1 voter; 2 voter; 3 learner
+                => 3
+            replicas 5 bootstrapped; 0 voter leader; 1 voter; 2 voter; 3 voter; 4 voter
+                => 3
+            replicas 3
+                => 2
+            // A member is being replaced, so no other one can be evicted.
+            replicas 3 bootstrapped; 0 voter leader; 1 empty; 2 voter
+                => 2
+        "#]],
     );
 }
 
@@ -211,19 +173,12 @@ fn the_template_hash_changes_exactly_with_the_pods() {
 #[test]
 fn certificates_contain_the_names_that_their_peers_verify() {
     let names = |spec: &str| {
-        let lines = certificates(&cluster(spec));
-        lines
-            .iter()
-            .map(|certificate| {
-                format!(
-                    "{} {} {}",
-                    certificate.secret,
-                    certificate.common_name,
-                    certificate.names.join(",")
-                )
-            })
-            .collect::<Vec<_>>()
-            .join("\n")
+        let line = |certificate: &Certificate| {
+            let (secret, common_name) = (&certificate.secret, &certificate.common_name);
+            format!("{secret} {common_name} {}", certificate.names.join(","))
+        };
+        let lines: Vec<_> = certificates(&cluster(spec)).iter().map(line).collect();
+        lines.join("\n")
     };
     expect![[r#"
         orders-server-tls orders orders,orders.shop,orders.shop.svc,orders.shop.svc.cluster.local,localhost,127.0.0.1,*.orders-peer.shop.svc.cluster.local,*.orders-peer.shop.svc,*.orders-peer,orders.example.com

@@ -4,16 +4,11 @@ use expect_test::{Expect, expect};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::{ConditionType, Operation};
-use metastore_plan::{ObservedCluster, Plan, conditions, current_operation, plan};
+use metastore_plan::{current_operation, plan};
 
-use crate::observed;
-
-/// Returns whether the condition Progressing is true.
-fn is_progressing(observed: &ObservedCluster, plan: &Plan) -> bool {
-    let mut conditions = conditions(observed, plan).into_iter();
-    let condition = conditions.find(|update| update.condition == ConditionType::Progressing);
-    condition.unwrap().status.unwrap()
-}
+use crate::checks::find_condition;
+use crate::fixtures::STABLE;
+use crate::text::observed;
 
 /// Checks the reason, the condition Progressing and the operation after each of several passes, one second apart.
 fn check(states: &[&str], expected: Expect) {
@@ -27,24 +22,23 @@ fn check(states: &[&str], expected: Expect) {
             let since = operation.started_at.0.as_second();
             format!(" {} since {since}, {}", operation.kind, operation.step)
         });
-        let progresses = is_progressing(&observed, &plan);
+        let progressing = find_condition(&observed, ConditionType::Progressing);
+        let progresses = progressing.status.unwrap();
         lines.push(format!("{} {progresses}{description}", plan.reason.name()));
     }
     expected.assert_eq(&lines.join("\n"));
 }
 
-const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
-
 #[test]
 fn a_change_is_one_operation_also_while_members_restart() {
     check(
         &[
-            "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
-            "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
-            "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter unreachable\n2 voter outdated",
-            "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter recent\n2 voter outdated",
-            "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter\n2 voter outdated",
-            "replicas 3 bootstrapped unrecorded\n0 voter leader\n1 voter\n2 voter",
+            "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated",
+            "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter outdated; 2 voter outdated",
+            "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter unreachable; 2 voter outdated",
+            "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter recent; 2 voter outdated",
+            "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter; 2 voter outdated",
+            "replicas 3 bootstrapped unrecorded; 0 voter leader; 1 voter; 2 voter",
             STABLE,
         ],
         expect![[r#"
@@ -62,12 +56,12 @@ fn a_change_is_one_operation_also_while_members_restart() {
 fn a_joining_member_does_not_change_the_reason_of_the_operation() {
     check(
         &[
-            "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable empty\n2 voter",
-            "replicas 3 bootstrapped\n0 voter leader\n1 empty\n2 voter",
-            "replicas 3 bootstrapped\n0 voter leader\n1 empty joining\n2 voter",
-            "replicas 3 bootstrapped\n0 voter leader\n1 learner unreachable empty joining\n2 voter",
-            "replicas 3 bootstrapped\n0 voter leader\n1 learner lagging joining\n2 voter",
-            "replicas 3 bootstrapped\n0 voter leader\n1 learner joining\n2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable empty; 2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 empty; 2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 empty joining; 2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 learner unreachable empty joining; 2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 learner lagging joining; 2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 learner joining; 2 voter",
             STABLE,
         ],
         expect![[r#"
@@ -82,9 +76,9 @@ fn a_joining_member_does_not_change_the_reason_of_the_operation() {
     // Its pod has not reported the volume's content yet. Then another operation starts.
     check(
         &[
-            "replicas 4 bootstrapped\n0 voter leader\n1 voter\n2 voter",
-            "replicas 4 bootstrapped\n0 voter leader\n1 voter\n2 voter\n3 unknown unready",
-            "replicas 4 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated\n3 voter outdated",
+            "replicas 4 bootstrapped; 0 voter leader; 1 voter; 2 voter",
+            "replicas 4 bootstrapped; 0 voter leader; 1 voter; 2 voter; 3 unknown unready",
+            "replicas 4 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated; 3 voter outdated",
         ],
         expect![[r#"
             ScalingOut true ScalingOut since 0, Scale
@@ -97,9 +91,9 @@ fn a_joining_member_does_not_change_the_reason_of_the_operation() {
 fn an_operation_ends_when_it_needs_a_user() {
     check(
         &[
-            "replicas 3 bootstrapped changed failed\n0 voter leader outdated\n1 voter unreachable failing\n2 voter outdated",
-            "replicas 3 bootstrapped changed failed\n0 voter leader outdated\n1 voter unreachable outdated\n2 voter outdated",
-            "replicas 3 bootstrapped changed failed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
+            "replicas 3 bootstrapped changed failed; 0 voter leader outdated; 1 voter unreachable failing; 2 voter outdated",
+            "replicas 3 bootstrapped changed failed; 0 voter leader outdated; 1 voter unreachable outdated; 2 voter outdated",
+            "replicas 3 bootstrapped changed failed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated",
         ],
         expect![[r#"
             Updating true Updating since 0, Restart
@@ -109,7 +103,7 @@ fn an_operation_ends_when_it_needs_a_user() {
     // The next member would wait forever for one that does not run.
     check(
         &[
-            "replicas 3 bootstrapped unrecorded\n0 voter leader outdated\n1 voter unreachable failing\n2 voter outdated",
+            "replicas 3 bootstrapped unrecorded; 0 voter leader outdated; 1 voter unreachable failing; 2 voter outdated",
         ],
         expect!["OneAtATime false"],
     );
@@ -118,14 +112,14 @@ fn an_operation_ends_when_it_needs_a_user() {
 #[test]
 fn an_unreachable_member_does_not_start_an_operation() {
     let unreachable =
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable unready\n2 voter";
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable unready; 2 voter";
     check(&[unreachable], expect!["MemberAway false"]);
     // In this case a step has stopped the member, which then fails to start.
     check(
         &[
-            "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable halted\n2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable halted; 2 voter",
             unreachable,
-            "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable failing\n2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable failing; 2 voter",
         ],
         expect![[r#"
             MemberHalted true MemberHalted since 0, Restart

@@ -2,12 +2,13 @@
 
 use expect_test::expect;
 use metastore_crd::ConditionType;
-use metastore_plan::build::{PASSWORD_PORT_LABEL, desired_objects};
+use metastore_plan::build::PASSWORD_PORT_LABEL;
 
-use crate::observed;
-use crate::pod_template::{names, template};
-use crate::steps::{check_observed, find_condition};
-use crate::text::cluster;
+use crate::checks::{check_observed, find_condition};
+use crate::common::cluster;
+use crate::fixtures::{STABLE, applied_object, names};
+use crate::pod_template::template;
+use crate::text::observed;
 
 const SPEC: &str = "{version: 1.0.0, auth: {enabled: true}, tls: {client: {passwordPort: true}}, networkPolicy: {enabled: true}, \
     extraArgs: {tls-min-version: TLS1.3}, clientService: {type: NodePort, nodePort: 30079, passwordNodePort: 30077, \
@@ -15,7 +16,7 @@ const SPEC: &str = "{version: 1.0.0, auth: {enabled: true}, tls: {client: {passw
 
 #[test]
 fn pods_get_the_port_only_after_authentication_is_enabled() {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut observed = observed(STABLE);
     observed.cluster = cluster(SPEC);
     let mut without = observed.cluster.clone();
     without.spec.tls.client.password_port = false;
@@ -51,15 +52,9 @@ fn pods_get_the_port_only_after_authentication_is_enabled() {
 
 #[test]
 fn the_service_and_the_network_policy_have_the_port() {
-    let mut observed = observed("replicas 1 bootstrapped\n0 voter leader");
+    let mut observed = observed("replicas 1 bootstrapped; 0 voter leader");
     observed.cluster = cluster(SPEC);
-    let objects = desired_objects(&observed);
-    let spec = |kind: &str| {
-        let mut objects = objects.iter();
-        let object =
-            objects.find(|object| object["kind"] == kind && object["metadata"]["name"] == "orders");
-        &object.unwrap()["spec"]
-    };
+    let spec = |kind| applied_object(&observed, kind, "orders")["spec"].take();
     let service = spec("Service");
     assert_eq!(service["externalTrafficPolicy"], "Local");
     assert_eq!(names(&service["ports"]), ["client", "password"]);

@@ -6,17 +6,13 @@ use metastore_plan::build::{isolation_pod, patch_error, stateful_set, template_h
 use metastore_plan::{ClusterObject, ObservedCluster, Reason, Step, plan};
 use serde_json::{Value, json};
 
-use crate::observed;
-use crate::steps::{check_observed, find_condition};
-use crate::text::cluster;
+use crate::checks::{check_observed, find_condition};
+use crate::common::cluster;
+use crate::fixtures::names;
+use crate::text::observed;
 
 pub(crate) fn template(cluster: &ClusterObject) -> Value {
     stateful_set(cluster, 3)["spec"]["template"].take()
-}
-
-pub(crate) fn names(list: &Value) -> Vec<&str> {
-    let items = list.as_array().unwrap().iter();
-    items.map(|item| item["name"].as_str().unwrap()).collect()
 }
 
 fn with_patch(patch: &str) -> ClusterObject {
@@ -206,7 +202,7 @@ fn observed_with(state: &str, patch: &str) -> ObservedCluster {
 #[test]
 fn an_invalid_patch_changes_no_pod_until_it_is_corrected() {
     let (invalid, valid) = ("{spec: {hostname: a}}", "{spec: {dnsPolicy: ClusterFirst}}");
-    let running = "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated";
+    let running = "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated";
     let observed = observed_with(running, invalid);
     check_observed(&observed, expect!["(PodTemplateInvalid)"]);
     for type_ in [ConditionType::Progressing, ConditionType::UpToDate] {
@@ -231,7 +227,7 @@ fn an_invalid_patch_changes_no_pod_until_it_is_corrected() {
     );
 
     // Repairs continue.
-    let lost = "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter unreachable empty outdated";
+    let lost = "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter unreachable empty outdated";
     let step = plan(&observed_with(lost, invalid)).step;
     assert!(matches!(step, Step::RemoveMember { .. }), "{step:?}");
 }

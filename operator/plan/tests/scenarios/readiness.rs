@@ -1,82 +1,56 @@
 //! Whether Helm, Flux and others consider an object as ready.
 
-use expect_test::{Expect, expect};
+use expect_test::expect;
 use metastore_crd::BackupStatus;
+use metastore_plan::Reason;
 use metastore_plan::access::{inactive_condition, user_condition};
 use metastore_plan::status::readiness::{Progress, Readiness};
-use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster, Reason, conditions, plan};
 use serde_json::json;
 
-use crate::observed;
-
-fn readiness(observed: &ObservedCluster) -> Readiness {
-    let plan = plan(observed);
-    Readiness::of_cluster(observed, &plan, &conditions(observed, &plan))
-}
-
-fn check(text: &str, expected: Expect) {
-    let Readiness {
-        progress,
-        reason,
-        message,
-    } = readiness(&observed(text));
-    expected.assert_eq(&format!("{progress:?} {}: {message}", reason.name()));
-}
+use crate::checks::{check_table, describe_readiness, readiness};
+use crate::fixtures::{refuse, stored_condition};
+use crate::text::observed;
 
 #[test]
-fn a_cluster_is_ready_when_all_requested_members_serve_with_the_present_spec() {
-    check(
-        "replicas 3 no-set",
-        expect!["Reconciling Beginning: the members have not started yet"],
-    );
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter",
-        expect!["Ready AsWanted: The cluster is as the spec requests."],
-    );
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 learner",
-        expect!["Reconciling ScalingOut: There are fewer members than the spec requests."],
-    );
-    check(
-        "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
-        expect!["Reconciling Updating: 0 of 3 members run the present spec"],
-    );
-    // The last member of a rolling update has restarted, but does not serve yet.
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unready",
-        expect!["Waiting MemberAway: unreachable: orders-2"],
+fn a_cluster_is_ready_when_all_requested_members_serve_with_the_current_spec() {
+    check_table(
+        describe_readiness,
+        expect![[r#"
+            replicas 3 no-set
+                => Reconciling Beginning: the members have not started yet
+            replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter
+                => Ready AsWanted: The cluster is as the spec requests.
+            replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 learner
+                => Reconciling ScalingOut: There are fewer members than the spec requests.
+            replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated
+                => Reconciling Updating: 0 of 3 members run the current spec
+            // The last member of a rolling update has restarted, but does not serve yet.
+            replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unready
+                => Waiting MemberAway: unreachable: orders-2
+        "#]],
     );
 }
 
 #[test]
 fn a_cluster_that_needs_a_user_waits() {
-    check(
-        "replicas 3 bootstrapped changed paused\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
-        expect!["Waiting Paused: 0 of 3 members run the present spec"],
-    );
-    check(
-        "replicas 3 bootstrapped changed failed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
-        expect![
-            "Waiting RolloutFailed: orders-1 failed with the changed spec, and was reverted to the previous one: no such flag. The next change of the spec will be tried"
-        ],
+    check_table(
+        describe_readiness,
+        expect![[r#"
+            replicas 3 bootstrapped changed paused; 0 voter leader outdated; 1 voter outdated; 2 voter outdated
+                => Waiting Paused: 0 of 3 members run the current spec
+            replicas 3 bootstrapped changed failed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated
+                => Waiting RolloutFailed: orders-1 failed with the changed spec, and was reverted to the previous one: no such flag. The next change of the spec will be tried
+        "#]],
     );
 
     // The operator tries the same request again and again.
     let mut rejected = observed("replicas 3 no-set");
-    rejected.conflicts.push(ObjectConflict {
-        kind: "StatefulSet".into(),
-        name: "orders".into(),
-        cause: ConflictCause::Rejected("no limits".into()),
-    });
+    refuse(&mut rejected, "StatefulSet orders", "no limits");
     assert_eq!(readiness(&rejected).progress, Progress::Waiting);
 
     // Only the response to the request for a pod says why no member runs.
     let mut refused = observed("replicas 3 set=3");
-    refused.conflicts.push(ObjectConflict {
-        kind: "Pod".into(),
-        name: "orders-0".into(),
-        cause: ConflictCause::Rejected("violates PodSecurity".into()),
-    });
+    refuse(&mut refused, "Pod orders-0", "violates PodSecurity");
     let expected = Readiness {
         progress: Progress::Waiting,
         reason: Reason::ObjectRefused,
@@ -87,13 +61,14 @@ fn a_cluster_that_needs_a_user_waits() {
 
 #[test]
 fn a_hibernated_cluster_is_ready_without_pods() {
-    check(
-        "replicas 3 bootstrapped hibernated no-quorum",
-        expect!["Ready Hibernated: The cluster is hibernated."],
-    );
-    check(
-        "replicas 3 bootstrapped hibernated\n0 voter leader\n1 voter\n2 voter",
-        expect!["Reconciling Hibernated: The cluster is hibernated."],
+    check_table(
+        describe_readiness,
+        expect![[r#"
+            replicas 3 bootstrapped hibernated no-quorum
+                => Ready Hibernated: The cluster is hibernated.
+            replicas 3 bootstrapped hibernated; 0 voter leader; 1 voter; 2 voter
+                => Reconciling Hibernated: The cluster is hibernated.
+        "#]],
     );
 }
 
@@ -125,20 +100,11 @@ fn a_schedule_is_ready_if_its_cluster_exists() {
 #[test]
 fn a_backup_is_ready_when_it_is_complete() {
     let progress = |verified: &str, completed: Option<&str>| {
-        let condition = |type_: &str, status: &str| {
-            json!({
-                "type": type_,
-                "status": status,
-                "reason": "BackingUp",
-                "message": type_,
-                "lastTransitionTime": "2026-12-01T03:00:00Z",
-            })
-        };
         let conditions = [
-            condition("Succeeded", "True"),
-            condition("Verified", verified),
+            stored_condition("Succeeded", "True"),
+            stored_condition("Verified", verified),
             // The archive of its changes ends when a later backup takes over.
-            condition("Continuous", "False"),
+            stored_condition("Continuous", "False"),
         ];
         let status = json!({ "completedAt": completed, "conditions": conditions });
         let status: BackupStatus = serde_json::from_value(status).unwrap();

@@ -6,40 +6,39 @@ use metastore_crd::{ConditionType, RecoveryStatus};
 use metastore_plan::LastLogId;
 use metastore_plan::task::recover_quorum::{recovery_status, requested_survivor};
 
-use crate::observed;
-use crate::steps::{check, check_observed, find_condition};
-use crate::tasks::{describe_condition, new_task};
+use crate::checks::{check, check_observed, check_steps, find_condition, summary};
+use crate::common::new_task;
+use crate::tasks::describe_condition;
+use crate::text::observed;
 
 /// Checks the condition of a task.
-fn check_task(text: &str, request: &str, expected: Expect) {
+fn check_request(text: &str, request: &str, expected: Expect) {
     expected.assert_eq(&describe_condition(&observed(text), &new_task(request)));
 }
 
 /// Checks the condition `QuorumLost`.
 fn check_lost(text: &str, expected: Expect) {
-    let observed = observed(text);
-    let condition = find_condition(&observed, ConditionType::QuorumLost);
-    let (status, reason) = (condition.status, condition.reason.name());
-    expected.assert_eq(&format!("{status:?} {reason}: {}", condition.message));
+    let condition = find_condition(&observed(text), ConditionType::QuorumLost);
+    expected.assert_eq(&summary(&condition));
 }
 
 #[test]
 fn the_loss_of_volumes_is_unknown_while_no_pod_can_mount_them() {
     check_lost(
-        "replicas 3 bootstrapped no-quorum\n0 unknown unready\n1 unknown unready\n2 unready",
+        "replicas 3 bootstrapped no-quorum; 0 unknown unready; 1 unknown unready; 2 unready",
         expect![
             "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0`, `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are empty, this condition describes how to recover the cluster from orders-2"
         ],
     );
     // A user deleted the first claim; the second pod is still on a node that is shut down.
     check_lost(
-        "replicas 3 bootstrapped no-quorum\n0 empty\n1 terminating overdue unready\n2 unready",
+        "replicas 3 bootstrapped no-quorum; 0 empty; 1 terminating overdue unready; 2 unready",
         expect![
             "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are empty, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
     check_lost(
-        "replicas 3 bootstrapped no-quorum\n0 unready\n1 unready\n2 unknown unready",
+        "replicas 3 bootstrapped no-quorum; 0 unready; 1 unready; 2 unknown unready",
         expect!["Some(false) AsWanted: enough members have data for a quorum"],
     );
 }
@@ -47,14 +46,14 @@ fn the_loss_of_volumes_is_unknown_while_no_pod_can_mount_them() {
 #[test]
 fn the_message_never_suggests_deleting_all_volumes() {
     check_lost(
-        "replicas 3 bootstrapped no-quorum\n0 unknown unready\n1 unknown unready\n2 unknown unready",
+        "replicas 3 bootstrapped no-quorum; 0 unknown unready; 1 unknown unready; 2 unknown unready",
         expect![
             "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. Otherwise restore a backup by a MetaStoreTask with `restore`"
         ],
     );
     // Members of a hibernated cluster have no pods, which is no failure.
     check_lost(
-        "replicas 3 bootstrapped hibernated no-quorum set=0\n0 no-pod\n1 no-pod\n2 no-pod",
+        "replicas 3 bootstrapped hibernated no-quorum set=0; 0 no-pod; 1 no-pod; 2 no-pod",
         expect!["Some(false) AsWanted: enough members have data for a quorum"],
     );
 }
@@ -64,7 +63,7 @@ fn the_member_with_the_newest_data_is_named() {
     let log_id = |(term, index)| LastLogId { term, index };
     let suggested_survivor = |logs: &[(i32, (u64, u64))]| {
         let text =
-            "replicas 5 bootstrapped no-quorum\n0 empty\n1 empty\n2 empty\n3 unready\n4 unready";
+            "replicas 5 bootstrapped no-quorum; 0 empty; 1 empty; 2 empty; 3 unready; 4 unready";
         let mut observed = observed(text);
         observed.last_log_ids = logs
             .iter()
@@ -89,7 +88,7 @@ fn the_member_with_the_newest_data_is_named() {
 
 #[test]
 fn a_recovery_waits_for_the_log_ends_of_all_remaining_members() {
-    let lost = "replicas 5 bootstrapped no-quorum\n0 empty\n1 empty\n2 empty\n3 unready\n4 unready";
+    let lost = "replicas 5 bootstrapped no-quorum; 0 empty; 1 empty; 2 empty; 3 unready; 4 unready";
     // The content of its volume is not known yet.
     let starting = format!("{lost} unknown");
     for text in [lost, starting.as_str()] {
@@ -107,7 +106,7 @@ fn a_recovery_waits_for_the_log_ends_of_all_remaining_members() {
 
 #[test]
 fn the_only_member_with_usable_data_is_the_recovery_candidate() {
-    let text = "replicas 3 bootstrapped no-quorum\n0 empty\n1 corrupt\n2 unready";
+    let text = "replicas 3 bootstrapped no-quorum; 0 empty; 1 corrupt; 2 unready";
     let mut observed = observed(text);
     // The member crashes on corrupt data, but reported its last log entry before.
     observed.last_log_ids = [(1, LastLogId { term: 5, index: 92 })].into();
@@ -118,7 +117,7 @@ fn the_only_member_with_usable_data_is_the_recovery_candidate() {
 
 #[test]
 fn the_recovery_records_the_revision_and_the_time_of_the_loss() {
-    let text = "replicas 5 bootstrapped no-quorum\n0 empty\n1 empty\n2 empty\n3 unready\n4 unready";
+    let text = "replicas 5 bootstrapped no-quorum; 0 empty; 1 empty; 2 empty; 3 unready; 4 unready";
     let mut observed = observed(text);
     let log_id = |index| LastLogId { term: 5, index };
     observed.last_log_ids = [(3, log_id(90)), (4, log_id(92))].into();
@@ -159,81 +158,61 @@ fn the_recovery_records_the_revision_and_the_time_of_the_loss() {
 
 #[test]
 fn a_recovery_starts_if_most_volumes_are_lost() {
-    check(
-        "replicas 3 bootstrapped no-quorum recover=2\n0 empty\n1 empty\n2 unready",
-        expect!["Choose { survivor: 2, kept: [] } (Recovering)"],
-    );
-    // Data of the other members are retained.
-    check(
-        "replicas 5 bootstrapped no-quorum recover=4\n0 empty\n1 empty\n2 empty\n3 unready\n4 unready",
-        expect![[r#"Choose { survivor: 4, kept: ["claim-3"] } (Recovering)"#]],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped no-quorum recover=2; 0 empty; 1 empty; 2 unready
+            => Choose { survivor: 2, retained: [] } (Recovering)
+        // Data of the other members is retained.
+        replicas 5 bootstrapped no-quorum recover=4; 0 empty; 1 empty; 2 empty; 3 unready; 4 unready
+            => Choose { survivor: 4, retained: ["claim-3"] } (Recovering)
+    "#]]);
 }
 
 #[test]
 fn no_recovery_starts_while_the_quorum_can_return() {
-    check(
-        "replicas 3 bootstrapped no-quorum recover=2\n0 empty\n1 unready\n2 unready",
-        expect!["(NoQuorum)"],
-    );
-    // The members are unreachable only for the operator.
-    check(
-        "replicas 3 bootstrapped no-quorum recover=2\n0 empty\n1 empty\n2",
-        expect!["(NoQuorum)"],
-    );
-    // The survivor has no data.
-    check(
-        "replicas 3 bootstrapped no-quorum recover=0\n0 empty\n1 empty\n2 unready",
-        expect!["(NoQuorum)"],
-    );
-    check(
-        "replicas 3 bootstrapped recover=2\n0 voter leader\n1 voter\n2 voter",
-        expect!["(QuorumAtRisk)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped no-quorum recover=2; 0 empty; 1 unready; 2 unready
+            => (NoQuorum)
+        // The members are unreachable only for the operator.
+        replicas 3 bootstrapped no-quorum recover=2; 0 empty; 1 empty; 2
+            => (NoQuorum)
+        // The survivor has no data.
+        replicas 3 bootstrapped no-quorum recover=0; 0 empty; 1 empty; 2 unready
+            => (NoQuorum)
+        replicas 3 bootstrapped recover=2; 0 voter leader; 1 voter; 2 voter
+            => (QuorumAtRisk)
+    "#]]);
 }
 
 #[test]
 fn recovery_creates_a_cluster_of_one_while_no_other_member_runs() {
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2\n0 empty\n1 empty\n2 unready",
-        expect!["Isolate { survivor: 2 } (Recovering)"],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=gated\n0 empty\n1 empty\n2 unready",
-        expect!["Scale { from: 3, to: 0 } (Recovering)"],
-    );
-    // A user deleted the StatefulSet but not its pods.
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=gated no-set\n0 empty\n1 empty\n2 unready",
-        expect!["Create { replicas: 0 } (Recovering)"],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=gated set=0\n0 no-pod\n1 no-pod\n2 terminating",
-        expect!["(Recovering)"],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=gated set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-        expect![[r#"StartAlone { pod: "alone" } (Recovering)"#]],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=started set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-        expect!["(Recovering)"],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=ready set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-        expect!["Settle { survivor: 2 } (Recovering)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped no-quorum survivor=2; 0 empty; 1 empty; 2 unready
+            => Isolate { survivor: 2 } (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 isolation=gated; 0 empty; 1 empty; 2 unready
+            => Scale { from: 3, to: 0 } (Recovering)
+        // A user deleted the StatefulSet but not its pods.
+        replicas 3 bootstrapped no-quorum survivor=2 isolation=gated no-set; 0 empty; 1 empty; 2 unready
+            => Create { replicas: 0 } (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 isolation=gated set=0; 0 no-pod; 1 no-pod; 2 terminating
+            => (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 isolation=gated set=0; 0 no-pod; 1 no-pod; 2 no-pod
+            => StartAlone { pod: "alone" } (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 isolation=started set=0; 0 no-pod; 1 no-pod; 2 no-pod
+            => (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 isolation=ready set=0; 0 no-pod; 1 no-pod; 2 no-pod
+            => Settle { survivor: 2 } (Recovering)
+    "#]]);
 }
 
 #[test]
 fn a_recovery_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
     check(
-        "replicas 3 bootstrapped no-quorum survivor=2 isolation=gated set=0\n0 no-pod\n1 terminating overdue\n2 no-pod",
+        "replicas 3 bootstrapped no-quorum survivor=2 isolation=gated set=0; 0 no-pod; 1 terminating overdue; 2 no-pod",
         expect!["(NodeUnreachable)"],
     );
     // Its volume may be lost with its node, but no pod has found an empty one yet.
-    check_task(
-        "replicas 3 bootstrapped no-quorum\n0 empty\n1 terminating overdue\n2 unready",
+    check_request(
+        "replicas 3 bootstrapped no-quorum; 0 empty; 1 terminating overdue; 2 unready",
         "recoverQuorum: {survivor: 2, confirm: 6f1c}",
         expect![
             "Some(false) Refused: enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and pod first, so that the next pod gets an empty one; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
@@ -243,48 +222,38 @@ fn a_recovery_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
 
 #[test]
 fn other_members_rejoin_after_the_recovery() {
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 recovered isolation=ready set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-        expect![[r#"EndIsolation { pod: "alone" } (Recovering)"#]],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 recovered isolation=terminating set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-        expect!["(Recovering)"],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 recovered set=0\n0 no-pod\n1 no-pod\n2 no-pod",
-        expect!["Scale { from: 0, to: 3 } (Recovering)"],
-    );
-    check(
-        "replicas 3 bootstrapped no-quorum survivor=2 recovered\n0 empty\n1 empty\n2 unready",
-        expect!["(NoQuorum)"],
-    );
-    check(
-        "replicas 3 bootstrapped survivor=2\n0 empty\n1 empty\n2 voter leader",
-        expect![[r#"Adopt { ordinal: 0, volume: "new-0" } (ScalingOut)"#]],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped no-quorum survivor=2 recovered isolation=ready set=0; 0 no-pod; 1 no-pod; 2 no-pod
+            => EndIsolation { pod: "alone" } (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 recovered isolation=terminating set=0; 0 no-pod; 1 no-pod; 2 no-pod
+            => (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 recovered set=0; 0 no-pod; 1 no-pod; 2 no-pod
+            => Scale { from: 0, to: 3 } (Recovering)
+        replicas 3 bootstrapped no-quorum survivor=2 recovered; 0 empty; 1 empty; 2 unready
+            => (NoQuorum)
+        replicas 3 bootstrapped survivor=2; 0 empty; 1 empty; 2 voter leader
+            => Adopt { ordinal: 0, volume: "new-0" } (ScalingOut)
+    "#]]);
 }
 
 #[test]
 fn an_outdated_recovery_pod_is_deleted() {
     check(
-        "replicas 3 bootstrapped isolation=gated\n0 voter leader\n1 voter\n2 voter",
+        "replicas 3 bootstrapped isolation=gated; 0 voter leader; 1 voter; 2 voter",
         expect![[r#"EndIsolation { pod: "alone" } (Recovering)"#]],
     );
 }
 
 #[test]
-fn data_from_before_a_recovery_are_kept_until_their_claims_are_deleted() {
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 foreign retained\n2 voter",
-        expect!["(DataKept)"],
-    );
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 foreign\n2 voter",
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
-    );
+fn data_from_before_a_recovery_is_retained_until_their_claims_are_deleted() {
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped; 0 voter leader; 1 foreign retained; 2 voter
+            => (DataKept)
+        replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter
+            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+    "#]]);
     // The cluster was recreated since, and its status has no record of the recovery.
-    let mut recreated = observed("replicas 3 bootstrapped\n0 voter leader\n1 foreign\n2 voter");
+    let mut recreated = observed("replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter");
     recreated
         .claims
         .get_mut(&1)
@@ -295,44 +264,44 @@ fn data_from_before_a_recovery_are_kept_until_their_claims_are_deleted() {
 
 #[test]
 fn a_recovery_task_reports_its_progress() {
-    let lost = "replicas 3 bootstrapped no-quorum\n0 empty\n1 empty\n2 unready";
+    let lost = "replicas 3 bootstrapped no-quorum; 0 empty; 1 empty; 2 unready";
     let recover = "recoverQuorum: {survivor: 2, confirm: 6f1c}";
-    check_task(
+    check_request(
         lost,
         recover,
         expect!["None Recovering: orders will be recovered from orders-2"],
     );
-    check_task(
+    check_request(
         lost,
         "recoverQuorum: {survivor: 2, confirm: 6f1c, dryRun: true}",
         expect![
             "Some(true) DryRun: orders would be recovered from orders-2 alone, and lose all writes that orders-2 has not received"
         ],
     );
-    check_task(
+    check_request(
         lost,
         "recoverQuorum: {survivor: 2, confirm: other}",
         expect!["Some(false) Refused: `confirm` is not the uid of orders"],
     );
-    check_task(
+    check_request(
         lost,
         "recoverQuorum: {survivor: 1, confirm: 6f1c}",
         expect!["Some(false) Refused: orders-1 has no data of the cluster"],
     );
-    check_task(
-        "replicas 3 bootstrapped no-quorum\n0 empty\n1 unready\n2 unready",
+    check_request(
+        "replicas 3 bootstrapped no-quorum; 0 empty; 1 unready; 2 unready",
         recover,
         expect![
             "Some(false) Refused: enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and pod first, so that the next pod gets an empty one"
         ],
     );
-    check_task(
-        "replicas 3 bootstrapped no-quorum survivor=2 recovered\n0 empty\n1 empty\n2 unready",
+    check_request(
+        "replicas 3 bootstrapped no-quorum survivor=2 recovered; 0 empty; 1 empty; 2 unready",
         recover,
         expect!["None Recovering: orders-2 becomes the only member"],
     );
-    check_task(
-        "replicas 3 bootstrapped survivor=2\n0 empty\n1 empty\n2 voter leader",
+    check_request(
+        "replicas 3 bootstrapped survivor=2; 0 empty; 1 empty; 2 voter leader",
         recover,
         expect![
             "Some(true) AsWanted: orders is recovered from orders-2; the others join as new members"

@@ -5,6 +5,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::{MetaStoreTask, TaskRecord};
 use metastore_plan::task::history::{MAX_RECORDS, can_delete, is_recorded, repeated, updated};
 
+use crate::checks::summary;
+use crate::common::new_task;
+
 /// Every kind of task.
 const KINDS: [&str; 7] = [
     "defragment: {}",
@@ -27,13 +30,9 @@ fn now() -> Time {
 
 /// A task object that has just been created.
 fn created(name: &str, uid: &str, request: &str) -> MetaStoreTask {
-    let text = format!(
-        "apiVersion: metastore.io/v1alpha1
-kind: MetaStoreTask
-metadata: {{name: {name}, uid: {uid}}}
-spec: {{clusterName: orders, {request}}}"
-    );
-    serde_yaml::from_str(&text).unwrap()
+    let mut task = MetaStoreTask::new(name, new_task(request).spec);
+    task.metadata.uid = Some(uid.into());
+    task
 }
 
 /// The same task after it has started.
@@ -55,22 +54,18 @@ fn finished(mut task: MetaStoreTask, succeeded: &str) -> MetaStoreTask {
 
 /// Returns the history of a cluster that has finished this task.
 fn history_of(task: &MetaStoreTask) -> Vec<TaskRecord> {
-    let history = updated(&[], std::slice::from_ref(task), Some(task), &now());
+    let history = after_start(task);
     let finished_task = finished(started(task.clone()), "True");
     updated(&history, &[finished_task], None, &now())
 }
 
 fn check(history: &[TaskRecord], task: &MetaStoreTask, expected: Expect) {
-    let condition = repeated(history, task);
-    let condition = condition.map(|condition| {
-        format!(
-            "{:?} {}: {}",
-            condition.status,
-            condition.reason.name(),
-            condition.message
-        )
-    });
-    expected.assert_eq(&condition.unwrap_or_default());
+    expected.assert_eq(&summary(&repeated(history, task).unwrap()));
+}
+
+/// Returns the history after a reconcile pass that carries out this task, the only one.
+fn after_start(task: &MetaStoreTask) -> Vec<TaskRecord> {
+    updated(&[], std::slice::from_ref(task), Some(task), &now())
 }
 
 #[test]
@@ -116,7 +111,7 @@ fn a_task_that_has_run_reports_when_and_how_to_run_it_again() {
         ],
     );
     // The object was deleted while the members were being stopped.
-    let interrupted = updated(&[], std::slice::from_ref(&first), Some(&first), &now());
+    let interrupted = after_start(&first);
     check(
         &interrupted,
         &second,
@@ -165,7 +160,7 @@ fn the_hash_of_a_request_never_changes() {
 fn a_task_is_recorded_before_it_starts_and_its_result_before_it_is_deleted() {
     let task = created("monday", "1", RESTORE);
     assert!(!is_recorded(&[], &task));
-    let history = updated(&[], std::slice::from_ref(&task), Some(&task), &now());
+    let history = after_start(&task);
     assert!(is_recorded(&history, &task));
     let finished_task = finished(started(task), "True");
     assert!(!can_delete(&history, &finished_task));
@@ -192,12 +187,7 @@ fn tasks_that_ended_under_an_operator_without_a_history_are_recorded_before_they
     }
     // A task that has started continues.
     let started_task = started(created("monday", "1", RESTORE));
-    let history = updated(
-        &[],
-        std::slice::from_ref(&started_task),
-        Some(&started_task),
-        &now(),
-    );
+    let history = after_start(&started_task);
     assert_eq!(repeated(&history, &started_task), None);
     assert_eq!(history[0].started_at, Some(now()));
 }
@@ -241,7 +231,7 @@ fn harmless_tasks_with_a_generated_name_need_no_record() {
     let task = generated("1", "defragment: {}");
     assert!(is_recorded(&[], &task));
     assert!(can_delete(&[], &finished(task.clone(), "True")));
-    assert!(updated(&[], std::slice::from_ref(&task), Some(&task), &now()).is_empty());
+    assert!(after_start(&task).is_empty());
     let task = generated("2", RESTORE);
     assert!(!is_recorded(&[], &task));
     assert!(!can_delete(&[], &finished(task, "True")));
@@ -266,7 +256,7 @@ fn no_harmless_task_displaces_a_destructive_one() {
     }
     assert_eq!(history.len(), MAX_RECORDS + 1);
     assert!(repeated(&history, &created("monday", "2", RESTORE)).is_some());
-    // Only the newest of the harmless ones remain.
+    // The oldest harmless runs are forgotten.
     let runs = |number: usize| {
         let task = &many(number, 1, "defragment: {}")[0];
         let name = task.metadata.name.as_ref().unwrap();

@@ -7,11 +7,11 @@ use metastore_crd::ConditionType;
 use metastore_plan::rollout::restart::{RESTART_ANNOTATION, restart_status};
 use metastore_plan::{ObservedCluster, Step, plan};
 
-use crate::observed;
+use crate::checks::{check_observed, find_condition};
+use crate::fixtures::STABLE;
 use crate::rollout_steps::apply_step;
-use crate::steps::{check_observed, find_condition};
+use crate::text::observed;
 
-const HEALTHY: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
 const ALL_ONCE: &str = "1 2 leader 0";
 
 /// A cluster with the annotation of its StatefulSet and of its pods.
@@ -74,7 +74,7 @@ fn requested(text: &str) -> Annotated {
 
 #[test]
 fn each_request_restarts_all_members_once_and_the_leader_last() {
-    let mut cluster = requested(HEALTHY);
+    let mut cluster = requested(STABLE);
     assert_eq!(cluster.remaining_steps(), ALL_ONCE);
     cluster.set = Some("friday");
     assert_eq!(cluster.remaining_steps(), "0 2 leader 1");
@@ -82,10 +82,10 @@ fn each_request_restarts_all_members_once_and_the_leader_last() {
 
 #[test]
 fn a_request_waits_like_a_change_but_needs_no_approval() {
-    let supervised = HEALTHY.replace("bootstrapped", "bootstrapped supervised");
+    let supervised = STABLE.replace("bootstrapped", "bootstrapped supervised");
     assert_eq!(requested(&supervised).remaining_steps(), ALL_ONCE);
 
-    let mut cluster = requested(HEALTHY);
+    let mut cluster = requested(STABLE);
     assert_eq!(cluster.reconcile().unwrap(), "1");
     cluster.observe();
     let progressing = find_condition(&cluster.observed, ConditionType::Progressing);
@@ -94,7 +94,7 @@ fn a_request_waits_like_a_change_but_needs_no_approval() {
     cluster.observed.pods.get_mut(&1).unwrap().is_available = false;
     check_observed(&cluster.observed, expect!["(OneAtATime)"]);
 
-    let mut cluster = requested(&HEALTHY.replace("bootstrapped", "bootstrapped paused"));
+    let mut cluster = requested(&STABLE.replace("bootstrapped", "bootstrapped paused"));
     assert_eq!(cluster.remaining_steps(), "");
     cluster.observed.cluster.spec.paused = false;
     assert_eq!(cluster.remaining_steps(), ALL_ONCE);
@@ -102,7 +102,7 @@ fn a_request_waits_like_a_change_but_needs_no_approval() {
 
 #[test]
 fn an_annotation_that_an_earlier_operator_has_ignored_restarts_nothing() {
-    let mut cluster = Annotated::new(HEALTHY, Some("last year"));
+    let mut cluster = Annotated::new(STABLE, Some("last year"));
     assert_eq!(cluster.remaining_steps(), "");
     cluster.set = Some("monday");
     assert_eq!(cluster.remaining_steps(), ALL_ONCE);
@@ -110,7 +110,7 @@ fn an_annotation_that_an_earlier_operator_has_ignored_restarts_nothing() {
 
 #[test]
 fn a_crash_before_the_request_is_recorded_repeats_no_restart() {
-    let mut cluster = requested(HEALTHY);
+    let mut cluster = requested(STABLE);
     let record = cluster.observed.record.clone();
     assert_eq!(cluster.reconcile().unwrap(), "1");
     cluster.observed.record = record;
@@ -119,7 +119,7 @@ fn a_crash_before_the_request_is_recorded_repeats_no_restart() {
 
 #[test]
 fn a_request_outlasts_its_stateful_set() {
-    let mut cluster = requested(HEALTHY);
+    let mut cluster = requested(STABLE);
     assert_eq!(cluster.reconcile().unwrap(), "1");
     cluster.set = None;
     assert_eq!(cluster.remaining_steps(), "2 leader 0");
@@ -130,7 +130,7 @@ fn a_request_outlasts_its_stateful_set() {
 /// The operator writes the value of the spec into the StatefulSet again.
 #[test]
 fn the_same_annotation_in_the_spec_neither_requests_nor_cancels_a_restart() {
-    let mut cluster = Annotated::new(HEALTHY, None);
+    let mut cluster = Annotated::new(STABLE, None);
     let annotations = &mut cluster.observed.cluster.spec.pod.annotations;
     annotations.insert(RESTART_ANNOTATION.into(), "spec".into());
     cluster.set = Some("spec");

@@ -3,80 +3,67 @@
 use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use metastore_crd::BackupSource;
 use metastore_plan::backup::{file_in, location};
 use metastore_plan::build::backup_jobs::restore;
-use metastore_plan::{BackupFile, BackupSearch, ClusterObject, Reason, reason_details};
-use serde_json::Value;
+use metastore_plan::{BackupFile, BackupSearch, Reason, reason_details};
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::steps::check;
-use crate::text::{RESTORED, archive, cluster};
+use crate::checks::{check, check_round_trip, check_steps};
+use crate::common::{archive, cluster};
+use crate::fixtures::{arguments, source, strings};
+use crate::text::{RESTORED, observed};
 
 #[test]
 fn a_backup_is_restored_before_there_is_any_member() {
-    check(
-        "replicas 3 no-set backup=missing",
-        expect!["(BackupAwaited)"],
-    );
-    check(
-        "replicas 3 no-set backup=ready",
-        expect!["Restore (Restoring)"],
-    );
-    check("replicas 3 no-set backup=running", expect!["(Restoring)"]);
-    check(
-        "replicas 3 no-set backup=failed",
-        expect!["(RestoreFailed)"],
-    );
-    check(
-        "replicas 3 no-set backup=done",
-        expect![[r#"Inherit { volume: "new-0" } (Restoring)"#]],
-    );
+    check_steps(expect![[r#"
+        replicas 3 no-set backup=missing
+            => (BackupAwaited)
+        replicas 3 no-set backup=ready
+            => Restore (Restoring)
+        replicas 3 no-set backup=running
+            => (Restoring)
+        replicas 3 no-set backup=failed
+            => (RestoreFailed)
+        replicas 3 no-set backup=done
+            => Inherit { volume: "new-0" } (Restoring)
+    "#]]);
 }
 
 #[test]
 fn a_backup_waits_until_the_pods_and_the_volume_of_a_deleted_cluster_are_gone() {
-    let terminating = "replicas 3 no-set backup=ready\n0 terminating\n1 terminating";
+    let terminating = "replicas 3 no-set backup=ready; 0 terminating; 1 terminating";
     check(terminating, expect!["(FormerEnding)"]);
     check(
         &terminating.replace("1 terminating", "1 terminating overdue"),
         expect!["(NodeUnreachable)"],
     );
-    check(
-        "replicas 3 no-set backup=ready\n0 no-pod deleted",
-        expect!["(VolumeLeaving)"],
-    );
-    // The StatefulSet of these pods was deleted, and nothing terminates them.
-    check(
-        "replicas 3 no-set backup=ready\n0\n1",
-        expect!["Create { replicas: 2 } (Beginning)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 no-set backup=ready; 0 no-pod deleted
+            => (VolumeLeaving)
+        // The StatefulSet of these pods was deleted, and nothing terminates them.
+        replicas 3 no-set backup=ready; 0; 1
+            => Create { replicas: 2 } (Beginning)
+    "#]]);
 }
 
 #[test]
 fn the_first_member_starts_with_the_backup_and_the_others_join_it() {
-    check(
-        "replicas 3 no-set no-quorum\n0 joining no-pod",
-        expect!["Create { replicas: 1 } (Beginning)"],
-    );
-    check(
-        "replicas 3 bootstrapped\n0 voter leader joining",
-        expect!["Scale { from: 1, to: 2 } (ScalingOut)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 no-set no-quorum; 0 joining no-pod
+            => Create { replicas: 1 } (Beginning)
+        replicas 3 bootstrapped; 0 voter leader joining
+            => Scale { from: 1, to: 2 } (ScalingOut)
+    "#]]);
 }
 
 #[test]
 fn a_cluster_with_a_requested_backup_never_starts_empty() {
-    check(
-        "replicas 3 backup=ready\n0 empty\n1 empty\n2 empty",
-        expect!["(VolumeInUse)"],
-    );
-    // The data were lost before the member had ever responded.
-    check(
-        "replicas 1 no-quorum\n0 empty joining",
-        expect!["(Starting)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 backup=ready; 0 empty; 1 empty; 2 empty
+            => (VolumeInUse)
+        // The data was lost before the member had ever responded.
+        replicas 1 no-quorum; 0 empty joining
+            => (Starting)
+    "#]]);
 }
 
 #[test]
@@ -133,17 +120,13 @@ fn the_newest_backup_of_a_cluster_is_found_before_it_is_restored() {
         };
         let [_, job] = restore(&cluster, source, &directory, "keeper");
         check_round_trip::<Job>(&job);
-        let program_arguments = arguments(&job);
+        let own_arguments = arguments(&job);
         assert!(
-            program_arguments.contains("\n--changes\n--found\n"),
-            "{program_arguments}"
+            own_arguments.contains("\n--changes\n--found\n"),
+            "{own_arguments}"
         );
         let first = &job["spec"]["template"]["spec"]["initContainers"][0];
-        let arguments = first["args"].as_array().unwrap().iter();
-        let arguments: Vec<_> = arguments
-            .map(|argument| argument.as_str().unwrap())
-            .collect();
-        expected.assert_eq(&arguments.join(" "));
+        expected.assert_eq(&strings(&first["args"]).join(" "));
     };
     check(
         "{clusterName: orders}",
@@ -174,25 +157,9 @@ fn conditions_name_the_selected_backup_or_the_cause_of_a_failure() {
         "restoring the newest backup that was found: s3://backups/orders/monday-6f1c2a3b.db.gz"
     ]
     .assert_eq(&reason_details(&observed, Reason::Restoring).unwrap());
-    let failed = crate::observed("replicas 3 no-set backup=failed");
+    let failed = self::observed("replicas 3 no-set backup=failed");
     expect![
         "the data could not be restored: no space left. Correct the spec, or try again: `kubectl delete job orders-restore`"
     ]
     .assert_eq(&reason_details(&failed, Reason::RestoreFailed).unwrap());
-}
-
-pub(crate) fn source(cluster: &ClusterObject) -> &BackupSource {
-    let bootstrap = cluster.spec.bootstrap.as_ref().unwrap();
-    bootstrap.restore.as_ref().unwrap()
-}
-
-/// Returns the arguments of the last container of a Job's pod, one per line.
-pub(crate) fn arguments(job: &Value) -> String {
-    let pod = &job["spec"]["template"]["spec"];
-    let arguments = pod["containers"][0]["args"].as_array().unwrap();
-    let arguments: Vec<_> = arguments
-        .iter()
-        .map(|argument| argument.as_str().unwrap())
-        .collect();
-    arguments.join("\n")
 }

@@ -6,13 +6,11 @@ use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::rollout::{
     TemplateSource, defer_operator_change, retained_status, template_source,
 };
-use metastore_plan::{
-    Alarm, AlarmKind, ConflictCause, DatabaseSize, ObjectConflict, ObservedCluster, Reason,
-    conditions, plan, reason_details,
-};
+use metastore_plan::{Alarm, AlarmKind, ObservedCluster, Reason, conditions, plan, reason_details};
 
-use crate::observed;
-use crate::steps::{check, check_observed, find_condition};
+use crate::checks::{check, check_observed, check_steps, find_condition};
+use crate::fixtures::{STABLE, refuse, size};
+use crate::text::observed;
 
 /// Checks the reason for which a change waits, and the condition Progressing, after `change` was applied to the
 /// observed state.
@@ -31,23 +29,19 @@ fn check_wait(text: &str, change: impl Fn(&mut ObservedCluster), expected: Expec
 
 /// The spec requests another template than the StatefulSet has.
 const CHANGED: &str =
-    "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated";
+    "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated";
 
 #[test]
 fn the_template_that_all_members_run_is_recorded_before_a_change() {
-    check(
-        "replicas 3 bootstrapped unrecorded\n0 voter leader\n1 voter\n2 voter",
-        expect![[r#"Remember { template: "new" } (Updating)"#]],
-    );
-    check(
-        "replicas 3 bootstrapped changed unrecorded\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
-        expect![[r#"Remember { template: "former" } (Updating)"#]],
-    );
-    // One member has only just become ready, and may crash.
-    check(
-        "replicas 3 bootstrapped unrecorded\n0 voter leader\n1 voter recent\n2 voter",
-        expect!["(Starting)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped unrecorded; 0 voter leader; 1 voter; 2 voter
+            => Remember { template: "new" } (Updating)
+        replicas 3 bootstrapped changed unrecorded; 0 voter leader outdated; 1 voter outdated; 2 voter outdated
+            => Remember { template: "former" } (Updating)
+        // One member has only just become ready, and may crash.
+        replicas 3 bootstrapped unrecorded; 0 voter leader; 1 voter recent; 2 voter
+            => (Starting)
+    "#]]);
 }
 
 #[test]
@@ -56,56 +50,46 @@ fn the_template_changes_only_while_all_members_are_reachable() {
         CHANGED,
         expect![[r#"Retemplate { template: "new" } (Updating)"#]],
     );
-    check(
-        "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter unreachable unready outdated\n2 voter outdated",
-        expect!["(OneAtATime)"],
-    );
-    check(
-        "replicas 3 bootstrapped changed no-quorum\n0 unready outdated\n1 unready outdated\n2 unready outdated",
-        expect!["(NoQuorum)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter unreachable unready outdated; 2 voter outdated
+            => (OneAtATime)
+        replicas 3 bootstrapped changed no-quorum; 0 unready outdated; 1 unready outdated; 2 unready outdated
+            => (NoQuorum)
+    "#]]);
 }
 
 #[test]
 fn a_template_change_is_allowed_if_it_can_repair_a_failing_member() {
-    check(
-        "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter unreachable failing outdated\n2 voter outdated",
-        expect![[r#"Retemplate { template: "new" } (Updating)"#]],
-    );
-    check(
-        "replicas 3 bootstrapped changed no-quorum\n0 unready failing outdated\n1 unready failing outdated\n2 unready outdated",
-        expect![[r#"Retemplate { template: "new" } (Updating)"#]],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter unreachable failing outdated; 2 voter outdated
+            => Retemplate { template: "new" } (Updating)
+        replicas 3 bootstrapped changed no-quorum; 0 unready failing outdated; 1 unready failing outdated; 2 unready outdated
+            => Retemplate { template: "new" } (Updating)
+    "#]]);
 }
 
 #[test]
 fn a_template_change_waits_for_members_that_can_return_without_it() {
-    // Two pods are ready, so the members are unreachable only for the operator.
-    check(
-        "replicas 3 bootstrapped changed no-quorum\n0 outdated\n1 outdated\n2 unready failing outdated",
-        expect!["(NoQuorum)"],
-    );
-    check(
-        "replicas 3 bootstrapped changed no-quorum\n0 unready outdated\n1 unready failing outdated\n2 unready failing",
-        expect![[r#"Restart { ordinal: 2, pod: "pod-2" } (Updating)"#]],
-    );
+    check_steps(expect![[r#"
+        // Two pods are ready, so the members are unreachable only for the operator.
+        replicas 3 bootstrapped changed no-quorum; 0 outdated; 1 outdated; 2 unready failing outdated
+            => (NoQuorum)
+        replicas 3 bootstrapped changed no-quorum; 0 unready outdated; 1 unready failing outdated; 2 unready failing
+            => Restart { ordinal: 2, pod: "pod-2" } (Updating)
+    "#]]);
 }
 
 #[test]
 fn the_exit_of_a_removed_member_does_not_fail_the_rollout() {
-    check(
-        "replicas 3 bootstrapped\n0 voter leader outdated\n1 foreign unready failing\n2 voter outdated",
-        expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
-    );
-    check(
-        "replicas 2 bootstrapped changed no-quorum\n0 unready outdated\n1 unready outdated\n2 unready failing outdated",
-        expect!["(NoQuorum)"],
-    );
-    // It is unknown whether this pod still has a member: the others serve, but the operator cannot reach them.
-    check(
-        "replicas 3 bootstrapped no-quorum\n0 outdated\n1 unready failing\n2 outdated",
-        expect!["(NoQuorum)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped; 0 voter leader outdated; 1 foreign unready failing; 2 voter outdated
+            => Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)
+        replicas 2 bootstrapped changed no-quorum; 0 unready outdated; 1 unready outdated; 2 unready failing outdated
+            => (NoQuorum)
+        // It is unknown whether this pod still has a member: the others serve, but the operator cannot reach them.
+        replicas 3 bootstrapped no-quorum; 0 outdated; 1 unready failing; 2 outdated
+            => (NoQuorum)
+    "#]]);
 }
 
 #[test]
@@ -117,7 +101,7 @@ fn versions_move_by_one_minor_from_what_members_run() {
         CHANGED,
         request_version("1.1.3"),
         expect![[
-            r#"Retemplate { template: "new" } Updating: Members are being updated to the present spec."#
+            r#"Retemplate { template: "new" } Updating: Members are being updated to the current spec."#
         ]],
     );
     check_wait(
@@ -129,13 +113,13 @@ fn versions_move_by_one_minor_from_what_members_run() {
     );
     // A rollout in progress is finished first.
     check_wait(
-        "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter\n2 voter outdated",
+        "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter; 2 voter outdated",
         |observed| {
             observed.template = "third".into();
             observed.cluster.spec.version = "1.2.0".into();
         },
         expect![[
-            r#"Restart { ordinal: 2, pod: "pod-2" } Updating: Members are being updated to the present spec."#
+            r#"Restart { ordinal: 2, pod: "pod-2" } Updating: Members are being updated to the current spec."#
         ]],
     );
 }
@@ -144,11 +128,7 @@ fn versions_move_by_one_minor_from_what_members_run() {
 fn a_change_waits_for_alarms_and_free_quota() {
     let set_state = |total: i64, alarm: Option<AlarmKind>| {
         move |observed: &mut ObservedCluster| {
-            let size = DatabaseSize {
-                total,
-                in_use: total,
-                quota: Some(2 << 30),
-            };
+            let size = size(total, total, Some(2 << 30));
             observed.maintenance.database_sizes.insert(1, size);
             let member = 101;
             let active = alarm.map(|kind| Alarm { kind, member });
@@ -175,7 +155,7 @@ fn a_change_waits_for_alarms_and_free_quota() {
             observed.cluster.spec.quota_backend_bytes = Some(4 << 30);
         },
         expect![[
-            r#"Retemplate { template: "new" } Updating: Members are being updated to the present spec."#
+            r#"Retemplate { template: "new" } Updating: Members are being updated to the current spec."#
         ]],
     );
     check_wait(
@@ -193,7 +173,7 @@ fn a_change_waits_for_alarms_and_free_quota() {
 #[test]
 fn a_rejected_change_does_not_block_the_replacement_of_a_lost_member() {
     check_wait(
-        "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter unreachable empty outdated\n2 voter outdated",
+        "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter unreachable empty outdated; 2 voter outdated",
         |observed| observed.cluster.spec.version = "1.5.0".into(),
         expect!["RemoveMember { member: 101 } VolumeLost: The volume of a member is lost."],
     );
@@ -202,53 +182,37 @@ fn a_rejected_change_does_not_block_the_replacement_of_a_lost_member() {
 #[test]
 fn the_next_member_changes_when_the_last_one_has_run_for_a_while() {
     check(
-        "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter recent\n2 voter outdated",
+        "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter recent; 2 voter outdated",
         expect!["(OneAtATime)"],
     );
 }
 
 #[test]
 fn a_failing_member_reverts_the_change() {
-    check(
-        "replicas 3 bootstrapped\n0 voter leader outdated\n1 voter unreachable failing\n2 voter outdated",
-        expect![[
-            r#"Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)"#
-        ]],
-    );
-    // The quorum may be lost by then: other failed pods restarted from the changed template.
-    check(
-        "replicas 3 bootstrapped no-quorum\n0 unready outdated\n1 unready failing\n2 unready",
-        expect![[
-            r#"Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)"#
-        ]],
-    );
-    // The failure is recorded, but the template was not reverted yet.
-    check(
-        "replicas 3 bootstrapped failed\n0 voter leader outdated\n1 voter unreachable\n2 voter outdated",
-        expect![[
-            r#"Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)"#
-        ]],
-    );
-    // A template that all members ran is not the cause.
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable failing\n2 voter",
-        expect!["(MemberAway)"],
-    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped; 0 voter leader outdated; 1 voter unreachable failing; 2 voter outdated
+            => Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)
+        // The quorum may be lost by then: other failed pods restarted from the changed template.
+        replicas 3 bootstrapped no-quorum; 0 unready outdated; 1 unready failing; 2 unready
+            => Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)
+        // The failure is recorded, but the template was not reverted yet.
+        replicas 3 bootstrapped failed; 0 voter leader outdated; 1 voter unreachable; 2 voter outdated
+            => Revert { template: "former", failed: FailedTemplate { template: "new", member: "orders-1", message: "no such flag" } } (RolloutFailed)
+        // A template that all members ran is not the cause.
+        replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable failing; 2 voter
+            => (MemberAway)
+    "#]]);
 }
 
 /// Adds that the API server refuses this pod, which does not exist.
 fn refuse_pod(observed: &mut ObservedCluster, pod: &str) {
-    observed.conflicts.push(ObjectConflict {
-        kind: "Pod".into(),
-        name: pod.into(),
-        cause: ConflictCause::Rejected("exceeded quota".into()),
-    });
+    refuse(observed, &format!("Pod {pod}"), "exceeded quota");
 }
 
 #[test]
 fn a_change_is_reverted_if_the_pod_of_a_member_is_refused() {
     let mut refused = observed(
-        "replicas 3 bootstrapped set=3\n0 voter leader outdated\n1 voter unreachable no-pod\n2 voter outdated",
+        "replicas 3 bootstrapped set=3; 0 voter leader outdated; 1 voter unreachable no-pod; 2 voter outdated",
     );
     check_observed(&refused, expect!["(OneAtATime)"]);
     refuse_pod(&mut refused, "orders-1");
@@ -259,7 +223,7 @@ fn a_change_is_reverted_if_the_pod_of_a_member_is_refused() {
         ]],
     );
 
-    let mut single = observed("replicas 1 bootstrapped no-quorum set=1\n0 no-pod");
+    let mut single = observed("replicas 1 bootstrapped no-quorum set=1; 0 no-pod");
     single.record.rollout.template = Some("former".into());
     check_observed(&single, expect!["(NoQuorum)"]);
     refuse_pod(&mut single, "orders-0");
@@ -275,18 +239,18 @@ fn a_change_is_reverted_if_the_pod_of_a_member_is_refused() {
 fn a_corrected_spec_is_accepted_while_the_pod_of_a_member_is_refused() {
     for (text, pod, reason) in [
         (
-            "replicas 1 bootstrapped changed no-quorum set=1\n0 no-pod",
+            "replicas 1 bootstrapped changed no-quorum set=1; 0 no-pod",
             "orders-0",
             Reason::NoQuorum,
         ),
         (
-            "replicas 3 bootstrapped changed set=3\n0 voter leader outdated\n1 voter unreachable no-pod\n2 voter outdated",
+            "replicas 3 bootstrapped changed set=3; 0 voter leader outdated; 1 voter unreachable no-pod; 2 voter outdated",
             "orders-1",
             Reason::OneAtATime,
         ),
         // No template is recorded, and the other member would not return either after a restart.
         (
-            "replicas 2 bootstrapped changed unrecorded no-quorum set=2\n0 unready\n1 no-pod",
+            "replicas 2 bootstrapped changed unrecorded no-quorum set=2; 0 unready; 1 no-pod",
             "orders-1",
             Reason::Updating,
         ),
@@ -304,7 +268,7 @@ fn a_corrected_spec_is_accepted_while_the_pod_of_a_member_is_refused() {
 #[test]
 fn a_refused_additional_member_does_not_revert_a_change() {
     let mut observed = observed(
-        "replicas 3 bootstrapped set=3\n0 voter leader outdated\n1 voter outdated\n2 no-pod",
+        "replicas 3 bootstrapped set=3; 0 voter leader outdated; 1 voter outdated; 2 no-pod",
     );
     refuse_pod(&mut observed, "orders-2");
     check_observed(&observed, expect!["(ObjectRefused)"]);
@@ -313,7 +277,7 @@ fn a_refused_additional_member_does_not_revert_a_change() {
 #[test]
 fn only_members_with_the_failed_template_are_restarted() {
     check(
-        "replicas 3 bootstrapped changed failed\n0 voter leader outdated\n1 voter unreachable failing\n2 voter outdated",
+        "replicas 3 bootstrapped changed failed; 0 voter leader outdated; 1 voter unreachable failing; 2 voter outdated",
         expect![[r#"Restart { ordinal: 1, pod: "pod-1" } (Updating)"#]],
     );
 }
@@ -332,7 +296,7 @@ fn a_failed_change_is_not_tried_again_until_the_spec_changes() {
         &failed,
         |observed| observed.template = "third".into(),
         expect![[
-            r#"Retemplate { template: "third" } Updating: Members are being updated to the present spec."#
+            r#"Retemplate { template: "third" } Updating: Members are being updated to the current spec."#
         ]],
     );
     let rollout = observed(&failed).record.rollout;
@@ -348,7 +312,7 @@ fn observe_next(
     template: &str,
     same_spec: bool,
 ) -> ObservedCluster {
-    let mut next = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut next = observed(STABLE);
     next.record.rollout.clone_from(&previous.record.rollout);
     next.template = template.into();
     defer_operator_change(next, version, same_spec)
@@ -361,7 +325,7 @@ fn a_new_operator_version_defers_template_changes_until_the_next_change() {
     check_observed(&next, expect!["(AsWanted)"]);
     let condition = find_condition(&next, ConditionType::UpToDate);
     assert_eq!(condition.status, Some(true));
-    expect![[r#"3 of 3 members run the present spec; this operator version uses another pod template, which is applied together with the next change; to apply it now: `kubectl patch metastorecluster orders --type merge -p '{"spec":{"pod":{"annotations":{"renewed":"other"}}}}'`"#]]
+    expect![[r#"3 of 3 members run the current spec; this operator version uses another pod template, which is applied together with the next change; to apply it now: `kubectl patch metastorecluster orders --type merge -p '{"spec":{"pod":{"annotations":{"renewed":"other"}}}}'`"#]]
     .assert_eq(&condition.message);
     // Another part of the spec has changed, and the operator was upgraded once more.
     check_observed(
@@ -388,7 +352,7 @@ fn changes_of_the_spec_and_repairs_are_not_deferred() {
     let pending = observe_next(&first, "1.0.0", "second", false);
     check_observed(&observe_next(&pending, "1.1.0", "other", true), other());
 
-    let text = "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable failing\n2 voter";
+    let text = "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable failing; 2 voter";
     let mut failing = observed(text);
     failing.record.rollout.clone_from(&first.record.rollout);
     failing.template = "other".into();
@@ -420,33 +384,31 @@ fn the_source_of_a_changed_template_is_known_if_it_can_be_restored() {
 
 #[test]
 fn a_supervised_rollout_waits_for_approval_before_the_last_member() {
-    let last = "0 voter leader outdated\n1 voter\n2 voter";
-    check(
-        "replicas 3 bootstrapped supervised\n0 voter leader outdated\n1 voter\n2 voter outdated terminating",
-        expect!["(Updating)"],
-    );
-    check(
-        "replicas 3 bootstrapped supervised\n0 voter leader outdated\n1 voter\n2 voter outdated",
-        expect![[r#"Restart { ordinal: 2, pod: "pod-2" } (Updating)"#]],
-    );
+    let last = "0 voter leader outdated; 1 voter; 2 voter";
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped supervised; 0 voter leader outdated; 1 voter; 2 voter outdated terminating
+            => (Updating)
+        replicas 3 bootstrapped supervised; 0 voter leader outdated; 1 voter; 2 voter outdated
+            => Restart { ordinal: 2, pod: "pod-2" } (Updating)
+    "#]]);
     check_wait(
-        &format!("replicas 3 bootstrapped supervised\n{last}"),
+        &format!("replicas 3 bootstrapped supervised; {last}"),
         |_| {},
         expect![
             "Nothing WaitingForProceed: all members but orders-0 are updated; to approve its update: `kubectl annotate --overwrite metastorecluster orders metastore.io/approve-rollout=new`"
         ],
     );
     check(
-        &format!("replicas 3 bootstrapped supervised approval=former\n{last}"),
+        &format!("replicas 3 bootstrapped supervised approval=former; {last}"),
         expect!["(WaitingForProceed)"],
     );
     check(
-        &format!("replicas 3 bootstrapped supervised approval=new\n{last}"),
+        &format!("replicas 3 bootstrapped supervised approval=new; {last}"),
         expect!["MoveLeader { from: 100, to: 101 } (Updating)"],
     );
     // Leadership has moved meanwhile, but the last member waits in any case.
     check(
-        "replicas 3 bootstrapped supervised\n0 voter outdated\n1 voter leader\n2 voter",
+        "replicas 3 bootstrapped supervised; 0 voter outdated; 1 voter leader; 2 voter",
         expect!["(WaitingForProceed)"],
     );
 }
@@ -454,7 +416,7 @@ fn a_supervised_rollout_waits_for_approval_before_the_last_member() {
 #[test]
 fn an_approval_is_valid_for_one_change_also_if_it_stays_in_a_manifest() {
     let mut approved_cluster = observed(
-        "replicas 3 bootstrapped supervised approval=new\n0 voter leader\n1 voter\n2 voter",
+        "replicas 3 bootstrapped supervised approval=new; 0 voter leader; 1 voter; 2 voter",
     );
     assert_eq!(
         approved_cluster.record.rollout.template.as_deref(),
@@ -473,15 +435,15 @@ fn an_approval_is_valid_for_one_change_also_if_it_stays_in_a_manifest() {
     let with_value = |value: &str| {
         let text = "replicas 3 bootstrapped supervised approval=";
         let mut observed = observed(&format!(
-            "{text}{value}\n0 voter leader outdated\n1 voter\n2 voter"
+            "{text}{value}; 0 voter leader outdated; 1 voter; 2 voter"
         ));
         assert_eq!(observed.record.rollout.template.as_deref(), Some("former"));
         observed.record.rollout.used_approvals.clone_from(&used);
         observed
     };
     let unapproved = with_value("new");
-    assert_eq!(plan(&unapproved).reason, Reason::WaitingForProceed);
-    let prompt = reason_details(&unapproved, Reason::WaitingForProceed).unwrap();
+    assert_eq!(plan(&unapproved).reason, Reason::WaitingForApproval);
+    let prompt = reason_details(&unapproved, Reason::WaitingForApproval).unwrap();
     assert!(
         prompt.ends_with("metastore.io/approve-rollout=new-2`"),
         "{prompt}"
@@ -498,7 +460,7 @@ fn a_change_waits_if_interruptions_are_forbidden() {
         observed.cluster.spec.scheduling.forbid_interruption = true
     };
     check_wait(
-        "replicas 1 bootstrapped\n0 voter leader outdated",
+        "replicas 1 bootstrapped; 0 voter leader outdated",
         forbid,
         expect![
             "Nothing InterruptionForbidden: Members must restart, but `scheduling.forbidInterruption` forbids it."
@@ -506,10 +468,10 @@ fn a_change_waits_if_interruptions_are_forbidden() {
     );
     // A cluster of three tolerates the restart.
     check_wait(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter outdated\n2 voter",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter outdated; 2 voter",
         forbid,
         expect![[
-            r#"Restart { ordinal: 1, pod: "pod-1" } Updating: Members are being updated to the present spec."#
+            r#"Restart { ordinal: 1, pod: "pod-1" } Updating: Members are being updated to the current spec."#
         ]],
     );
 }
@@ -517,26 +479,21 @@ fn a_change_waits_if_interruptions_are_forbidden() {
 #[test]
 fn a_pod_on_an_unreachable_node_is_deleted_only_after_fencing() {
     let text =
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable terminating overdue\n2 voter";
-    check_wait(
-        text,
-        |_| {},
-        expect![
-            "Nothing NodeUnreachable: the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume, and a MetaStoreTask with `replaceMember: {ordinal: 1, fenced: true}` creates a new member"
-        ],
-    );
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable terminating overdue; 2 voter";
+    for fenced in [None, Some("earlier")] {
+        check_wait(
+            text,
+            |observed| observed.fenced = fenced.map(str::to_owned),
+            expect![
+                "Nothing NodeUnreachable: the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume, and a MetaStoreTask with `replaceMember: {ordinal: 1, fenced: true}` creates a new member"
+            ],
+        );
+    }
     check_wait(
         text,
         |observed| observed.fenced = Some("pod-1".into()),
         expect![[
             r#"Release { ordinal: 1, pod: "pod-1" } NodeUnreachable: A pod cannot terminate because its node is unreachable."#
         ]],
-    );
-    check_wait(
-        text,
-        |observed| observed.fenced = Some("earlier".into()),
-        expect![
-            "Nothing NodeUnreachable: the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume, and a MetaStoreTask with `replaceMember: {ordinal: 1, fenced: true}` creates a new member"
-        ],
     );
 }

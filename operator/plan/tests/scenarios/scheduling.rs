@@ -3,13 +3,14 @@
 use expect_test::expect;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
-use metastore_plan::build::{certificates, client_url, desired_objects, stateful_set};
+use metastore_plan::build::{certificates, client_url, stateful_set};
 use metastore_plan::even_members;
 use serde_json::{Map, Value};
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::text::cluster;
+use crate::checks::check_round_trip;
+use crate::common::cluster;
+use crate::fixtures::{applied_object, names};
+use crate::text::observed;
 
 const PLACED: &str = "
 version: 1.0.0
@@ -93,16 +94,18 @@ fn pods_have_the_scheduling_and_resources_of_the_spec() {
     .assert_eq(&serde_yaml::to_string(&pod["containers"][0]["resources"]).unwrap());
 }
 
+fn client_service(settings: &str) -> Value {
+    let mut observed = observed("replicas 1 bootstrapped; 0 voter leader");
+    observed.cluster.spec.client_service = serde_yaml::from_str(settings).unwrap();
+    let service = applied_object(&observed, "Service", "orders");
+    check_round_trip::<Service>(&service);
+    service
+}
+
 #[test]
 fn a_load_balancer_is_created_on_request() {
-    let mut observed = observed("replicas 1 bootstrapped\n0 voter leader");
     let service = "{type: LoadBalancer, annotations: {load-balancer/scope: internal}}";
-    observed.cluster.spec.client_service = serde_yaml::from_str(service).unwrap();
-    let objects = desired_objects(&observed);
-    let mut services = objects.iter().filter(|object| object["kind"] == "Service");
-    let client_service = services.find(|service| service["metadata"]["name"] == "orders");
-    let client_service = client_service.unwrap();
-    check_round_trip::<Service>(client_service);
+    let client_service = client_service(service);
     assert_eq!(client_service["spec"]["type"], "LoadBalancer");
     let annotations = &client_service["metadata"]["annotations"];
     assert_eq!(annotations["load-balancer/scope"], "internal");
@@ -111,15 +114,9 @@ fn a_load_balancer_is_created_on_request() {
 
 #[test]
 fn the_client_service_has_the_load_balancer_settings_of_the_spec() {
-    let mut observed = observed("replicas 1 bootstrapped\n0 voter leader");
     let service = "{type: LoadBalancer, loadBalancerClass: example.com/internal, \
                    loadBalancerSourceRanges: [10.0.0.0/8], trafficDistribution: PreferClose}";
-    observed.cluster.spec.client_service = serde_yaml::from_str(service).unwrap();
-    let objects = desired_objects(&observed);
-    let mut services = objects.iter().filter(|object| object["kind"] == "Service");
-    let client_service = services.find(|service| service["metadata"]["name"] == "orders");
-    let client_service = client_service.unwrap();
-    check_round_trip::<Service>(client_service);
+    let client_service = client_service(service);
     let spec = &client_service["spec"];
     assert_eq!(spec["loadBalancerClass"], "example.com/internal");
     assert_eq!(spec["loadBalancerSourceRanges"][0], "10.0.0.0/8");
@@ -136,10 +133,7 @@ fn members_have_the_environment_variables_of_the_spec() {
     );
     check_round_trip::<StatefulSet>(&set);
     let variables = &set["spec"]["template"]["spec"]["containers"][0]["env"];
-    let names = variables.as_array().unwrap().iter();
-    let names: Vec<_> = names
-        .filter_map(|variable| variable["name"].as_str())
-        .collect();
+    let names = names(variables);
     let defaults = [
         "POD_NAME",
         "ETCD_INITIAL_CLUSTER",

@@ -3,23 +3,17 @@
 use expect_test::{Expect, expect};
 use metastore_plan::{ObservedCluster, RevisionAt, Task, task};
 
-use crate::observed;
-use crate::steps::check_observed;
+use crate::checks::{check_observed, summary};
+use crate::common::new_task;
+use crate::fixtures::STABLE;
+use crate::text::observed;
 
 /// Start time of the tasks in this file.
 pub(crate) const STARTED_AT: i64 = 10_000;
 
-/// Returns a task with this request.
-pub(crate) fn new_task(request: &str) -> Task {
-    let spec = format!("{{clusterName: orders, {request}}}");
-    Task::new(serde_yaml::from_str(&spec).unwrap(), 0)
-}
-
 /// Returns the condition of a task.
 pub(crate) fn describe_condition(observed: &ObservedCluster, task: &Task) -> String {
-    let condition = task::task_condition(observed, task);
-    let (status, reason) = (condition.status, condition.reason.name());
-    format!("{status:?} {reason}: {}", condition.message)
+    summary(&task::task_condition(observed, task))
 }
 
 /// Returns a cluster with a task that has just started.
@@ -32,15 +26,11 @@ pub(crate) fn with_task(text: &str, request: &str) -> ObservedCluster {
 }
 
 /// Checks the next step and the task's condition.
-pub(crate) fn check(observed: &ObservedCluster, step: Expect, condition: Expect) {
+pub(crate) fn check_task(observed: &ObservedCluster, step: Expect, condition: Expect) {
     check_observed(observed, step);
-    condition.assert_eq(&describe_condition(
-        observed,
-        observed.task.as_ref().unwrap(),
-    ));
+    let task = observed.task.as_ref().unwrap();
+    condition.assert_eq(&describe_condition(observed, task));
 }
-
-pub(crate) const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
 
 #[test]
 fn a_task_records_its_parameters_before_the_first_step() {
@@ -53,7 +43,7 @@ fn a_task_records_its_parameters_before_the_first_step() {
 fn a_compaction_task_keeps_its_initial_revision() {
     let mut observed = with_task(STABLE, "compact: {keepRevisions: 100}");
     observed.maintenance.revision = 900;
-    check(
+    check_task(
         &observed,
         expect!["Compact { revision: 400 } (Requested)"],
         expect!["None Requested: compacting to revision 400"],
@@ -62,12 +52,12 @@ fn a_compaction_task_keeps_its_initial_revision() {
         revision: 400,
         at: STARTED_AT,
     });
-    check(
+    check_task(
         &observed,
         expect!["(AsWanted)"],
         expect!["Some(true) AsWanted: the history before revision 400 is compacted"],
     );
-    check(
+    check_task(
         &with_task(STABLE, "compact: {keepRevisions: 1000}"),
         expect!["(AsWanted)"],
         expect!["Some(true) AsWanted: nothing to compact: there are no more than 1000 revisions"],
@@ -79,24 +69,24 @@ fn members_are_defragmented_one_after_another_and_the_leader_last() {
     let mut observed = with_task(STABLE, "defragment: {}");
     // They were defragmented before the task started.
     observed.maintenance.defragmented = [(0, 0), (1, 0), (2, 0)].into();
-    check(
+    check_task(
         &observed,
         expect!["Defragment { ordinal: 1 } (Requested)"],
         expect!["None Requested: remaining: orders-0, orders-1, orders-2"],
     );
     observed.maintenance.defragmented = [(1, STARTED_AT), (2, STARTED_AT + 1)].into();
-    check(
+    check_task(
         &observed,
         expect!["MoveLeader { from: 100, to: 101 } (Requested)"],
         expect!["None Requested: remaining: orders-0"],
     );
     observed.maintenance.defragmented.insert(0, STARTED_AT + 2);
-    check(
+    check_task(
         &observed,
         expect!["(AsWanted)"],
         expect!["Some(true) AsWanted: all requested members are defragmented"],
     );
-    check(
+    check_task(
         &with_task(STABLE, "defragment: {ordinals: [2, 4]}"),
         expect!["(AsWanted)"],
         expect!["Some(false) Refused: orders-4 is no member of orders"],
@@ -105,30 +95,30 @@ fn members_are_defragmented_one_after_another_and_the_leader_last() {
 
 #[test]
 fn leadership_is_transferred_to_the_member_in_the_task() {
-    let check = |text: &str, step: Expect, condition: Expect| {
-        check(
+    let check_transfer = |text: &str, step: Expect, condition: Expect| {
+        check_task(
             &with_task(text, "moveLeader: {ordinal: 2}"),
             step,
             condition,
         );
     };
-    check(
+    check_transfer(
         STABLE,
         expect!["MoveLeader { from: 100, to: 102 } (Requested)"],
         expect!["None Requested: transferring leadership to orders-2"],
     );
-    check(
-        "replicas 3 bootstrapped\n0 voter\n1 voter\n2 voter leader",
+    check_transfer(
+        "replicas 3 bootstrapped; 0 voter; 1 voter; 2 voter leader",
         expect!["(AsWanted)"],
         expect!["Some(true) AsWanted: orders-2 is the leader"],
     );
-    check(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unready",
+    check_transfer(
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unready",
         expect!["(MemberAway)"],
         expect!["None Requested: waiting: orders-2 is unreachable or not up to date"],
     );
-    check(
-        "replicas 1 bootstrapped\n0 voter leader",
+    check_transfer(
+        "replicas 1 bootstrapped; 0 voter leader",
         expect!["(AsWanted)"],
         expect!["Some(false) Refused: orders-2 is no member of orders"],
     );
@@ -138,7 +128,7 @@ fn leadership_is_transferred_to_the_member_in_the_task() {
 fn a_member_is_replaced_once() {
     let request = "replaceMember: {ordinal: 1}";
     let started = with_task(STABLE, request);
-    check(
+    check_task(
         &started,
         expect!["RemoveMember { member: 101 } (Requested)"],
         expect!["None Requested: orders-1 is being replaced"],
@@ -150,15 +140,15 @@ fn a_member_is_replaced_once() {
         observed
     };
     // From here on the steps are the same as after a volume loss.
-    check(
-        &at_next_pass("replicas 3 bootstrapped\n0 voter leader\n1 foreign\n2 voter"),
+    check_task(
+        &at_next_pass("replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter"),
         expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
         expect!["None Requested: orders-1 joins as a new member"],
     );
     let mut joined = at_next_pass(STABLE);
     joined.members.as_mut().unwrap()[1].id = 201;
     joined.pods.get_mut(&1).unwrap().volume = metastore_plan::VolumeContent::Member(201);
-    check(
+    check_task(
         &joined,
         expect!["(AsWanted)"],
         expect!["Some(true) AsWanted: orders-1 is replaced, and the new member is a voter"],
@@ -168,19 +158,19 @@ fn a_member_is_replaced_once() {
 #[test]
 fn a_member_whose_node_is_gone_is_replaced_with_its_claim() {
     let started = with_task(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable unknown\n2 voter",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable unknown; 2 voter",
         "replaceMember: {ordinal: 1, fenced: true}",
     );
-    check(
+    check_task(
         &started,
         expect!["RemoveMember { member: 101 } (Requested)"],
         expect!["None Requested: orders-1 is being replaced"],
     );
     let mut removed =
-        observed("replicas 3 bootstrapped\n0 voter leader\n1 unknown unready\n2 voter");
+        observed("replicas 3 bootstrapped; 0 voter leader; 1 unknown unready; 2 voter");
     removed.task.clone_from(&started.task);
     removed.pods.get_mut(&1).unwrap().created = STARTED_AT + 30;
-    check(
+    check_task(
         &removed,
         expect![[r#"Discard { ordinal: 1, claim: "claim-1" } (ScalingOut)"#]],
         expect!["None Requested: orders-1 joins as a new member"],
@@ -188,7 +178,7 @@ fn a_member_whose_node_is_gone_is_replaced_with_its_claim() {
     // The next pod has not reported its volume's content yet.
     removed.claims.get_mut(&1).unwrap().created = STARTED_AT + 60;
     removed.pods.get_mut(&1).unwrap().created = STARTED_AT + 60;
-    check(
+    check_task(
         &removed,
         expect!["(WaitingForPods)"],
         expect!["None Requested: orders-1 joins as a new member"],
@@ -199,7 +189,7 @@ fn a_member_whose_node_is_gone_is_replaced_with_its_claim() {
 fn a_fencing_task_applies_only_to_the_pod_that_existed_at_its_start() {
     let request = "replaceMember: {ordinal: 1, fenced: true}";
     let unreachable =
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable terminating overdue\n2 voter";
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable terminating overdue; 2 voter";
     let mut started = with_task(unreachable, request);
     started.fenced = started.task.as_ref().and_then(|task| task.fenced.clone());
     check_observed(
@@ -208,7 +198,7 @@ fn a_fencing_task_applies_only_to_the_pod_that_existed_at_its_start() {
     );
     // The next pod's node becomes unreachable as well, and no task declares that this one is shut down.
     let mut later =
-        observed("replicas 3 bootstrapped\n0 voter leader\n1 terminating overdue\n2 voter");
+        observed("replicas 3 bootstrapped; 0 voter leader; 1 terminating overdue; 2 voter");
     later.pods.get_mut(&1).unwrap().uid = "next".into();
     let task = task::start_task(&later, started.task.as_ref().unwrap());
     assert_eq!(task.fenced.as_deref(), Some("pod-1"));
@@ -223,13 +213,13 @@ fn a_fencing_task_applies_only_to_the_pod_that_existed_at_its_start() {
 #[test]
 fn a_replacement_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
     let started = with_task(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable terminating overdue\n2 voter",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable terminating overdue; 2 voter",
         "replaceMember: {ordinal: 1}",
     );
     let mut removed =
-        observed("replicas 3 bootstrapped\n0 voter leader\n1 terminating overdue\n2 voter");
+        observed("replicas 3 bootstrapped; 0 voter leader; 1 terminating overdue; 2 voter");
     removed.task.clone_from(&started.task);
-    check(
+    check_task(
         &removed,
         expect!["(NodeUnreachable)"],
         expect![
@@ -241,8 +231,8 @@ fn a_replacement_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
 #[test]
 fn a_leader_transfers_leadership_before_it_is_replaced() {
     // This also holds while another member is missing.
-    for text in [STABLE, "replicas 3 bootstrapped\n0 voter leader\n1 voter"] {
-        check(
+    for text in [STABLE, "replicas 3 bootstrapped; 0 voter leader; 1 voter"] {
+        check_task(
             &with_task(text, "replaceMember: {ordinal: 0}"),
             expect!["MoveLeader { from: 100, to: 101 } (Requested)"],
             expect!["None Requested: orders-0 is being replaced"],
@@ -252,9 +242,9 @@ fn a_leader_transfers_leadership_before_it_is_replaced() {
 
 #[test]
 fn a_member_with_the_only_copy_of_the_data_is_not_replaced() {
-    check(
+    check_task(
         &with_task(
-            "replicas 1 bootstrapped\n0 voter leader",
+            "replicas 1 bootstrapped; 0 voter leader",
             "replaceMember: {ordinal: 0}",
         ),
         expect!["(AsWanted)"],
@@ -265,32 +255,32 @@ fn a_member_with_the_only_copy_of_the_data_is_not_replaced() {
 #[test]
 fn a_task_waits_for_its_turn_and_for_no_longer_than_an_hour() {
     let mut observed = with_task(
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter unreachable unready",
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter unreachable unready",
         "replaceMember: {ordinal: 1}",
     );
-    check(
+    check_task(
         &observed,
         expect!["(MemberAway)"],
         expect!["None Requested: waiting: not all members are stable"],
     );
     observed.maintenance.now += 3601;
-    check(
+    check_task(
         &observed,
         expect!["(MemberAway)"],
         expect![
             "Some(false) TimedOut: not finished within an hour: waiting: not all members are stable"
         ],
     );
-    check(
+    check_task(
         &with_task(
-            "replicas 3 bootstrapped no-quorum\n0\n1\n2",
+            "replicas 3 bootstrapped no-quorum; 0; 1; 2",
             "defragment: {}",
         ),
         expect!["(NoQuorum)"],
         expect!["None Requested: waiting: no quorum of members answers"],
     );
-    let paused = "replicas 3 bootstrapped paused\n0 voter leader\n1 voter\n2 voter";
-    check(
+    let paused = "replicas 3 bootstrapped paused; 0 voter leader; 1 voter; 2 voter";
+    check_task(
         &with_task(paused, "moveLeader: {ordinal: 1}"),
         expect!["(Paused)"],
         expect!["None Requested: waiting: the cluster is paused"],

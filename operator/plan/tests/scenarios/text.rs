@@ -1,4 +1,4 @@
-//! Observed states as text.
+//! Observed states as text: a part for the cluster and one for each ordinal, separated by semicolons.
 //!
 //! ```text
 //! replicas 3 bootstrapped      The cluster: the requested number of members, then any of `bootstrapped`, `no-set`, `set=<pods>`,
@@ -8,7 +8,8 @@
 //!                              `isolation=ready`, `isolation=terminating`; for a restore `backup=missing`, `backup=ready`,
 //!                              `backup=running`, `backup=failed`, `backup=done`; for a rollout `unrecorded` (no template is recorded),
 //!                              `failed` (the requested template is recorded as failed), `supervised`, `approval=<value>`;
-//!                              `halted=<ordinal>` (the StatefulSet names that pod).
+//!                              `halt=<ordinal>` (the spec names that member), `halted=<ordinal>` (the StatefulSet names that pod);
+//!                              `leader-zones` (the leader should be in zone `a`, or else in `b`).
 //! 0 voter leader               An ordinal: `voter` or `learner`, `leader`, `unreachable`, `lagging`. Its pod runs on a volume with the
 //! 2 voter unreachable empty    member's data unless it is `no-pod`, `terminating`, `unready`, `outdated` (former template), `empty` (empty
 //!                              volume), `unknown` (unknown volume) or `foreign` (data of another member). An empty volume is recorded if
@@ -20,58 +21,29 @@
 //!                              claim names its own host, unless it is `unmarked` or a `copied-claim`; a pod reports `copied-data`.
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use metastore_crd::{FailedTemplate, MetaStoreClusterSpec, Metadata};
+use metastore_crd::{FailedTemplate, Metadata};
 use metastore_plan::names::member_host;
 use metastore_plan::{
-    BackupFile, Claim, ClusterObject, Health, IsolationPod, IssuerChange, MaintenanceState, Member,
-    ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress,
-    StatefulSetState, TlsRollout, VolumeContent, VolumeIdentity,
+    Claim, ClusterObject, Health, IsolationPod, Member, ObservedCluster, Ordinal, PeerScheme, Pod,
+    PodProblem, RestoreProgress, StatefulSetState, VolumeContent, VolumeIdentity,
 };
+
+use crate::common::{archive, cluster, new_cluster};
 
 /// Requested size of volumes, unless a test changes it.
 pub(crate) const STORAGE: i64 = 8 << 30;
 
-pub(crate) fn cluster(spec: &str) -> ClusterObject {
-    let spec: MetaStoreClusterSpec = serde_yaml::from_str(spec).unwrap();
-    ClusterObject {
-        name: "orders".into(),
-        namespace: "shop".into(),
-        uid: "6f1c".into(),
-        created: 0,
-        generation: 1,
-        default_image: "registry.example/metastore".into(),
-        has_assigned_ids: false,
-        has_fixed_init_resources: false,
-        has_enabled_auth: false,
-        rollout_approval: None,
-        switch_over: false,
-        spec,
-        tls_rollout: TlsRollout::default(),
-        issuer_change: IssuerChange::default(),
-    }
-}
-
 /// Spec of a cluster that is created from a backup.
 pub(crate) const RESTORED: &str = "{version: 1.0.0, bootstrap: {restore: {backupName: monday}}}";
-
-/// Returns a backup on a claim.
-pub(crate) fn archive() -> BackupFile {
-    BackupFile {
-        file: serde_yaml::from_str("{claim: {name: backups, path: monday.db}}").unwrap(),
-        search: None,
-        sha256: Some("ab".into()),
-        until: None,
-    }
-}
 
 /// Returns the pod in which a survivor becomes the only member.
 fn isolation_pod(state: &str) -> IsolationPod {
     IsolationPod {
         uid: "alone".into(),
         may_start: state != "gated",
-        ready: state == "ready",
+        is_ready: state == "ready",
         is_terminating: state == "terminating",
     }
 }
@@ -87,8 +59,8 @@ pub(crate) fn restore_progress(state: &str) -> RestoreProgress {
 }
 
 pub(crate) fn observed(text: &str) -> ObservedCluster {
-    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let flags: Vec<&str> = lines.next().unwrap().split_whitespace().collect();
+    let mut parts = text.split(';');
+    let flags: Vec<&str> = parts.next().unwrap().split_whitespace().collect();
     let has = |word: &str| flags.contains(&word);
     let value = |name: &str| flags.iter().find_map(|word| word.strip_prefix(name));
     let number = |name: &str| value(name).map(|number| number.parse().unwrap());
@@ -98,32 +70,21 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     cluster.spec.hibernated = has("hibernated");
     cluster.spec.rollout.supervised = has("supervised");
     cluster.rollout_approval = value("approval=").map(str::to_owned);
+    cluster.spec.halted_member = number("halt=");
+    if has("leader-zones") {
+        cluster.spec.scheduling.leader_zones = vec!["a".into(), "b".into()];
+    }
     let desired = cluster.spec.replicas;
     let mut observed = ObservedCluster {
-        cluster,
-        template: "new".into(),
-        record: RecordedState::default(),
-        set: None,
-        pods: BTreeMap::new(),
-        claims: BTreeMap::new(),
         members: (!has("no-quorum")).then(Vec::new),
-        last_log_ids: BTreeMap::new(),
         requested_survivor: number("recover="),
         isolation_pod: value("isolation=").map(isolation_pod),
         restoration: value("backup=").map(restore_progress),
-        in_place_restore: None,
-        restore_jobs: Vec::new(),
-        selected_backup: None,
-        fenced: None,
-        task: None,
-        min_available: 0,
-        maintenance: MaintenanceState::default(),
-        conflicts: Vec::new(),
-        actual_domain: None,
+        ..new_cluster(cluster, "new")
     };
     observed.record.survivor = number("survivor=");
-    for line in lines {
-        let words: Vec<&str> = line.split_whitespace().collect();
+    for part in parts {
+        let words: Vec<&str> = part.split_whitespace().collect();
         let ordinal = words[0].parse().unwrap();
         add_ordinal(&mut observed, ordinal, &words[1..], desired);
     }
@@ -197,7 +158,7 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         members.push(Member {
             id: 100 + u64::try_from(ordinal).unwrap(),
             ordinal,
-            learner: has("learner"),
+            is_learner: has("learner"),
             is_leader: has("leader"),
             peer_scheme: PeerScheme::default(),
             health,
@@ -256,9 +217,9 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
         created: 0,
         template: if has("outdated") { "former" } else { "new" }.into(),
         incarnation: 0,
-        halted: has("halted"),
+        is_halted: has("halted"),
         is_terminating: has("terminating"),
-        ready: health == Health::Healthy
+        is_ready: health == Health::Healthy
             && ![
                 "empty",
                 "unready",

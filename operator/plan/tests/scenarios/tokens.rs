@@ -3,13 +3,13 @@
 use expect_test::{Expect, expect};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use metastore_plan::build::stateful_set;
-use metastore_plan::{ConflictCause, ObjectConflict, Reason, reason_details};
+use metastore_plan::{Reason, reason_details};
 use serde_json::Value;
 
-use crate::objects::check_round_trip;
-use crate::observed;
-use crate::steps::check_observed;
-use crate::text::cluster;
+use crate::checks::{check_observed, check_round_trip};
+use crate::common::cluster;
+use crate::fixtures::refuse;
+use crate::text::observed;
 
 #[test]
 fn members_sign_with_the_key_of_a_secret() {
@@ -49,20 +49,15 @@ fn members_sign_with_the_key_of_a_secret() {
 #[test]
 fn no_member_is_restarted_while_the_signing_key_is_missing() {
     let mut observed = observed(
-        "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
+        "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated",
     );
     observed.cluster.spec.auth = serde_yaml::from_str("{jwt: {secretName: app}}").unwrap();
-    let missing = |name: &str| ObjectConflict {
-        kind: "Secret".into(),
-        name: name.into(),
-        cause: ConflictCause::Rejected("it is missing".into()),
-    };
-    observed.conflicts.push(missing("orders-client-tls"));
+    refuse(&mut observed, "Secret orders-client-tls", "it is missing");
     check_observed(
         &observed,
         expect![[r#"Retemplate { template: "new" } (Updating)"#]],
     );
-    observed.conflicts.push(missing("app"));
+    refuse(&mut observed, "Secret app", "it is missing");
     check_observed(&observed, expect!["(SecretMissing)"]);
     expect!["the Secret app could not be applied: it is missing"]
         .assert_eq(&reason_details(&observed, Reason::SecretMissing).unwrap());

@@ -6,8 +6,9 @@ use metastore_plan::build::template_hash;
 use metastore_plan::rollout::{defer_operator_change, has_fixed_init_resources};
 use metastore_plan::{ClusterObject, TlsRollout};
 
-use crate::observed;
-use crate::text::cluster;
+use crate::common::cluster;
+use crate::fixtures::STABLE;
+use crate::text::observed;
 
 /// Typical clusters. Between them they have every part of a template that a spec can add.
 const SPECS: [(&str, &str); 10] = [
@@ -92,9 +93,9 @@ fn template_hashes_equal_those_of_the_released_operator() {
 /// The hashes are those of commit 1f7b0e9, for the specs "defaults" and "memory engine".
 #[test]
 fn init_containers_keep_their_resources_until_the_spec_requests_another_template() {
-    let desired = |spec: &str, present: Option<&str>, rollout: &RolloutStatus| {
+    let desired = |spec: &str, current: Option<&str>, rollout: &RolloutStatus| {
         let mut cluster = cluster(&format!("{{version: 1.0.0, {spec}}}"));
-        cluster.has_fixed_init_resources = has_fixed_init_resources(&cluster, present, rollout);
+        cluster.has_fixed_init_resources = has_fixed_init_resources(&cluster, current, rollout);
         template_hash(&cluster)
     };
     let none = RolloutStatus::default();
@@ -139,7 +140,7 @@ fn clusters_of_the_released_operator_keep_their_template_until_their_spec_change
         cluster(&spec)
     };
     let next_pass = |cluster: ClusterObject, same_spec: bool, rollout: Option<RolloutStatus>| {
-        let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+        let mut observed = observed(STABLE);
         observed.template = template_hash(&cluster);
         observed.cluster = cluster;
         if let Some(set) = &mut observed.set {

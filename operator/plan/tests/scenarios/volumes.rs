@@ -5,15 +5,15 @@ use metastore_crd::{ConditionType, VolumeRetention};
 use metastore_plan::build::{claim_annotation_patches, claim_owner_patches};
 use metastore_plan::{Health, ObservedCluster, volumes};
 
-use crate::observed;
-use crate::steps::{check_observed, find_condition};
-use crate::text::STORAGE;
+use crate::checks::{check_observed, check_up_to_date, find_condition};
+use crate::fixtures::STABLE;
+use crate::text::{STORAGE, observed};
 
 const GROWN: i64 = 2 * STORAGE;
 
 /// Returns three members whose volumes should be twice as large.
 fn growing(change: impl FnOnce(&mut ObservedCluster)) -> ObservedCluster {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut observed = observed(STABLE);
     observed.cluster.spec.storage.size = "16Gi".into();
     change(&mut observed);
     observed
@@ -94,20 +94,20 @@ fn claims_are_expanded_while_members_join_or_leave() {
         volumes::next_to_expand(&observed).map(|(ordinal, _)| ordinal)
     };
     // The last pod is about to be removed, but its volume may still be needed.
-    let scaling_in = "replicas 2 bootstrapped\n0 voter leader\n1 voter\n2 voter";
+    let scaling_in = "replicas 2 bootstrapped; 0 voter leader; 1 voter; 2 voter";
     assert_eq!(next_ordinal(scaling_in), Some(2));
     // The last pod does not exist yet, and gets a new claim instead of the former one.
-    let scaling_out = "replicas 3 bootstrapped set=2\n0 voter leader\n1 voter\n2 no-pod";
+    let scaling_out = "replicas 3 bootstrapped set=2; 0 voter leader; 1 voter; 2 no-pod";
     assert_eq!(next_ordinal(scaling_out), None);
     // A terminating claim will be replaced.
-    let deleted = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter deleted";
+    let deleted = "replicas 3 bootstrapped; 0 voter leader; 1 voter; 2 voter deleted";
     assert_eq!(next_ordinal(deleted), None);
 }
 
 #[test]
 fn the_statefulset_is_not_recreated_while_a_member_is_unreachable() {
     let mut observed =
-        observed("replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable unready\n2 voter");
+        observed("replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable unready; 2 voter");
     observed.cluster.spec.storage.size = "16Gi".into();
     set_expanded(&mut observed, 0..3);
     check_observed(&observed, expect!["(GrowingVolumes)"]);
@@ -116,13 +116,13 @@ fn the_statefulset_is_not_recreated_while_a_member_is_unreachable() {
 #[test]
 fn an_orphaned_statefulset_is_recreated_even_while_paused() {
     let mut paused =
-        observed("replicas 3 bootstrapped paused no-set\n0 voter leader\n1 voter\n2 voter");
+        observed("replicas 3 bootstrapped paused no-set; 0 voter leader; 1 voter; 2 voter");
     // A user deleted the StatefulSet.
     check_observed(&paused, expect!["(Paused)"]);
     paused.record.has_orphaned_pods = true;
     check_observed(&paused, expect!["Create { replicas: 3 } (Beginning)"]);
-    let present = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
-    paused.set = present.set;
+    let current = observed(STABLE);
+    paused.set = current.set;
     check_observed(&paused, expect!["(Paused)"]);
 }
 
@@ -157,7 +157,7 @@ fn a_pod_that_was_restarted_for_a_larger_volume_is_not_restarted_again() {
             claim.pending_since = Some(1000);
             observed.maintenance.now = 1301;
             let pod = observed.pods.get_mut(&0).unwrap();
-            (pod.created, pod.ready, pod.is_available) = (1300, false, false);
+            (pod.created, pod.is_ready, pod.is_available) = (1300, false, false);
             observed.members.as_mut().unwrap()[0].health = Health::Unreachable;
         },
         expect!["(GrowingVolumes)"],
@@ -176,12 +176,12 @@ fn volumes_are_expanded_while_a_template_change_waits() {
     };
     let expand = || expect![[r#"Expand { ordinal: 0, claim: "claim-0" } (GrowingVolumes)"#]];
     check(
-        "replicas 3 bootstrapped supervised\n0 voter leader outdated\n1 voter\n2 voter",
+        "replicas 3 bootstrapped supervised; 0 voter leader outdated; 1 voter; 2 voter",
         [expand(), expect!["(WaitingForProceed)"]],
     );
     // All members run the former template, and the StatefulSet is recreated with it.
     check(
-        "replicas 3 bootstrapped changed failed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
+        "replicas 3 bootstrapped changed failed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated",
         [expand(), expect!["LetGo (GrowingVolumes)"]],
     );
 }
@@ -190,10 +190,10 @@ fn volumes_are_expanded_while_a_template_change_waits() {
 fn volumes_are_deleted_with_the_cluster_only_if_the_spec_requests_it() {
     let check = |retention: VolumeRetention, owned: bool, expected: Expect| {
         // The second claim belongs to another cluster.
-        let mut observed = observed("replicas 1 bootstrapped\n0 voter leader\n1 no-pod");
+        let mut observed = observed("replicas 1 bootstrapped; 0 voter leader; 1 no-pod");
         observed.cluster.spec.storage.retention = retention;
         let claims = observed.claims.values_mut();
-        claims.for_each(|claim| claim.owned = owned);
+        claims.for_each(|claim| claim.is_owned = owned);
         let patches = claim_owner_patches(&observed);
         let lines = patches.iter().map(|(ordinal, patch)| {
             let owner = &patch["metadata"]["ownerReferences"][0]["name"];
@@ -224,7 +224,7 @@ fn claims_record_what_a_recreated_cluster_needs() {
         }
         assert!(claim_annotation_patches(&observed).is_empty());
     };
-    let recovered = "replicas 3 bootstrapped\n0 voter leader\n1 foreign retained\n2 voter";
+    let recovered = "replicas 3 bootstrapped; 0 voter leader; 1 foreign retained; 2 voter";
     check(
         recovered,
         0,
@@ -240,9 +240,9 @@ fn claims_record_what_a_recreated_cluster_needs() {
             2: {"metastore.io/taken-up-by":"6f1c"}"#]],
     );
     // The content of the volumes is not known yet.
-    check("replicas 3 no-quorum\n0 unready\n1 unready", 1, expect![""]);
+    check("replicas 3 no-quorum; 0 unready; 1 unready", 1, expect![""]);
     check(
-        "replicas 2 bootstrapped\n0 voter leader\n1 learner unreachable foreign",
+        "replicas 2 bootstrapped; 0 voter leader; 1 learner unreachable foreign",
         1,
         expect![[r#"0: {"metastore.io/taken-up-by":"6f1c"}"#]],
     );
@@ -254,14 +254,12 @@ fn a_storage_class_without_expansion_is_reported() {
         observed.claims.get_mut(&0).unwrap().expansion_error = Some("the class forbids it".into());
     });
     check_observed(&fixed, expect!["(AsWanted)"]);
-    let condition = find_condition(&fixed, ConditionType::UpToDate);
-    assert_eq!(condition.status, Some(false));
-    expect!["VolumeFixed: the volume of orders-0 cannot be expanded to 16Gi: the class forbids it"]
-        .assert_eq(&format!(
-            "{}: {}",
-            condition.reason.name(),
-            condition.message
-        ));
+    check_up_to_date(
+        &fixed,
+        expect![
+            "Some(false) VolumeFixed: the volume of orders-0 cannot be expanded to 16Gi: the class forbids it"
+        ],
+    );
 }
 
 /// Returns three members, some of which have volumes of the requested class.
@@ -282,7 +280,6 @@ fn with_classes(text: &str, moved: &[i32], set: &str) -> ObservedCluster {
 
 #[test]
 fn members_move_to_the_new_storage_class_one_at_a_time() {
-    const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
     check_observed(
         &with_classes(STABLE, &[], "slow"),
         expect!["LetGo (ReplacingVolumes)"],
@@ -294,7 +291,7 @@ fn members_move_to_the_new_storage_class_one_at_a_time() {
     // The StatefulSet creates the next claim, and the other members wait until its member is a voter.
     check_observed(
         &with_classes(
-            "replicas 3 bootstrapped\n0 voter leader\n1 foreign\n2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 foreign; 2 voter",
             &[],
             "fast",
         ),
@@ -302,7 +299,7 @@ fn members_move_to_the_new_storage_class_one_at_a_time() {
     );
     check_observed(
         &with_classes(
-            "replicas 3 bootstrapped\n0 voter leader\n1 unknown unready\n2 voter",
+            "replicas 3 bootstrapped; 0 voter leader; 1 unknown unready; 2 voter",
             &[1],
             "fast",
         ),
@@ -320,20 +317,18 @@ fn members_move_to_the_new_storage_class_one_at_a_time() {
 
 #[test]
 fn a_storage_class_replaced_at_admission_is_reported_and_replaces_no_member() {
-    const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
     let mut renamed = with_classes(STABLE, &[0, 1, 2], "fast");
     renamed.claims.get_mut(&1).unwrap().actual_class = Some("encrypted".into());
     check_observed(&renamed, expect!["(AsWanted)"]);
     let condition = find_condition(&renamed, ConditionType::UpToDate);
     assert_eq!(condition.status, Some(true));
-    expect!["3 of 3 members run the present spec; the volume of orders-1 has the storage class encrypted instead of fast, which an admission controller has replaced"
+    expect!["3 of 3 members run the current spec; the volume of orders-1 has the storage class encrypted instead of fast, which an admission controller has replaced"
     ]
     .assert_eq(&condition.message);
 }
 
 #[test]
 fn no_volume_is_replaced_while_the_class_of_new_claims_is_unknown() {
-    const STABLE: &str = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
     let without_recorded_class = |moved: &[i32]| {
         let mut observed = with_classes(STABLE, moved, "fast");
         observed.set.as_mut().unwrap().records_class = false;
@@ -350,7 +345,7 @@ fn no_volume_is_replaced_while_the_class_of_new_claims_is_unknown() {
 #[test]
 fn no_volume_is_replaced_while_a_member_is_unreachable() {
     let unreachable =
-        "replicas 3 bootstrapped\n0 voter leader\n1 voter unreachable unready\n2 voter";
+        "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable unready; 2 voter";
     for set in ["slow", "fast"] {
         check_observed(
             &with_classes(unreachable, &[], set),
@@ -361,7 +356,7 @@ fn no_volume_is_replaced_while_a_member_is_unreachable() {
 
 #[test]
 fn a_storage_class_without_volumes_can_be_replaced_by_another() {
-    let waiting = "replicas 3 bootstrapped\n0 voter leader\n1 unknown unready\n2 voter";
+    let waiting = "replicas 3 bootstrapped; 0 voter leader; 1 unknown unready; 2 voter";
     let mut misspelled = with_classes(waiting, &[], "fats");
     misspelled.claims.get_mut(&1).unwrap().capacity = 0;
     check_observed(&misspelled, expect!["LetGo (ReplacingVolumes)"]);
@@ -374,7 +369,7 @@ fn a_storage_class_without_volumes_can_be_replaced_by_another() {
 
 #[test]
 fn the_volume_of_the_only_member_is_kept_and_a_solution_is_reported() {
-    let single = with_classes("replicas 1 bootstrapped\n0 voter leader", &[], "fast");
+    let single = with_classes("replicas 1 bootstrapped; 0 voter leader", &[], "fast");
     check_observed(&single, expect!["(AsWanted)"]);
     let condition = find_condition(&single, ConditionType::UpToDate);
     assert_eq!(condition.status, Some(false));

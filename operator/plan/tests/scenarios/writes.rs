@@ -7,25 +7,16 @@ use metastore_plan::build::{ca_secret, certificates};
 use metastore_plan::certificates::ca_rotation::{CaState, RotationPhase};
 use metastore_plan::rollout::TemplateSource;
 use metastore_plan::writes::{ObservedCa, ObservedObjects, WRITE_RULES, Write, writes};
-use metastore_plan::{ConflictCause, ObjectConflict, ObservedCluster};
+use metastore_plan::{ConflictCause, ObservedCluster};
 
-use crate::observed;
+use crate::fixtures::{STABLE, conflict, deleted_certificates};
+use crate::text::observed;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Returns a cluster with TLS.
-fn secure(text: &str) -> ObservedCluster {
-    let mut observed = observed(text);
-    observed.cluster.spec.tls.enabled = true;
-    observed
-}
-
 fn with_conflict(mut observed: ObservedCluster, kind: &str) -> ObservedCluster {
-    observed.conflicts.push(ObjectConflict {
-        kind: kind.into(),
-        name: "orders".into(),
-        cause: ConflictCause::NameTaken,
-    });
+    let conflict = conflict(&format!("{kind} orders"), ConflictCause::NameTaken);
+    observed.conflicts.push(conflict);
     observed
 }
 
@@ -84,7 +75,7 @@ const OBJECTS: [&str; 4] = [
 
 #[test]
 fn a_new_cluster_gets_its_certificates_and_objects_unless_a_name_is_taken() {
-    let new_cluster = secure("replicas 3 no-set");
+    let new_cluster = observed("replicas 3 no-set");
     let nothing = ObservedObjects {
         is_template_verified: true,
         ..ObservedObjects::default()
@@ -109,19 +100,12 @@ fn a_new_cluster_gets_its_certificates_and_objects_unless_a_name_is_taken() {
 #[test]
 fn until_the_bootstrap_cert_manager_stops_when_the_operator_issues_certificates() {
     let deleted = |text: &str| {
-        let observed = secure(text);
+        let observed = observed(text);
         let objects = ObservedObjects {
             may_have_obsolete: true,
             ..without_pending_writes(&observed)
         };
-        let all = writes(&observed, &objects, "").into_iter();
-        let names = all.filter_map(|write| match write {
-            Write::Delete(object) if object["kind"] == "Certificate" => {
-                Some(object["metadata"]["name"].as_str().unwrap().to_owned())
-            }
-            _ => None,
-        });
-        names.collect::<Vec<_>>()
+        deleted_certificates(&observed, &objects)
     };
     let all = [
         "orders-server-tls",
@@ -130,13 +114,13 @@ fn until_the_bootstrap_cert_manager_stops_when_the_operator_issues_certificates(
         "orders-client-tls",
     ];
     assert_eq!(deleted("replicas 3 no-set"), all);
-    let running = "replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter";
+    let running = STABLE;
     assert!(deleted(running).is_empty());
 }
 
 #[test]
 fn running_members_get_certificates_whatever_blocks_their_stateful_set() {
-    let running = secure("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let running = observed(STABLE);
     let mut objects = without_pending_writes(&running);
     assert_eq!(describe_writes(&running, &objects), OBJECTS);
     objects.current_certificates.remove("orders-peer-tls");
@@ -150,7 +134,7 @@ fn running_members_get_certificates_whatever_blocks_their_stateful_set() {
 
 #[test]
 fn a_paused_cluster_only_gets_certificates_in_place_of_expiring_ones() {
-    let paused = secure("replicas 3 bootstrapped paused\n0 voter leader\n1 voter\n2 voter");
+    let paused = observed("replicas 3 bootstrapped paused; 0 voter leader; 1 voter; 2 voter");
     let mut objects = without_pending_writes(&paused);
     objects.cas[0].state.rotation_request = Some("now".into());
     objects.is_template_verified = false;
@@ -164,7 +148,7 @@ fn a_paused_cluster_only_gets_certificates_in_place_of_expiring_ones() {
 
 #[test]
 fn a_ca_enters_its_next_phase_after_all_members_and_certificates() {
-    let running = secure("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let running = observed(STABLE);
     let rotates = |unconfirmed: &[i32], outdated: Option<&str>| {
         let mut objects = without_pending_writes(&running);
         objects.cas[1].state.phase = RotationPhase::TrustBoth;
@@ -182,7 +166,7 @@ fn a_ca_enters_its_next_phase_after_all_members_and_certificates() {
 
 #[test]
 fn a_template_is_restored_only_if_it_is_known() {
-    let mut running = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut running = observed(STABLE);
     let objects = ObservedObjects::default();
     let restores = |observed: &ObservedCluster| {
         let all = writes(observed, &objects, "").into_iter();
@@ -192,10 +176,10 @@ fn a_template_is_restored_only_if_it_is_known() {
         });
         restored.collect::<Vec<_>>()
     };
-    let present = running.set.as_ref().unwrap().template.clone();
-    running.record.rollout.template = Some(present.clone());
+    let current = running.set.as_ref().unwrap().template.clone();
+    running.record.rollout.template = Some(current.clone());
     assert_eq!(restores(&running), [TemplateSource::Record]);
-    running.record.rollout.wanted = Some(present);
+    running.record.rollout.wanted = Some(current);
     assert_eq!(restores(&running), [TemplateSource::Spec]);
     running.record.rollout.wanted = None;
     running.record.rollout.template = None;
@@ -204,7 +188,7 @@ fn a_template_is_restored_only_if_it_is_known() {
 
 #[test]
 fn objects_that_are_known_to_be_current_are_not_written_again() {
-    let running = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let running = observed(STABLE);
     let mut objects = without_pending_writes(&running);
     let verified = OBJECTS.iter().map(|object| {
         let (kind, name) = object.split_once(' ').unwrap();

@@ -10,23 +10,22 @@ mod recreated_cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_crd::MetaStoreClusterSpec;
 use metastore_plan::build::backup_jobs::restore_name;
 use metastore_plan::members::budget::min_available;
 use metastore_plan::members::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
-    BackupJob, ClusterObject, DataHash, Health, IsolationPod, IssuerChange, MaintenanceState,
-    Member, ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, RecordedState, StartMode,
-    Step, Task, TlsRollout, VolumeContent, plan_with_rules, rollout, task,
+    BackupJob, DataHash, Health, IsolationPod, MaintenanceState, Member, ObservedCluster, Ordinal,
+    Plan, Pod, PodProblem, Reason, StartMode, Step, VolumeContent, plan_with_rules, rollout, task,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
+use crate::common::{cluster, new_cluster, new_task};
 use crate::template;
 use crate::world::initial_restore::Origin;
-use crate::world::{Moment, Violation, World};
+use crate::world::{Moment, SimulatedMember, Violation, World};
 pub(crate) use interruption::{CrashPoint, Interruptions};
 
 /// How accurate the operator's observations are, and which other checks exist.
@@ -84,48 +83,6 @@ pub(crate) fn run(
     Ok(episode.interruptions)
 }
 
-fn initial_observation() -> ObservedCluster {
-    let spec: MetaStoreClusterSpec = serde_yaml::from_str("{version: 1.0.0}").unwrap();
-    let cluster = ClusterObject {
-        name: "orders".into(),
-        namespace: "shop".into(),
-        uid: "1".into(),
-        created: 0,
-        generation: 1,
-        default_image: "metastore".into(),
-        has_assigned_ids: false,
-        has_fixed_init_resources: false,
-        has_enabled_auth: false,
-        rollout_approval: None,
-        switch_over: false,
-        spec,
-        tls_rollout: TlsRollout::default(),
-        issuer_change: IssuerChange::default(),
-    };
-    ObservedCluster {
-        cluster,
-        template: template::GOOD.into(),
-        record: RecordedState::default(),
-        set: None,
-        pods: BTreeMap::new(),
-        claims: BTreeMap::new(),
-        members: None,
-        last_log_ids: BTreeMap::new(),
-        requested_survivor: None,
-        isolation_pod: None,
-        restoration: None,
-        in_place_restore: None,
-        restore_jobs: Vec::new(),
-        selected_backup: None,
-        fenced: None,
-        task: None,
-        min_available: 0,
-        maintenance: MaintenanceState::default(),
-        conflicts: Vec::new(),
-        actual_domain: None,
-    }
-}
-
 impl<'a> Episode<'a> {
     fn new(rules: &'a [Rule], conditions: Conditions, seed: u64) -> Self {
         Self {
@@ -133,7 +90,7 @@ impl<'a> Episode<'a> {
             conditions,
             random: StdRng::seed_from_u64(seed),
             world: World::new(conditions == Conditions::Stale),
-            observed: initial_observation(),
+            observed: new_cluster(cluster("{version: 1.0.0}"), template::GOOD),
             delayed: Vec::new(),
             is_fault_free: false,
             interrupted: false,
@@ -208,13 +165,15 @@ impl<'a> Episode<'a> {
                 return Ok(());
             }
         }
-        Err(format!("it never comes to rest: {reason:?}"))
+        Err(format!(
+            "the cluster never settles with the reason {reason:?}"
+        ))
     }
 
-    /// Restores a backup in place. After the restored data are recorded, a user requests the former number of members.
+    /// Restores a backup in place. After the restored data is recorded, a user requests the former number of members.
     fn replace(&mut self) -> Result<(), Violation> {
         self.observed.task = Some(new_task(
-            "restore: {source: {backupName: monday}, confirm: '1'}",
+            "restore: {source: {backupName: monday}, confirm: 6f1c}",
         ));
         for _ in 0..MAX_PASSES {
             if self.world.record.incarnation > 0 {
@@ -223,7 +182,7 @@ impl<'a> Episode<'a> {
             self.reconcile()?;
         }
         if self.world.record.incarnation == 0 {
-            return Err("the backup never takes the place of the data".into());
+            return Err("the backup never replaces the data".into());
         }
         if let Some(set) = &mut self.world.set {
             set.replicas = self.observed.cluster.spec.replicas;
@@ -232,8 +191,8 @@ impl<'a> Episode<'a> {
         self.wait_until_stable()
     }
 
-    /// Deletes most volumes, and recovers the cluster from a chosen survivor. Data of the others are retained until a
-    /// user deletes them.
+    /// Deletes most volumes, and recovers the cluster from a chosen survivor. Data of the others is retained until a
+    /// user deletes it.
     fn recover(&mut self) -> Result<(), Violation> {
         let desired = self.observed.desired_members();
         let mut ordinals: Vec<Ordinal> = (0..desired).collect();
@@ -387,7 +346,7 @@ impl<'a> Episode<'a> {
         self.observed.isolation_pod = world.isolation.as_ref().map(|isolation| IsolationPod {
             uid: isolation.uid.to_string(),
             may_start: isolation.may_start,
-            ready: isolation.up,
+            is_ready: isolation.up,
             is_terminating: false,
         });
         self.observe_jobs();
@@ -420,7 +379,7 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     let disk = world.disks.get(&ordinal);
     let is_corrupt = disk.is_some_and(|disk| world.corrupt_volumes.contains(&disk.volume));
     // A halted pod does not crash.
-    let crashes = !running.halted && (running.fails() || world.is_removed(ordinal));
+    let crashes = !running.is_halted && (running.fails() || world.is_removed(ordinal));
     let mounted = disk.filter(|disk| disk.is_bound() && !running.is_unschedulable());
     let volume = match mounted {
         None => VolumeContent::Unknown,
@@ -434,14 +393,14 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
         created: 0,
         template: running.template.clone(),
         incarnation: running.incarnation,
-        halted: running.halted,
+        is_halted: running.is_halted,
         is_terminating: running.is_off || world.has_former_pods(),
-        ready: running.up && world.serves(),
+        is_ready: running.up && world.serves(),
         is_available: running.up && running.run.is_available(),
         failure: crashes.then(|| "it crashes".into()),
         problem: (disk.is_some() && mounted.is_none())
             .then(|| PodProblem::Unschedulable(String::new())),
-        has_corrupt_data: !running.up && !running.halted && is_corrupt,
+        has_corrupt_data: !running.up && !running.is_halted && is_corrupt,
         unreachable_node: running.is_off.then(|| "worker".into()),
         zone: None,
         version: "1.0.0".into(),
@@ -457,16 +416,6 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     }
 }
 
-fn replace_member_task(ordinal: Ordinal) -> Task {
-    new_task(&format!("replaceMember: {{ordinal: {ordinal}}}"))
-}
-
-/// Returns a task with this request.
-fn new_task(request: &str) -> Task {
-    let task = format!("{{clusterName: orders, {request}}}");
-    Task::new(serde_yaml::from_str(&task).unwrap(), 0)
-}
-
 fn hashes(world: &World) -> BTreeMap<u64, DataHash> {
     let alive = world.members.iter().filter(|member| world.is_alive(member));
     let hash = |id| DataHash {
@@ -477,18 +426,16 @@ fn hashes(world: &World) -> BTreeMap<u64, DataHash> {
 }
 
 fn members(world: &World) -> Vec<Member> {
-    let health = |member: &crate::world::Entry| match (
-        world.is_alive(member),
-        world.is_up_to_date(member),
-    ) {
-        (false, _) => Health::Unreachable,
-        (_, true) => Health::Healthy,
-        _ => Health::Lagging,
-    };
-    let member_state = |member: &crate::world::Entry| Member {
+    let health =
+        |member: &SimulatedMember| match (world.is_alive(member), world.is_up_to_date(member)) {
+            (false, _) => Health::Unreachable,
+            (_, true) => Health::Healthy,
+            _ => Health::Lagging,
+        };
+    let member_state = |member: &SimulatedMember| Member {
         id: member.id,
         ordinal: member.ordinal,
-        learner: member.learner,
+        is_learner: member.is_learner,
         is_leader: world.leader == Some(member.id),
         peer_scheme: member.peer_scheme,
         health: health(member),

@@ -8,22 +8,22 @@
 // A panic is how a test fails.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../common/mod.rs"]
+mod common;
 mod episode;
 mod maintenance;
 mod reapplied;
-#[path = "../seeds/mod.rs"]
-mod seeds;
 mod template;
 mod world;
 
 use std::collections::BTreeSet;
 
+use common::seeds;
 use episode::mistakes::{self, MISTAKES};
 use episode::{Conditions, CrashPoint, Interruptions, run};
 use metastore_plan::Step;
 use metastore_plan::rules::Rule;
 use metastore_plan::rules::safety::SAFETY_RULES;
-use seeds::seeds;
 
 /// Number of passes in one episode.
 const ROUNDS: u64 = 1_000;

@@ -10,12 +10,8 @@ pub(crate) const STORAGE: i64 = 8 << 30;
 impl World {
     /// Makes a member's data inconsistent, which the leader detects.
     pub(crate) fn make_inconsistent(&mut self, ordinal: Ordinal) {
-        let members = self.members.iter();
-        let mut voters = members.filter(|member| !member.learner && self.is_alive(member));
-        let Some(id) = voters
-            .find(|member| member.ordinal == ordinal)
-            .map(|member| member.id)
-        else {
+        let voter = self.alive_voters().find(|voter| voter.ordinal == ordinal);
+        let Some(id) = voter.map(|voter| voter.id) else {
             return;
         };
         if self.corrupt.insert(id) {
@@ -26,12 +22,12 @@ impl World {
         }
     }
 
-    /// Makes a member's data corrupt, so that it cannot read them.
+    /// Makes a member's data corrupt, so that it cannot read it.
     pub(crate) fn corrupt_data(&mut self, ordinal: Ordinal) {
         let disk = self.disks.get(&ordinal);
         if let Some(disk) = disk.filter(|disk| disk.member.is_some()) {
             self.corrupt_volumes.insert(disk.volume);
-            self.pods.entry(ordinal).and_modify(|pod| pod.up = false);
+            self.crash(ordinal);
         }
     }
 
@@ -52,7 +48,7 @@ impl World {
                 // If steps are delayed, another alarm may have been raised since, which also causes the cluster to
                 // reject writes.
                 if is_inconsistent && (!self.guarded || self.alarms.is_empty()) {
-                    return Err("clients write to members that disagree".into());
+                    return Err("clients write to members with inconsistent data".into());
                 }
             }
             Step::ExpandVolume { ordinal, claim } => {
@@ -64,7 +60,7 @@ impl World {
             Step::OrphanPods => {
                 self.set = None;
                 self.set_version += 1;
-                self.keeps_pods = true;
+                self.has_orphaned_pods = true;
             }
             Step::Defragment { ordinal } => {
                 self.defragmented.insert(*ordinal, self.now);

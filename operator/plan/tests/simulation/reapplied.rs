@@ -10,6 +10,8 @@ use metastore_plan::task::history::{can_delete, is_recorded, repeated, updated};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
+use crate::common::{new_task, seeds};
+
 /// The requests in the manifests.
 const REQUESTS: [&str; 4] = [
     "restore: {source: {backupName: monday}, confirm: '1'}",
@@ -53,8 +55,7 @@ impl Simulation {
         {
             return;
         }
-        let spec = format!("{{clusterName: orders, {}}}", REQUESTS[manifest]);
-        let mut task = MetaStoreTask::new(&name, serde_yaml::from_str(&spec).unwrap());
+        let mut task = MetaStoreTask::new(&name, new_task(REQUESTS[manifest]).spec);
         self.created += 1;
         task.metadata.uid = Some(self.created.to_string());
         self.tasks.push(task);
@@ -131,7 +132,7 @@ fn is_finished(task: &MetaStoreTask) -> bool {
 #[test]
 fn no_manifest_runs_twice_whenever_its_object_is_deleted_and_applied_again() {
     let mut runs = 0;
-    for seed in crate::seeds(200) {
+    for seed in seeds(200) {
         let mut simulation = Simulation::new(seed);
         simulation.run_all(200);
         runs += simulation.runs.len();

@@ -3,7 +3,7 @@
 
 use metastore_plan::Step;
 
-use crate::world::{Running, World};
+use crate::world::{SimulatedPod, World};
 
 /// A template with which members run.
 pub(crate) const GOOD: &str = "0";
@@ -17,7 +17,7 @@ const TEMPLATES_PER_PHASE: u32 = 1_000;
 /// Number of passes for which a member serves before it crashes.
 const SERVES: u32 = 3;
 /// Number of passes after which the kubelet reports that a pod fails, or after which the pod crashes for the last time.
-const PATIENCE: u32 = 3;
+const FAILURES_UNTIL_REPORT: u32 = 3;
 /// Number of passes after which a pod without a node counts as failed: the default of `rollout.progressDeadlineSeconds`.
 const PROGRESS_DEADLINE: u32 = 60;
 
@@ -81,7 +81,7 @@ impl Run {
         match quality(template) {
             Quality::Good => true,
             Quality::NeverReady | Quality::Unschedulable => false,
-            Quality::Crashes => self.failures < PATIENCE,
+            Quality::Crashes => self.failures < FAILURES_UNTIL_REPORT,
         }
     }
 
@@ -95,12 +95,12 @@ impl Run {
         match quality(template) {
             Quality::Good => false,
             Quality::Unschedulable => self.failures >= PROGRESS_DEADLINE,
-            Quality::NeverReady | Quality::Crashes => self.failures >= PATIENCE,
+            Quality::NeverReady | Quality::Crashes => self.failures >= FAILURES_UNTIL_REPORT,
         }
     }
 }
 
-impl Running {
+impl SimulatedPod {
     /// Returns whether no node can run the pod.
     pub(crate) fn is_unschedulable(&self) -> bool {
         quality(&self.template) == Quality::Unschedulable
@@ -108,23 +108,23 @@ impl Running {
 
     /// Returns whether the kubelet reports that the pod fails.
     pub(crate) fn fails(&self) -> bool {
-        !self.up && !self.halted && self.run.has_failed(&self.template)
+        !self.up && !self.is_halted && self.run.has_failed(&self.template)
     }
 }
 
 impl World {
     /// Returns whether the `next` template is untested, and a member is unavailable for another reason than the current one.
     pub(crate) fn changes_too_early(&self, next: &String) -> bool {
-        let (present, tested) = (
+        let (current, tested) = (
             &self.set.as_ref().unwrap().template,
             self.record.rollout.template.as_ref(),
         );
-        let is_suspect = |pod: &Running| {
+        let is_suspect = |pod: &SimulatedPod| {
             pod.fails()
-                || tested != Some(present) && !(pod.up && pod.run.is_available() && self.serves())
+                || tested != Some(current) && !(pod.up && pod.run.is_available() && self.serves())
         };
         let mut pods = self.pods.values();
-        let repairs = pods.any(|pod| pod.template == *present && is_suspect(pod));
+        let repairs = pods.any(|pod| pod.template == *current && is_suspect(pod));
         tested != Some(next) && !repairs && !self.is_complete()
     }
 
@@ -140,7 +140,7 @@ impl World {
                     self.set_version += 1;
                 }
             }
-            _ => unreachable!("{step:?} ends no change"),
+            _ => unreachable!("{step:?} records no rollout"),
         }
         self.record_version += 1;
     }

@@ -25,14 +25,14 @@ use crate::template;
 pub(crate) type Violation = String;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Running {
+pub(crate) struct SimulatedPod {
     pub(crate) uid: u64,
     pub(crate) template: String,
     /// Incarnation of the data that it uses.
     pub(crate) incarnation: i64,
     pub(crate) up: bool,
     /// Whether its member is halted.
-    pub(crate) halted: bool,
+    pub(crate) is_halted: bool,
     pub(crate) assigned: Option<(u64, StartMode)>,
     /// The volume, if it was empty when the pod started. This is not checked again.
     pub(crate) blank: Option<u64>,
@@ -49,7 +49,7 @@ pub(crate) struct Disk {
     pub(crate) volume: u64,
     /// The member whose data it contains.
     pub(crate) member: Option<u64>,
-    /// Number of its data, and the restored data next to them.
+    /// Incarnation of its data, and that of the restored data next to it.
     incarnation: i64,
     prepared: Option<i64>,
     /// Its size in bytes.
@@ -57,7 +57,7 @@ pub(crate) struct Disk {
     /// The size in the annotation of its claim.
     pub(crate) recorded_size: Option<i64>,
     pub(crate) class: Option<String>,
-    /// Whether its data were made for another cluster.
+    /// Whether its data was made for another cluster.
     has_copied_data: bool,
     /// Whether the annotation of its claim names a member of another cluster.
     pub(crate) has_foreign_host: bool,
@@ -66,10 +66,10 @@ pub(crate) struct Disk {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct SimulatedMember {
     pub(crate) id: u64,
     pub(crate) ordinal: Ordinal,
-    pub(crate) learner: bool,
+    pub(crate) is_learner: bool,
     /// How the other members connect to it.
     pub(crate) peer_scheme: PeerScheme,
     /// Whether it has ever run.
@@ -100,9 +100,9 @@ pub(crate) struct World {
     pub(crate) set_version: u64,
     pub(crate) record: RecordedState,
     pub(crate) record_version: u64,
-    pub(crate) pods: BTreeMap<Ordinal, Running>,
+    pub(crate) pods: BTreeMap<Ordinal, SimulatedPod>,
     pub(crate) disks: BTreeMap<Ordinal, Disk>,
-    pub(crate) members: Vec<Entry>,
+    pub(crate) members: Vec<SimulatedMember>,
     pub(crate) isolation: Option<Isolation>,
     pub(crate) leader: Option<u64>,
     /// The volume into which a backup was restored before the bootstrap.
@@ -122,7 +122,7 @@ pub(crate) struct World {
     /// Requested storage class, if any.
     pub(crate) class: Option<String>,
     /// Whether pods remain while there is no StatefulSet.
-    pub(crate) keeps_pods: bool,
+    pub(crate) has_orphaned_pods: bool,
     /// Members with inconsistent data.
     pub(crate) corrupt: BTreeSet<u64>,
     /// Volumes with corrupt data.
@@ -174,7 +174,7 @@ impl World {
         self.numbers
     }
 
-    pub(crate) fn is_alive(&self, member: &Entry) -> bool {
+    pub(crate) fn is_alive(&self, member: &SimulatedMember) -> bool {
         self.pods.get(&member.ordinal).is_some_and(|pod| pod.up)
             && self
                 .disks
@@ -188,19 +188,29 @@ impl World {
         id.is_some_and(|id| self.members.iter().all(|member| member.id != id))
     }
 
-    pub(crate) fn is_up_to_date(&self, member: &Entry) -> bool {
+    pub(crate) fn is_up_to_date(&self, member: &SimulatedMember) -> bool {
         self.is_alive(member) && self.disks[&member.ordinal].log == self.acknowledged
     }
 
     pub(crate) fn voters(&self) -> usize {
-        self.members.iter().filter(|member| !member.learner).count()
-    }
-
-    fn alive_voters(&self) -> usize {
         self.members
             .iter()
-            .filter(|member| !member.learner && self.is_alive(member))
+            .filter(|member| !member.is_learner)
             .count()
+    }
+
+    pub(crate) fn alive_voters(&self) -> impl Iterator<Item = &SimulatedMember> {
+        let members = self.members.iter();
+        members.filter(|member| !member.is_learner && self.is_alive(member))
+    }
+
+    fn has_up_to_date_member(&self, id: u64) -> bool {
+        let mut members = self.members.iter();
+        members.any(|member| member.id == id && self.is_up_to_date(member))
+    }
+
+    pub(crate) fn crash(&mut self, ordinal: Ordinal) {
+        self.pods.entry(ordinal).and_modify(|pod| pod.up = false);
     }
 
     /// Returns whether every member runs.
@@ -209,7 +219,7 @@ impl World {
     }
 
     pub(crate) fn serves(&self) -> bool {
-        !self.members.is_empty() && self.alive_voters() >= quorum_size(self.voters())
+        !self.members.is_empty() && self.alive_voters().count() >= quorum_size(self.voters())
     }
 
     /// Simulates the StatefulSet controller and the kubelets.
@@ -221,12 +231,12 @@ impl World {
         self.start_isolated()?;
         self.delete_terminating_claims();
         let Some(set) = self.set.clone() else {
-            if !self.keeps_pods {
+            if !self.has_orphaned_pods {
                 self.pods.clear();
             }
             return Ok(());
         };
-        self.keeps_pods = false;
+        self.has_orphaned_pods = false;
         self.pods.retain(|ordinal, _| *ordinal < set.replicas);
         for ordinal in 0..set.replicas {
             let uid = self.number();
@@ -240,12 +250,12 @@ impl World {
             let disk = &self.disks[&ordinal];
             let blank = disk.member.is_none().then_some(disk.volume);
             let template = set.template.clone();
-            self.pods.entry(ordinal).or_insert(Running {
+            self.pods.entry(ordinal).or_insert(SimulatedPod {
                 uid,
                 template,
                 incarnation: set.incarnation,
                 up: false,
-                halted: set.halted == Some(ordinal),
+                is_halted: set.halted == Some(ordinal),
                 assigned: None,
                 blank,
                 run: template::Run::default(),
@@ -270,20 +280,20 @@ impl World {
         };
         let survivor = isolation.survivor;
         if self.pods.get(&survivor).is_some_and(|pod| pod.up) {
-            return Err(format!("two programs live on the volume of {survivor}"));
+            return Err(format!("two processes use the volume of {survivor}"));
         }
-        let has_data = |member: &&Entry| {
+        let has_data = |member: &&SimulatedMember| {
             let disk = self.disks.get(&member.ordinal);
-            !member.learner && disk.is_some_and(|disk| disk.member == Some(member.id))
+            !member.is_learner && disk.is_some_and(|disk| disk.member == Some(member.id))
         };
         if self.members.iter().filter(has_data).count() >= quorum_size(self.voters()) {
-            return Err("a quorum that could return is given up".into());
+            return Err("a recovery discards a quorum that could return".into());
         }
         let disk = &self.disks[&survivor];
         self.members.retain(|member| disk.member == Some(member.id));
         self.members
             .iter_mut()
-            .for_each(|member| member.learner = false);
+            .for_each(|member| member.is_learner = false);
         self.acknowledged = disk.log;
         self.leader = None;
         self.isolation = Some(Isolation {
@@ -296,7 +306,7 @@ impl World {
     fn start(&mut self, ordinal: Ordinal) -> Result<(), Violation> {
         let (pod, disk) = (&self.pods[&ordinal], &self.disks[&ordinal]);
         let is_unusable = self.corrupt_volumes.contains(&disk.volume) || !disk.is_bound();
-        if pod.up || pod.halted || pod.is_off || is_unusable || !pod.run.starts(&pod.template) {
+        if pod.up || pod.is_halted || pod.is_off || is_unusable || !pod.run.starts(&pod.template) {
             return Ok(());
         }
         if self
@@ -304,7 +314,9 @@ impl World {
             .as_ref()
             .is_some_and(|isolation| isolation.up)
         {
-            return Err(format!("{ordinal} runs beside a member that is alone"));
+            return Err(format!(
+                "member {ordinal} runs next to the isolated survivor"
+            ));
         }
         let is_member = |id| self.members.iter().any(|member| member.id == id);
         let up = match (disk.member, pod.assigned.clone()) {
@@ -325,10 +337,10 @@ impl World {
         mode: &StartMode,
     ) -> Result<bool, Violation> {
         if let (StartMode::NewCluster(initial_members), true) = (mode, self.members.is_empty()) {
-            let initial_member = |ordinal| Entry {
+            let initial_member = |ordinal| SimulatedMember {
                 id: initial_member_id(ordinal),
                 ordinal,
-                learner: false,
+                is_learner: false,
                 peer_scheme: PeerScheme::Https,
                 has_run: false,
             };
@@ -346,9 +358,9 @@ impl World {
             StartMode::ExistingCluster(_) => members.find(|member| member.ordinal == ordinal),
         };
         match member {
-            Some(member) if member.has_run => Err(format!(
-                "member {ordinal} has lost its memory and votes again"
-            )),
+            Some(member) if member.has_run => {
+                Err(format!("member {ordinal} has lost its log and votes again"))
+            }
             Some(member) => {
                 member.has_run = true;
                 self.disks.get_mut(&ordinal).unwrap().member = Some(member.id);
@@ -356,7 +368,7 @@ impl World {
             }
             // The member checks whether the cluster is already running.
             None if matches!(mode, StartMode::ExistingCluster(_)) || is_running => Ok(false),
-            None => Err("the cluster begins a second time, empty".into()),
+            None => Err("the cluster is bootstrapped again without its data".into()),
         }
     }
 
@@ -365,12 +377,8 @@ impl World {
         if !self.serves() {
             return Ok(false);
         }
-        let alive: Vec<(u64, Ordinal)> = self
-            .members
-            .iter()
-            .filter(|member| !member.learner && self.is_alive(member))
-            .map(|member| (member.id, member.ordinal))
-            .collect();
+        let voters = self.alive_voters();
+        let alive: Vec<_> = voters.map(|voter| (voter.id, voter.ordinal)).collect();
         let current_leader = self
             .leader
             .and_then(|leader| alive.iter().find(|(id, _)| *id == leader).copied());
@@ -417,7 +425,11 @@ impl World {
     pub(crate) fn apply_step(&mut self, step: &Step, observed_at: Moment) -> Result<(), Violation> {
         let served = self.serves();
         match step {
-            Step::NoOp | Step::MoveLeader { .. } => {}
+            Step::NoOp => {}
+            Step::TransferLeadership { to, .. } if self.has_up_to_date_member(*to) => {
+                self.leader = Some(*to)
+            }
+            Step::TransferLeadership { .. } => {}
             step if step.changes_record() && observed_at.record_version != self.record_version => {}
             Step::ChangeIssuer { phase } => self.change_issuer(*phase),
             Step::Restore => self.restore(),
@@ -460,34 +472,19 @@ impl World {
             }
             step => self.change_objects(step)?,
         }
-        if let Step::MoveLeader { to, .. } = step {
-            // Leadership is transferred only to a member that is up to date.
-            let is_up_to_date = self
-                .members
-                .iter()
-                .any(|member| member.id == *to && self.is_up_to_date(member));
-            self.leader = self
-                .leader
-                .filter(|_| !is_up_to_date)
-                .or(is_up_to_date.then_some(*to));
-        }
         let interrupts = matches!(step, Step::EvictPod { .. }) && self.voters() <= 2;
         let hibernates = matches!(step, Step::Scale { to: 0, .. });
         if served && !self.serves() && !interrupts && !hibernates {
-            return Err(format!("{step:?} took the quorum"));
+            return Err(format!("{step:?} broke the quorum"));
         }
         Ok(())
     }
 
     fn change_members(&mut self, step: &Step) -> Result<(), Violation> {
-        let ready = |id| {
-            self.members
-                .iter()
-                .any(|member| member.id == id && self.is_up_to_date(member))
-        };
-        let ready = matches!(step, Step::PromoteLearner { member } if ready(*member));
+        let is_ready =
+            matches!(step, Step::PromoteLearner { member } if self.has_up_to_date_member(*member));
         if !self.guarded && self.removes_a_leader_too_early(step) {
-            return Err("a leader is removed that could have handed leadership over".into());
+            return Err("the leader is removed without a transfer of leadership".into());
         }
         // Committed like any write, by the previous members.
         if !self.write()? {
@@ -500,12 +497,12 @@ impl World {
                 if !self
                     .members
                     .iter()
-                    .any(|member| member.learner || member.ordinal == *ordinal)
+                    .any(|member| member.is_learner || member.ordinal == *ordinal)
                 {
-                    self.members.push(Entry {
+                    self.members.push(SimulatedMember {
                         id,
                         ordinal: *ordinal,
-                        learner: true,
+                        is_learner: true,
                         peer_scheme,
                         has_run: false,
                     });
@@ -515,19 +512,18 @@ impl World {
                 if let Some(entry) = self
                     .members
                     .iter_mut()
-                    .find(|other| other.id == *member && (ready || !self.guarded))
+                    .find(|other| other.id == *member && (is_ready || !self.guarded))
                 {
-                    entry.learner = false;
+                    entry.is_learner = false;
                 }
             }
             Step::RemoveMember { member } => {
-                let others = self
-                    .members
-                    .iter()
-                    .filter(|other| !other.learner && other.id != *member);
-                let (remaining, alive) = others.fold((0, 0), |(remaining, alive), other| {
-                    (remaining + 1, alive + usize::from(self.is_alive(other)))
-                });
+                let voters = self.members.iter().filter(|other| !other.is_learner);
+                let remaining = voters.filter(|other| other.id != *member).count();
+                let alive = self
+                    .alive_voters()
+                    .filter(|other| other.id != *member)
+                    .count();
                 if !self.guarded || remaining > 0 && alive >= quorum_size(remaining) {
                     self.members.retain(|other| other.id != *member);
                     let belongs_to_member = |disk: &&Disk| disk.member == Some(*member);
@@ -552,16 +548,17 @@ impl World {
         let Step::RemoveMember { member } = step else {
             return false;
         };
-        let could_lead =
-            |other: &Entry| !other.learner && other.id != *member && self.is_up_to_date(other);
+        let could_lead = |other: &SimulatedMember| {
+            !other.is_learner && other.id != *member && self.is_up_to_date(other)
+        };
         self.leader == Some(*member) && self.members.iter().any(could_lead)
     }
 
     fn recover(&mut self, step: &Step) {
         match step {
-            Step::RecordSurvivor { survivor, kept } => {
+            Step::RecordSurvivor { survivor, retained } => {
                 self.record.survivor = Some(*survivor);
-                self.record.retained_claims.extend(kept.iter().cloned());
+                self.record.retained_claims.extend(retained.iter().cloned());
                 self.record_version += 1;
             }
             Step::CreateIsolationPod { survivor } => {

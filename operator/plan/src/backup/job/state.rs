@@ -73,7 +73,7 @@ impl BackupJob {
         };
         self.is_working = is_working(pod);
         // The pod itself may never be ready: it can have a readiness gate or a sidecar.
-        self.ready = main_container(pod).is_some_and(|container| container.ready);
+        self.is_ready = main_container(pod).is_some_and(|container| container.ready);
         self.lingering_pod = pod
             .metadata
             .name

@@ -16,6 +16,7 @@ const BACKUP_MOUNT: &str = "/backups";
 const CA_MOUNT: &str = "/etc/metastore/authorities";
 
 /// What the pod of a Job needs to access a backup file.
+#[derive(Default)]
 pub(super) struct BackupAccess {
     pub(super) arguments: Vec<String>,
     pub(super) env: Vec<Value>,
@@ -56,16 +57,28 @@ impl BackupAccess {
     }
 
     /// Trusts the CA certificates in a Secret in addition to the usual ones.
-    fn add_authorities(&mut self, secret: &str) {
+    fn add_trusted_cas(&mut self, secret: &str) {
         self.add_option("authorities", Some(&format!("{CA_MOUNT}/ca.crt")));
-        self.mounts
-            .push(json!({ "name": "authorities", "mountPath": CA_MOUNT, "readOnly": true }));
-        let secret = json!({ "secretName": secret, "defaultMode": 0o440 });
-        self.volumes
-            .push(json!({ "name": "authorities", "secret": secret }));
+        self.mount_secret("authorities", CA_MOUNT, secret);
     }
 
-    /// Informs the program if the backup has no change archive, so that the credentials need no permission to list the
+    pub(super) fn mount_secret(&mut self, volume: &str, path: &str, secret: &str) {
+        let mount = json!({ "name": volume, "mountPath": path, "readOnly": true });
+        self.mounts.push(mount);
+        let secret = json!({ "secretName": secret, "defaultMode": 0o440 });
+        self.volumes
+            .push(json!({ "name": volume, "secret": secret }));
+    }
+
+    pub(super) fn mount_claim(&mut self, volume: &str, path: &str, claim: &str) {
+        self.mounts
+            .push(json!({ "name": volume, "mountPath": path }));
+        let claim = json!({ "claimName": claim });
+        self.volumes
+            .push(json!({ "name": volume, "persistentVolumeClaim": claim }));
+    }
+
+    /// Informs the binary if the backup has no change archive, so that the credentials need no permission to list the
     /// bucket. This is an environment variable because an older members' image would reject an unknown argument.
     pub(super) fn add_changes(&mut self, may_have_changes: bool) {
         let variable = json!({ "name": "METASTORE_WITHOUT_CHANGES", "value": "true" });
@@ -81,13 +94,9 @@ impl BackupAccess {
 /// Returns what a pod needs to access this file or directory.
 pub(super) fn backup_access(file: &Destination) -> BackupAccess {
     let mut access = BackupAccess {
-        arguments: Vec::new(),
-        env: Vec::new(),
-        env_from: Vec::new(),
         mounts: vec![json!({ "name": "scratch", "mountPath": SCRATCH_DIR })],
         volumes: vec![json!({ "name": "scratch", "emptyDir": {} })],
-        claim: None,
-        account: None,
+        ..BackupAccess::default()
     };
     if let Some(store) = &file.s3 {
         let keys = [
@@ -99,7 +108,7 @@ pub(super) fn backup_access(file: &Destination) -> BackupAccess {
         access.add_option("region", store.region.as_deref());
         access.add_option("endpoint", store.endpoint.as_deref());
         if let Some(secret) = &store.ca_secret_name {
-            access.add_authorities(secret);
+            access.add_trusted_cas(secret);
         }
         if store.virtual_hosted_style {
             access.arguments.push("--virtual-hosted-style".into());
@@ -123,16 +132,8 @@ pub(super) fn backup_access(file: &Destination) -> BackupAccess {
     }
     if let Some(claim) = &file.claim {
         access.claim = Some(short_hash(Sha256::new_with_prefix(&claim.name)));
-        access
-            .arguments
-            .push(format!("--place={BACKUP_MOUNT}/{}", claim.path));
-        access
-            .mounts
-            .push(json!({ "name": "backups", "mountPath": BACKUP_MOUNT }));
-        let claim = json!({ "claimName": claim.name });
-        access
-            .volumes
-            .push(json!({ "name": "backups", "persistentVolumeClaim": claim }));
+        access.add_option("place", Some(&format!("{BACKUP_MOUNT}/{}", claim.path)));
+        access.mount_claim("backups", BACKUP_MOUNT, &claim.name);
     }
     access
 }

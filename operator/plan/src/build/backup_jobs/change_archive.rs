@@ -75,8 +75,8 @@ pub fn has_former_certificate(cluster: &ClusterObject, job: &Job) -> bool {
         .secret
         .as_ref()
         .and_then(|secret| secret.secret_name.as_ref());
-    let is_present = projected.or(direct) == Some(&secrets(cluster).operator);
-    !is_present || projected.is_some() && !cluster.issuer_change.trusts_both()
+    let is_current = projected.or(direct) == Some(&secrets(cluster).operator);
+    !is_current || projected.is_some() && !cluster.issuer_change.trusts_both()
 }
 
 /// Returns the argument with the archiving interval, if changes are archived.

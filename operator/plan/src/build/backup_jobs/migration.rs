@@ -29,23 +29,14 @@ pub fn migration_objects(cluster: &ClusterObject, source: &Migrate, operator: &s
     let annotation_file =
         json!({ "path": SWITCH_OVER_FILE, "fieldRef": { "fieldPath": annotation } });
     let mut access = BackupAccess {
-        arguments: Vec::new(),
-        env: Vec::new(),
-        env_from: Vec::new(),
         mounts: vec![json!({ "name": "wishes", "mountPath": CONTROL_MOUNT, "readOnly": true })],
         volumes: vec![json!({ "name": "wishes", "downwardAPI": { "items": [annotation_file] } })],
-        claim: None,
-        account: None,
+        ..BackupAccess::default()
     };
     let init_volume = first_volume(cluster, &mut access);
     let arguments = arguments(cluster, source, operator);
     if let Some(name) = &source.tls_secret_name {
-        let secret = json!({ "secretName": name, "defaultMode": 0o440 });
-        let mount = json!({ "name": "source", "mountPath": SOURCE_TLS_MOUNT, "readOnly": true });
-        access.mounts.push(mount);
-        access
-            .volumes
-            .push(json!({ "name": "source", "secret": secret }));
+        access.mount_secret("source", SOURCE_TLS_MOUNT, name);
     }
     if let Some(name) = &source.user_secret_name {
         access.env = user_env(name);

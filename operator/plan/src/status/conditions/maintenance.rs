@@ -2,31 +2,23 @@
 
 use metastore_crd::ConditionType;
 
-use super::new_condition;
+use super::degraded_condition;
 use crate::build::patch_error;
 use crate::certificates::tls_rollout;
-use crate::members::alarm::{
-    CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption,
-};
+use crate::members::alarm::{CorruptionVerdict, has_quota_headroom, resolve_corruption};
 use crate::{AlarmKind, ConditionUpdate, ObservedCluster, Reason, cron, object_conflict, volumes};
 
 /// While an alarm is active the cluster rejects writes, even if all members are reachable.
 pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
-    let is_raised = |kind| active_alarms(observed, kind).next().is_some();
-    let (reason, message) = if is_raised(AlarmKind::Corrupt) {
+    let (reason, message) = if observed.has_alarm(AlarmKind::Corrupt) {
         (Reason::Corrupt, corrupt_message(observed))
-    } else if is_raised(AlarmKind::NoSpace) {
+    } else if observed.has_alarm(AlarmKind::NoSpace) {
         (Reason::NoSpace, no_space_message(observed).to_owned())
     } else {
         return None;
     };
     let message = format!("writes are rejected: {message}");
-    Some(new_condition(
-        ConditionType::Degraded,
-        true,
-        reason,
-        message,
-    ))
+    Some(degraded_condition(true, reason, message))
 }
 
 fn corrupt_message(observed: &ObservedCluster) -> String {
@@ -45,25 +37,21 @@ fn corrupt_message(observed: &ObservedCluster) -> String {
 
 fn no_space_message(observed: &ObservedCluster) -> &'static str {
     if has_quota_headroom(observed) {
-        "the data had reached the quota, and are below it again"
+        "the data had reached the quota, and is below it again"
     } else if observed.cluster.spec.auto_compaction.is_none() {
-        "the data have reached the quota, and without `autoCompaction` no history is removed; compact by a MetaStoreTask with \
+        "the data has reached the quota, and without `autoCompaction` no history is removed; compact by a MetaStoreTask with \
          `compact`, delete keys and compact, or raise `quotaBackendBytes`"
     } else {
-        "the data have reached the quota; history is compacted as far as `autoCompaction` allows; if that is not enough, delete keys or \
+        "the data has reached the quota; history is compacted as far as `autoCompaction` allows; if that is not enough, delete keys or \
          raise `quotaBackendBytes`"
     }
 }
 
 /// Returns which part of the spec is not fulfilled although all pods run the desired template.
 pub(super) fn unsatisfied_spec_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
-    let unmet = |reason, message| {
-        Some(new_condition(
-            ConditionType::UpToDate,
-            false,
-            reason,
-            message,
-        ))
+    let unmet = |reason, message: String| {
+        let condition = ConditionUpdate::new(ConditionType::UpToDate, false, reason, message);
+        Some(condition)
     };
     if let Some(message) = patch_error(&observed.cluster) {
         return unmet(Reason::PodTemplateInvalid, message);

@@ -2,7 +2,8 @@
 
 use metastore_plan::Reason;
 
-use super::{Episode, new_task};
+use super::Episode;
+use crate::common::new_task;
 use crate::world::Violation;
 
 impl Episode<'_> {

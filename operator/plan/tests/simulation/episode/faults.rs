@@ -2,15 +2,16 @@
 
 use rand::RngExt as _;
 
-use super::{Conditions, Episode, new_task, replace_member_task};
+use super::{Conditions, Episode};
+use crate::common::new_task;
 use crate::world::Violation;
 
 /// Events that occur only under some conditions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RareEvent {
-    /// A member's data become inconsistent.
+    /// A member's data becomes inconsistent.
     Inconsistency,
-    /// A member's data become corrupt.
+    /// A member's data becomes corrupt.
     Corruption,
     /// The node of a pod is shut down.
     Node,
@@ -61,12 +62,7 @@ impl Episode<'_> {
         let may_occur = |event| conditions.includes(event);
         match self.random.random_range(0..200) {
             0..8 => drop(self.world.pods.remove(&ordinal)),
-            8..16 => drop(
-                self.world
-                    .pods
-                    .entry(ordinal)
-                    .and_modify(|pod| pod.up = false),
-            ),
+            8..16 => self.world.crash(ordinal),
             16..20 if self.world.can_lose_volume(ordinal) => self.world.lose_volume(ordinal),
             20..24 => spec.replicas = self.random.random_range(1..=5),
             24..28 => self.observed.template = self.random.random_range(0..1000).to_string(),
@@ -97,7 +93,10 @@ impl Episode<'_> {
             {
                 self.world.make_inconsistent(ordinal);
             }
-            54..58 => self.observed.task = Some(replace_member_task(ordinal)),
+            54..58 => {
+                let request = format!("replaceMember: {{ordinal: {ordinal}}}");
+                self.observed.task = Some(new_task(&request));
+            }
             58..62 if interrupted => self.observed.task = Some(new_task("defragment: {}")),
             62..66 if interrupted => {
                 self.observed.task = Some(new_task("compact: {keepRevisions: 9}"))
@@ -118,7 +117,7 @@ impl Episode<'_> {
             _ => return Ok(()),
         }
         self.history.push(format!(
-            "trouble with {ordinal}; wanted {}",
+            "event for ordinal {ordinal}; {} members are requested",
             self.observed.desired_members()
         ));
         Ok(())

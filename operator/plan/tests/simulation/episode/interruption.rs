@@ -46,7 +46,8 @@ impl Episode<'_> {
             CrashPoint::Within if !self.world.apply_first_change(step) => CrashPoint::Before,
             point => point,
         };
-        self.history.push(format!("the operator ends: {point:?}"));
+        self.history
+            .push(format!("the operator crashes: {point:?}"));
         if matches!(point, CrashPoint::After | CrashPoint::Again) {
             self.apply_step(step, observed_at)?;
         }

@@ -18,7 +18,7 @@ impl Episode<'_> {
     }
 
     fn recreate(&mut self, with_volumes: bool) -> Result<(), Violation> {
-        self.history.push("the cluster is made anew".into());
+        self.history.push("the cluster is recreated".into());
         self.world.recreate(with_volumes);
         // Delayed requests were for objects that no longer exist.
         self.delayed.clear();

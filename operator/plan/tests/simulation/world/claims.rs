@@ -3,7 +3,7 @@
 use metastore_plan::Ordinal;
 use metastore_plan::members::quorum::quorum_size;
 
-use super::{Disk, Entry, Moment, Violation, World};
+use super::{Disk, Moment, SimulatedMember, Violation, World};
 
 /// A storage class that does not exist.
 pub(crate) const MISSING_CLASS: &str = "missing";
@@ -110,7 +110,7 @@ impl World {
             return self.record.volumes.is_empty()
                 || remaining >= quorum_size(self.record.volumes.len());
         }
-        let is_intact = |member: &&Entry| {
+        let is_intact = |member: &&SimulatedMember| {
             let has_data = || {
                 remaining_disk(&member.ordinal)
                     .filter(|disk| !self.corrupt_volumes.contains(&disk.volume))
@@ -118,7 +118,7 @@ impl World {
             };
             let may_start = || !member.has_run && has_recorded_volume(&member.ordinal);
             let is_consistent = !self.corrupt.contains(&member.id);
-            let can_vote = !member.learner && member.ordinal != ordinal && is_consistent;
+            let can_vote = !member.is_learner && member.ordinal != ordinal && is_consistent;
             can_vote && (has_data() || may_start())
         };
         self.members.iter().filter(is_intact).count() >= quorum_size(self.voters())
@@ -127,7 +127,7 @@ impl World {
     /// Returns whether the others tolerate that a member has inconsistent data. If steps are delayed, one of the others
     /// may be removed meanwhile, and no check prevents that. Then the quorum must survive that as well.
     pub(crate) fn tolerates_inconsistency(&self, ordinal: Ordinal) -> bool {
-        let survives_without = |member: &Entry| {
+        let survives_without = |member: &SimulatedMember| {
             let mut remaining = self.clone();
             remaining.members.retain(|other| other.id != member.id);
             remaining.can_lose_volume(ordinal)

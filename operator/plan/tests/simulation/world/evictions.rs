@@ -2,13 +2,13 @@
 
 use metastore_plan::Ordinal;
 
-use super::{Running, Violation, World};
+use super::{SimulatedPod, Violation, World};
 
 impl World {
     /// Drains nodes: requests the eviction of all voters' pods. This may interrupt clusters of one or two.
     pub(crate) fn drain(&mut self) -> Result<(), Violation> {
         let served = self.serves();
-        let voters = self.members.iter().filter(|member| !member.learner);
+        let voters = self.members.iter().filter(|member| !member.is_learner);
         let ordinals: Vec<Ordinal> = voters.map(|voter| voter.ordinal).collect();
         for ordinal in ordinals {
             let pod = self.pods.get(&ordinal);
@@ -18,7 +18,7 @@ impl World {
         }
         if served && !self.serves() && self.voters() > 2 {
             return Err(format!(
-                "a drain took the quorum: {} must stay",
+                "a drain broke the quorum with minAvailable {}",
                 self.min_available
             ));
         }
@@ -28,7 +28,7 @@ impl World {
     /// The budget counts ready pods, and protects only these: without a quorum no pod is ready.
     pub(super) fn may_evict(&self, ordinal: Ordinal) -> bool {
         let serves = self.serves();
-        let is_ready = |pod: &&Running| (pod.up && serves) || self.removed == Some(pod.uid);
+        let is_ready = |pod: &&SimulatedPod| (pod.up && serves) || self.removed == Some(pod.uid);
         let ready = self.pods.values().filter(is_ready).count();
         !is_ready(&&self.pods[&ordinal]) || ready > self.min_available
     }

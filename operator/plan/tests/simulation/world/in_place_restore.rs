@@ -2,14 +2,14 @@
 
 use metastore_plan::{InPlaceRestore, Ordinal, RestoreProgress, Step};
 
-use super::initial_restore::archive;
 use super::{Violation, World};
+use crate::common::archive;
 
 /// Results of the Jobs. Each Job is created once: it exists for longer than any delayed request.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Jobs {
     tried: bool,
-    /// The first member's volume, if it has restored data next to the current ones.
+    /// The first member's volume, if it has restored data next to the current data.
     prepared: Option<u64>,
 }
 
@@ -64,7 +64,7 @@ impl World {
             }
             Step::StartOnRestoredData { replicas } => {
                 if !self.pods.is_empty() {
-                    return Err("members with former data live on beside the new ones".into());
+                    return Err("members with the former data run next to the new ones".into());
                 }
                 let set = self.set.as_mut().unwrap();
                 (set.replicas, set.incarnation) = (*replicas, self.record.incarnation);
@@ -91,7 +91,7 @@ impl World {
         }
         disk.prepared = None;
         if !self.uses_recorded_data() {
-            return Err("the former cluster runs beside the one that begins".into());
+            return Err("the former cluster runs next to the restored one".into());
         }
         self.leader = None;
         self.corrupt.clear();

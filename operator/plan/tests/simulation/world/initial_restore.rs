@@ -1,16 +1,15 @@
-//! Initial data of a cluster: a backup or the data of another cluster, which are written to the first member's volume
+//! Initial data of a cluster: a backup or the data of another cluster, which is written to the first member's volume
 //! before the bootstrap.
 
-use metastore_plan::{
-    BackupFile, JobInputs, MigrationPod, PeerScheme, RestoreProgress, VolumeIdentity,
-};
+use metastore_plan::{JobInputs, MigrationPod, PeerScheme, RestoreProgress, VolumeIdentity};
 
-use super::{Entry, World, initial_member_id};
+use super::{SimulatedMember, World, initial_member_id};
+use crate::common::archive;
 
 /// Source of the initial data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A backup, if there are any initial data.
+    /// A backup, if there is any initial data.
     #[default]
     Backup,
     /// Another cluster whose migration has not started.
@@ -30,16 +29,6 @@ pub(crate) struct InitialJob {
 
 /// Number of writes in the backup.
 const WRITES: u64 = 5;
-
-/// Returns the backup's file.
-pub(super) fn archive() -> BackupFile {
-    BackupFile {
-        file: serde_yaml::from_str("{claim: {name: backups, path: monday.db}}").unwrap(),
-        search: None,
-        sha256: None,
-        until: None,
-    }
-}
 
 impl World {
     /// Returns what the operator observes.
@@ -87,10 +76,10 @@ impl World {
     pub(super) fn bootstrap_from_backup(&mut self, id: u64) {
         let disk = self.disks.get_mut(&0).unwrap();
         (disk.member, disk.log) = (Some(id), WRITES);
-        self.members = vec![Entry {
+        self.members = vec![SimulatedMember {
             id,
             ordinal: 0,
-            learner: false,
+            is_learner: false,
             peer_scheme: PeerScheme::Https,
             has_run: true,
         }];

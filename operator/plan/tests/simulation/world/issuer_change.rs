@@ -51,11 +51,11 @@ impl World {
             ..CertificateIssuer::default()
         };
         let phase = self.issuer.phase;
-        let is_present = matches!(
+        let is_current = matches!(
             phase,
             Some(IssuerPhase::ReplaceMemberCertificates | IssuerPhase::TrustNewOnly)
         );
-        let is_requested = self.issuer.is_requested && !is_present;
+        let is_requested = self.issuer.is_requested && !is_current;
         IssuerChange {
             requested: is_requested.then(|| other.clone()),
             other: phase.map(|_| other),

@@ -24,7 +24,7 @@ impl World {
         let pod = self.pods.get(&ordinal);
         match pod.filter(|pod| pod.uid.to_string() == uid) {
             Some(pod) if !pod.is_off => {
-                return Err(format!("{ordinal} is forced away, and may still run"));
+                return Err(format!("pod {ordinal} is force-deleted, and may still run"));
             }
             Some(_) => drop(self.pods.remove(&ordinal)),
             None => {}

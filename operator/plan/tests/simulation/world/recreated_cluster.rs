@@ -40,20 +40,17 @@ impl World {
 
     /// Advances the time for these pods. Returns whether they still exist; no other pods can have their names before.
     pub(super) fn advance_former_cluster(&mut self) -> bool {
-        let Some(former_cluster) = self.former_cluster else {
+        let Some(former_cluster) = &mut self.former_cluster else {
             return false;
         };
         if former_cluster.remaining_passes > 0 {
-            let remaining_passes = former_cluster.remaining_passes - 1;
-            self.former_cluster = Some(End {
-                remaining_passes,
-                ..former_cluster
-            });
+            former_cluster.remaining_passes -= 1;
             return true;
         }
+        let with_volumes = former_cluster.with_volumes;
         self.former_cluster = None;
         self.pods.clear();
-        if former_cluster.with_volumes {
+        if with_volumes {
             self.reset_for_next_cluster();
         }
         false

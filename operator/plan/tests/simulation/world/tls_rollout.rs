@@ -42,7 +42,7 @@ impl World {
         // If steps are delayed, a pod may have restarted since, or the template may have changed; its successors also
         // support TLS.
         if !self.guarded && ordinals.any(is_outdated) {
-            return Err("members are reached in a way that not all of them know".into());
+            return Err("a peer URL uses a scheme that not all members support".into());
         }
         let mut members = self.members.iter_mut();
         if let Some(member) = members.find(|member| member.id == id) {

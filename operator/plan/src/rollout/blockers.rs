@@ -1,0 +1,67 @@
+//! Problems that prevent a change of the pod template. Each check returns its problem as a message, or `None`.
+
+use std::slice;
+
+use crate::build::token_secret;
+use crate::{AlarmKind, DatabaseSize, ObservedCluster, object_conflict};
+
+/// The members' default quota in bytes, which is also etcd's.
+const DEFAULT_QUOTA: i64 = 2 << 30;
+
+/// Returns what is wrong with the Secret that contains the key for JWTs. Without it a deleted pod could not start
+/// again.
+pub(crate) fn missing_key(observed: &ObservedCluster) -> Option<String> {
+    let secret = token_secret(&observed.cluster)?;
+    let mut conflicts = observed.conflicts.iter();
+    let missing =
+        conflicts.find(|conflict| conflict.kind == "Secret" && conflict.name == secret)?;
+    Some(object_conflict::messages(slice::from_ref(missing)))
+}
+
+fn desired_quota(observed: &ObservedCluster) -> i64 {
+    let quota = observed.cluster.spec.quota_backend_bytes;
+    quota.unwrap_or(DEFAULT_QUOTA)
+}
+
+pub(crate) fn quota_exceeded(observed: &ObservedCluster) -> Option<String> {
+    let sizes = &observed.maintenance.database_sizes;
+    let desired = desired_quota(observed);
+    let is_increased = |size: &DatabaseSize| size.quota.is_some_and(|quota| quota < desired);
+    let increases_quota = !sizes.is_empty() && sizes.values().all(is_increased);
+    let is_full = observed.has_alarm(AlarmKind::NoSpace);
+    (is_full && !increases_quota).then(|| {
+        "the alarm NOSPACE is active: increase quotaBackendBytes, or free space (compact, defragment) and disarm it"
+            .into()
+    })
+}
+
+pub(crate) fn unsupported_version_step(observed: &ObservedCluster) -> Option<String> {
+    let version = &observed.cluster.spec.version;
+    let (major, minor) = major_and_minor(version).filter(|_| observed.record.is_bootstrapped())?;
+    let is_unsupported =
+        |(its_major, its_minor): (u32, u32)| its_major != major || its_minor.abs_diff(minor) > 1;
+    let mut pods = observed.pods.iter();
+    let (ordinal, pod) =
+        pods.find(|(_, pod)| major_and_minor(&pod.version).is_some_and(is_unsupported))?;
+    Some(format!(
+        "{} runs {}, and the spec requests {version}: update by one minor version at a time",
+        observed.name_of(*ordinal),
+        pod.version,
+    ))
+}
+
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+    let mut parts = version.split('.').map(str::parse);
+    Some((parts.next()?.ok()?, parts.next()?.ok()?))
+}
+
+pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String> {
+    let quota = desired_quota(observed);
+    let mut members = observed.maintenance.database_sizes.iter();
+    let (ordinal, _) = members.find(|(_, size)| size.total >= quota)?;
+    // The message omits the database size: it changes with every write, and the status would be written as often.
+    Some(format!(
+        "{} has more data than a quotaBackendBytes of {quota} allows, and would reject writes",
+        observed.name_of(*ordinal),
+    ))
+}
