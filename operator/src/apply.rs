@@ -83,7 +83,7 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
             })
             .await?;
         }
-        Step::MoveLeader { from: _, to } => members.move_leader(*to).await?,
+        Step::TransferLeadership { from: _, to } => members.move_leader(*to).await?,
         Step::Scale { from: _, to } => stateful_set::scale(pass, *to).await?,
         Step::DeleteVolume { ordinal, claim } => {
             claims::delete_volume(pass, *ordinal, claim, between_writes).await?;
@@ -102,8 +102,8 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
             stateful_set::set_halted_member(pass, *ordinal).await?;
         }
         Step::EvictPod { ordinal, pod } => pods::evict(pass, *ordinal, pod).await?,
-        Step::RecordSurvivor { survivor, kept } => {
-            recovery::record_survivor(pass, *survivor, kept).await?;
+        Step::RecordSurvivor { survivor, retained } => {
+            recovery::record_survivor(pass, *survivor, retained).await?;
         }
         Step::CreateIsolationPod { survivor } => {
             recovery::create_isolation_pod(pass, *survivor).await?;

@@ -52,7 +52,7 @@ impl IdleCluster {
             && outcome.plan_input(observation).conflicts().next().is_none()
             && matches!(
                 certificates,
-                Reason::AsWanted | Reason::FormerAuthorityTrusted | Reason::IssuerUnapproved
+                Reason::AsWanted | Reason::FormerCaTrusted | Reason::IssuerUnapproved
             );
         if !is_idle {
             return Ok(None);

@@ -100,7 +100,7 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
         actual_class: actual_class(claim),
         pending_since: pending
             .and_then(|pending| Some(pending.last_transition_time.as_ref()?.0.as_second())),
-        owned: owner == Some(true),
+        is_owned: owner == Some(true),
         has_retained_annotation: annotations.contains_key(RETAINED_ANNOTATION),
         has_used_by_annotation: annotations
             .get(USED_BY_ANNOTATION)
@@ -174,7 +174,7 @@ mod tests {
             class: Some("fast".into()),
             actual_class: Some("fast".into()),
             pending_since: Some(60),
-            owned: false,
+            is_owned: false,
             has_retained_annotation: false,
             has_used_by_annotation: false,
             host: None,
@@ -255,7 +255,7 @@ mod tests {
             let claim = json!({ "metadata": { "uid": "1", "ownerReferences": owners } });
             let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
             let state = claim_state(&claim, "6f1c").unwrap();
-            (state.owned, state.is_terminating)
+            (state.is_owned, state.is_terminating)
         };
         assert_eq!(state(None), (false, false));
         assert_eq!(state(Some("6f1c")), (true, false));
