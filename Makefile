@@ -14,7 +14,7 @@ SHELL := /bin/bash
 run:
 	@scripts/run.sh $(ARGS)
 
-## build: build the member with all optimisations, and print its path
+## build: build the optimised server binary, and print its path
 build:
 	@$(CARGO) build --release --package metastore
 	@. scripts/environment.sh && echo "$$CARGO_TARGET_DIR/release/metastore"
@@ -29,7 +29,7 @@ crds:
 manifests:
 	@scripts/manifests.sh
 
-## site: build the manual in both languages as a site with a search, in target/site
+## site: build the manual in both languages as a searchable site, in target/site
 site:
 	@scripts/site/build.sh
 
@@ -41,21 +41,21 @@ clean:
 help:
 	@sed -n 's/^### \(.*\)/\n\1/p; s/^## \([^:]*\): /\1\t/p' Makefile | awk -F '\t' 'NF < 2 { print; next } { printf "  %-22s%s\n", $$1, $$2 }'
 
-### Tier 1: `make test`, without privileges
+### Tier 1: `make test`, unprivileged
 
 ## test: run the targets of this tier
 test:
 	@scripts/phases.sh build-tests unit simulations cluster-unprivileged conformance-rocksdb
 
-## build-tests: build the programs of this tier
+## build-tests: build the binaries of this tier
 build-tests:
 	@scripts/build-tests.sh
 
-## unit: run the unit tests of both workspaces; CRATE=mvcc selects one crate, ARGS are for `cargo test`
+## unit: run the unit tests of both workspaces; CRATE=mvcc selects one crate, ARGS are passed to `cargo test`
 unit:
 	@scripts/test-units.sh "$(CRATE)" $(ARGS)
 
-## simulations: run clusters with faults in virtual time, under 60 fixed seeds
+## simulations: run clusters with faults in virtual time, with 60 fixed seeds
 simulations:
 	@tests/simulation/run.sh --faults --seeds 1..61
 
@@ -77,12 +77,12 @@ lint:
 documents:
 	@scripts/check-documents.sh
 
-## directions: check the directions of dependencies between crates, and that the modules of a crate form no cycle
+## directions: check the layering of the crates, and that no crate has an import cycle
 directions:
 	@scripts/check-directions.sh
 	@$(CARGO) run --quiet --locked --package metastore-layout
 
-## features: check that the tests of one crate need no dependency to be compiled again
+## features: check that testing a single crate does not rebuild any dependency
 features:
 	@scripts/check-features.sh
 
@@ -90,7 +90,7 @@ features:
 licenses:
 	@scripts/check-licenses.sh
 
-## scripts: test the build scripts, and check the workflows of GitHub, the simulation's bugs and the list of decoders
+## scripts: test the build scripts, and check the GitHub workflows, the simulation's injected bugs and the list of fuzzed decoders
 scripts:
 	@scripts/test-scripts.sh
 	@scripts/check-workflows.sh
@@ -101,7 +101,7 @@ scripts:
 check:
 	@scripts/check.sh
 
-## build-ci: build the programs of both tiers
+## build-ci: build the binaries of both tiers
 build-ci: build-tests
 	@tests/cluster/run.sh --privileged --build
 	@scripts/test-pages.sh --build
@@ -111,16 +111,16 @@ build-ci: build-tests
 test-without-root:
 	@unshare --user --map-user=1000 --map-group=1000 $(MAKE) --no-print-directory test
 
-## cluster-privileged: test full disks, power failures, memory limits and locked memory; needs loop devices, FUSE and control groups
+## cluster-privileged: test full disks, power failures, memory limits and locked memory; needs loop devices, FUSE and cgroups
 cluster-privileged:
 	@tests/cluster/run.sh --privileged
 	@scripts/test-units.sh metastore --test flags memory_is_locked_with_the_flag
 
-## pages: run the commands of the pages for getting started and for operations
+## pages: run the commands in the getting started guide and the operations pages
 pages:
 	@scripts/test-pages.sh
 
-## e2e: test the main functions of the operator on a real Kubernetes, which it starts
+## e2e: start a real Kubernetes cluster, and test the operator's main features on it
 e2e:
 	@tests/kubernetes/run.sh $(E2E_CASES)
 
@@ -133,9 +133,9 @@ operator:
 	@scripts/check.sh --operator
 	@scripts/test-units.sh --operator
 
-### Tier 3: `make soak`, which takes hours and draws new seeds
+### Tier 3: `make soak`, which takes hours and uses fresh seeds
 
-## soak: run the lines of tests/soak/list.txt, and write results.md beside it; SOAK=<pattern> selects some
+## soak: run the tests in tests/soak/list.txt, and write results.md next to it; SOAK=<pattern> selects some
 soak:
 	@tests/soak/run.sh
 
@@ -143,11 +143,11 @@ soak:
 coverage:
 	@scripts/coverage.sh
 
-## cost: count the instructions per operation; fails at 3 % more than in docs/performance/cost.md
+## cost: count the instructions per operation; fails on a 3 % regression against docs/performance/cost.md
 cost:
 	@benches/cost/run.sh
 
-## cost-update: like cost, and write that page
+## cost-update: like cost, and update that page
 cost-update:
 	@benches/cost/run.sh --update
 
@@ -164,7 +164,7 @@ cluster:
 	@tests/cluster/run.sh
 
 FAULTS ?= --faults
-## simulate: run the optimised simulation under ten seeds; SEEDS="--seed 7 --story" repeats one and describes what happened
+## simulate: run the optimised simulation with ten seeds; SEEDS="--seed 7 --story" replays one and prints its trace
 simulate:
 	@$(CARGO) run --quiet --profile simulation --package metastore-simulation --locked -- $(FAULTS) $(SEEDS)
 
@@ -176,9 +176,12 @@ apiserver:
 e2e-full:
 	@tests/kubernetes/run.sh
 
-## circle: like e2e-full, on a Kubernetes that stores its own objects in three members of MetaStore
-circle:
+## e2e-self-hosted: like e2e-full, on a Kubernetes that stores its own objects in a three-member MetaStore cluster
+e2e-self-hosted:
 	@LAB_STORE=metastore tests/kubernetes/run.sh
+
+## circle: an alias of e2e-self-hosted
+circle: e2e-self-hosted
 
 ## arm64: run the tests of the engine and the raft log for arm64, in qemu
 arm64:
@@ -208,11 +211,11 @@ bench-huge:
 advisories:
 	@scripts/check-licenses.sh advisories
 
-## release: write programs, packages, images and charts of the last commit to dist/, for x86-64 and arm64; without Docker
+## release: write binaries, packages, images and charts of the last commit to dist/, for x86-64 and arm64; without Docker
 release:
 	@release/build.sh
 
-## check-release: test every file in dist/, the programs for arm64 in qemu
+## check-release: test every file in dist/, the binaries for arm64 in qemu
 check-release:
 	@release/check.sh
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Writes a release of the last commit to dist/, without Docker: archives, Debian and RPM packages, images, charts, a list of all
-# components (SBOM) and checksums. The same commit results in the same files, as long as the packages of Debian (base.sh) are the same.
-#   RELEASE_TARGETS    the architectures, by default "x86_64 aarch64". That of this machine must be one of them
-#   RELEASE_DIST       an empty directory that gets the files instead of dist/
-#   RELEASE_PROGRAMS   a directory with programs of this machine, which are packed instead of compiling any, for tests. It may
+# components (SBOM) and checksums. The build is reproducible as long as the Debian packages (base.sh) do not change.
+#   RELEASE_TARGETS    the architectures, by default "x86_64 aarch64". Must include the host's
+#   RELEASE_DIST       an empty output directory to use instead of dist/
+#   RELEASE_PROGRAMS   for tests: a directory of prebuilt host binaries to package instead of compiling. It may
 #                      contain etcdctl
-#   RELEASE_BASE       a directory that base.sh has written for these programs, so that no network is needed
+#   RELEASE_BASE       a directory that base.sh has written for these binaries, so that no network is needed
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/scripts/go.sh"
@@ -24,37 +24,37 @@ trap 'rm -rf "$scratch"' EXIT
 umask 022
 
 main() {
-  [[ " ${targets[*]} " == *" $(uname -m) "* ]] || die "RELEASE_TARGETS needs $(uname -m): its program writes the shell completions"
+  [[ " ${targets[*]} " == *" $(uname -m) "* ]] || die "RELEASE_TARGETS needs $(uname -m): its binary writes the shell completions"
   if [ -z "${RELEASE_DIST:-}" ]; then rm -rf "$DIST"; fi
   mkdir -p "$DIST"
   [ -z "$(ls -A "$DIST")" ] || die "RELEASE_DIST is not an empty directory: $DIST"
-  [ -n "${RELEASE_PROGRAMS:-}" ] || git diff --quiet HEAD || say "changes that are not committed are not in the programs"
+  [ -n "${RELEASE_PROGRAMS:-}" ] || git diff --quiet HEAD || say "uncommitted changes are not included in the release"
   local target
   for target in "${targets[@]}"; do debian_name "$target" >/dev/null; done
   if [ -n "${RELEASE_PROGRAMS:-}" ]; then targets=("$(uname -m)") GZIP_LEVEL=1; fi
-  # If a tool cannot be installed, that is reported before the compilation, which takes long.
+  # Install the tools first, so that a failure is reported before the long compilation.
   release/install-tools.sh
-  for target in "${targets[@]}"; do collect_programs "$target"; done
+  for target in "${targets[@]}"; do collect_binaries "$target"; done
   write_completions
-  for target in "${targets[@]}"; do write_programs "$target"; done
+  for target in "${targets[@]}"; do write_packages "$target"; done
   write_images
   write_charts
-  write_components
+  write_sbom
   (cd "$DIST" && sha256sum -- * >"$scratch/SHA256SUMS" && mv "$scratch/SHA256SUMS" .)
   say "the release $VERSION is in $DIST"
 }
 
-# collect_programs TARGET: copies the programs of an architecture to $scratch/TARGET.
-collect_programs() {
-  local programs program
-  programs="${RELEASE_PROGRAMS:-$(release/programs.sh "$1")}"
+# collect_binaries TARGET: copies the binaries of an architecture to $scratch/TARGET.
+collect_binaries() {
+  local binaries binary
+  binaries="${RELEASE_PROGRAMS:-$(release/programs.sh "$1")}"
   mkdir "$scratch/$1"
-  for program in metastore metastore-volume metastore-archive metastore-operator kubectl-metastore; do
-    cp "$programs/$program" "$scratch/$1/"
-    # Programs of tests are large, because they contain debug information.
-    if [ -n "${RELEASE_PROGRAMS:-}" ]; then strip --strip-debug "$scratch/$1/$program"; fi
+  for binary in metastore metastore-volume metastore-archive metastore-operator kubectl-metastore; do
+    cp "$binaries/$binary" "$scratch/$1/"
+    # Test builds are large, because they contain debug information.
+    if [ -n "${RELEASE_PROGRAMS:-}" ]; then strip --strip-debug "$scratch/$1/$binary"; fi
   done
-  if [ -x "$programs/etcdctl" ]; then cp "$programs/etcdctl" "$scratch/$1/"; return; fi
+  if [ -x "$binaries/etcdctl" ]; then cp "$binaries/etcdctl" "$scratch/$1/"; return; fi
   cache="$scratch/$1" GOARCH="$(debian_name "$1")" build_go "$root/tests/reference/etcd" etcdctl go.etcd.io/etcd/etcdctl/v3 "-s -w"
 }
 
@@ -66,8 +66,8 @@ write_completions() {
   completion fish metastore.fish
 }
 
-# write_programs TARGET: writes an archive and packages of the member, and an archive of the plugin for kubectl.
-write_programs() {
+# write_packages TARGET: writes an archive and packages of the member, and an archive of the kubectl plugin.
+write_packages() {
   local architecture name files format
   architecture="$(debian_name "$1")"
   name="$VERSION-linux-$architecture"
@@ -108,7 +108,7 @@ write_images() {
     member+=("$architecture=$scratch/$architecture/base.tar.gz" "$architecture=$scratch/$architecture/member.tar.gz")
     operator+=("$architecture=$scratch/$architecture/base.tar.gz" "$architecture=$scratch/$architecture/operator.tar.gz")
   done
-  # Like that of etcd, the image of the member has a default command but no entry point, keeps data in /var/lib/etcd, and has no user:
+  # Like etcd's image, the member image has a default command but no entry point, keeps data in /var/lib/etcd, and has no user:
   # the keys that kubeadm creates for etcd are readable only by root. The operator runs members as user 65532.
   write_image "$DIST/metastore-$VERSION-image.tar" "$REGISTRY/metastore:$VERSION" \
     "$(image_config '"Cmd": ["metastore"], "WorkingDir": "/var/lib/etcd", "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}}')" "${member[@]}"
@@ -137,9 +137,9 @@ write_charts() {
   done
 }
 
-# write_components: lists the libraries in the programs of this machine's architecture, in the format of CycloneDX. jq removes what
+# write_sbom: lists the libraries in the host architecture's binaries, in CycloneDX format. jq removes what
 # differs between two runs of syft: a random number, the time, the scanned directory, and the version in other builds of syft.
-write_components() {
+write_sbom() {
   SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none "$cache/syft" scan --quiet "dir:$scratch/$(uname -m)" \
     --source-name metastore --source-version "$VERSION" --output cyclonedx-json |
     jq --arg time "$(date --utc --date="@$SOURCE_DATE_EPOCH" +%FT%TZ)" --arg syft "$SYFT" \

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tests every file of a release: pushes images and charts to a local registry, runs the programs with the libraries of their images, and
-# compares the contents of archives, packages and images. Programs for another processor run in qemu, with pages of 64 KiB on arm64.
-#   RELEASE_PROGRAMS   as for build.sh: programs for tests need a newer glibc, and do not contain the list of their libraries
+# Tests every file of a release: pushes images and charts to a local registry, runs the binaries with the libraries of their images, and
+# compares the contents of archives, packages and images. Binaries for another architecture run in qemu, with 64 KiB pages on arm64.
+#   RELEASE_PROGRAMS   as for build.sh: test builds need a newer glibc, and do not embed their dependency list
 # With --build, the script only installs the packages that it needs for this machine's architecture.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
@@ -13,7 +13,7 @@ PORT=23790
 export REGISTRY="127.0.0.1:$((PORT + 2))"
 scratch="$(mktemp -d)"
 registry='' member=''
-# shellcheck disable=SC2086 # empty, or the id of a process
+# shellcheck disable=SC2086 # empty, or a process ID
 trap 'kill $registry $member 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
 main() {
@@ -37,14 +37,14 @@ main() {
     unpack "$architecture"
     check_contents "$architecture"
     check_glibc "$architecture"
-    check_programs "$architecture"
+    check_binaries "$architecture"
     check_member "$architecture"
   done
   check_package
   check_settings
   check_unit
   check_charts
-  check_components
+  check_sbom
 }
 
 check_names() {
@@ -68,7 +68,7 @@ publish() {
   registry=$!
   local deadline=$((SECONDS + 120))
   until "$cache/crane" catalog "$REGISTRY" >/dev/null 2>&1; do
-    kill -0 "$registry" && [ "$SECONDS" -lt "$deadline" ] || die "the registry does not start: $(cat "$scratch/registry.log")"
+    kill -0 "$registry" && [ "$SECONDS" -lt "$deadline" ] || die "the registry did not start: $(cat "$scratch/registry.log")"
     sleep 0.1
   done
   RELEASE_REGISTRY="$REGISTRY" "$root/release/publish.sh" >"$scratch/published" 2>"$scratch/publish.log" ||
@@ -95,45 +95,45 @@ check_contents() {
   shells="$(find "$files"/metastore{,-operator} -name '*sh' -path '*/bin/*')"
   [ -z "$shells" ] || die "the images for $1 contain a shell: $shells"
   for other in deb/usr/bin rpm/usr/bin metastore/usr/local/bin; do
-    cmp "$files/archive/metastore" "$files/$other/metastore" >&2 || die "$other has another member than the archive, for $1"
+    cmp "$files/archive/metastore" "$files/$other/metastore" >&2 || die "the $1 binary in $other differs from the archive's"
   done
   readelf --symbols --wide "$files/archive/metastore" | grep metastore_raft >/dev/null ||
-    die "the member for $1 lacks the names of its functions, which its profiles need"
-  # The packages differ only in the directory for completions of zsh.
+    die "the member for $1 has no symbol table, which profiling needs"
+  # The packages differ only in the directory for zsh completions.
   diff <(cd "$files/deb" && find . -type f | sed 's,/vendor-completions/,/site-functions/,' | sort) <(cd "$files/rpm" && find . -type f | sort) >&2 ||
     die "the packages for $1 have different files"
   bash -n "$files/deb/usr/share/bash-completion/completions/metastore"
 }
 
 check_glibc() {
-  local program newest
+  local binary newest
   [ -z "${RELEASE_PROGRAMS:-}" ] || return 0
-  for program in "$scratch/$1"/{metastore,metastore-operator}/usr/local/bin/metastore* "$scratch/$1/plugin/kubectl-metastore"; do
-    newest="$(readelf --version-info "$program" | grep -o 'GLIBC_[0-9.]*' | sort --unique --version-sort | tail -n 1)"
+  for binary in "$scratch/$1"/{metastore,metastore-operator}/usr/local/bin/metastore* "$scratch/$1/plugin/kubectl-metastore"; do
+    newest="$(readelf --version-info "$binary" | grep -o 'GLIBC_[0-9.]*' | sort --unique --version-sort | tail -n 1)"
     [ "$(printf '%s\n' "GLIBC_$GLIBC" "$newest" | sort --version-sort | tail -n 1)" = "GLIBC_$GLIBC" ] ||
-      die "$(basename "$program") for $1 needs $newest"
+      die "$(basename "$binary") for $1 needs $newest"
   done
 }
 
-# choose ARCHITECTURE PROGRAM [IMAGE]: sets `command` to run a program with the libraries of an image. Without IMAGE, PROGRAM is a path.
-choose() {
-  local files="$scratch/$1/${3:-metastore}" program="$2" loader
+# set_command ARCHITECTURE BINARY [IMAGE]: sets `command` to run a binary with the libraries of an image. Without IMAGE, BINARY is a path.
+set_command() {
+  local files="$scratch/$1/${3:-metastore}" binary="$2" loader
   command=()
   [ "$1" = "$(debian_name "$(uname -m)")" ] || command=(qemu-aarch64-static -p 65536)
-  [ -z "${3:-}" ] || program="$files/usr/local/bin/$2"
-  if readelf --program-headers "$program" | grep INTERP >/dev/null; then
+  [ -z "${3:-}" ] || binary="$files/usr/local/bin/$2"
+  if readelf --program-headers "$binary" | grep INTERP >/dev/null; then
     loader="$(echo "$files"/lib/*-linux-gnu/ld-linux-*.so.*)"
     command+=("$loader" --library-path "$(dirname "$loader"):$files/usr/lib/$(basename "$(dirname "$loader")")")
   fi
-  command+=("$program")
+  command+=("$binary")
 }
 
-check_programs() {
-  local image program argument expected output command
-  while read -r image program argument expected; do
-    choose "$1" "$program" "$image"
+check_binaries() {
+  local image binary argument expected output command
+  while read -r image binary argument expected; do
+    set_command "$1" "$binary" "$image"
     output="$("${command[@]}" "$argument" 2>&1)" || true
-    [[ "$output" == *"$expected"* ]] || die "$program $argument in the image $image for $1 does not print '$expected' but: $output"
+    [[ "$output" == *"$expected"* ]] || die "$binary $argument in the image $image for $1 does not print '$expected' but: $output"
   done <<END
 metastore etcd --version etcd Version:
 metastore etcdutl version etcdutl version:
@@ -142,16 +142,16 @@ metastore metastore-archive --version metastore-archive $version
 metastore metastore-volume --help usage:
 metastore-operator metastore-operator --version metastore-operator $version
 END
-  choose "$1" "$scratch/$1/plugin/kubectl-metastore"
+  set_command "$1" "$scratch/$1/plugin/kubectl-metastore"
   "${command[@]}" --version >/dev/null
 }
 
 # Starts the member, and stores a key with the etcdctl of its image.
 check_member() {
   local command etcdctl endpoint="127.0.0.1:$PORT" peer="http://127.0.0.1:$((PORT + 1))" code=0
-  choose "$1" etcdctl metastore
+  set_command "$1" etcdctl metastore
   etcdctl=("${command[@]}" --endpoints "$endpoint" --dial-timeout=60s --command-timeout=60s)
-  choose "$1" metastore metastore
+  set_command "$1" metastore metastore
   "${command[@]}" --data-dir "$scratch/$1.data" --log-outputs "$scratch/$1.log" \
     --listen-client-urls "http://$endpoint" --advertise-client-urls "http://$endpoint" \
     --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer" --initial-cluster "default=$peer" &
@@ -161,8 +161,8 @@ check_member() {
   kill "$member"
   wait "$member" || code=$?
   member=''
-  # Like etcd, a member ends itself with the signal that stopped it.
-  [ "$code" -eq 143 ] || die "the member for $1 ended with exit code $code: $(tail -n 5 "$scratch/$1.log")"
+  # Like etcd, a member re-raises the signal that stopped it.
+  [ "$code" -eq 143 ] || die "the member for $1 exited with code $code: $(tail -n 5 "$scratch/$1.log")"
   echo "soak: the member for $1 works"
 }
 
@@ -195,7 +195,7 @@ END
 # Each variable in the sample settings must belong to a flag.
 check_settings() {
   local command flags variables variable
-  choose "$(debian_name "$(uname -m)")" metastore metastore
+  set_command "$(debian_name "$(uname -m)")" metastore metastore
   flags="$("${command[@]}" --help)"
   variables="$(grep -o '^#*ETCD_[A-Z_]*' "$root/release/metastore.default")" || die "metastore.default has no variables"
   for variable in $variables; do
@@ -208,12 +208,12 @@ check_settings() {
 
 # systemd must know all settings of the unit. It rates the sandbox from 0 (safest) to 100.
 check_unit() {
-  local unit="$scratch/metastore.service" complaints
+  local unit="$scratch/metastore.service" warnings
   sed 's,^ExecStart=.*,ExecStart=/bin/true,' "$root/release/metastore.service" >"$unit"
-  complaints="$(systemd-analyze verify --recursive-errors=no "$unit" 2>&1)" && [ -z "$complaints" ] ||
-    die "systemd rejects metastore.service: $complaints"
+  warnings="$(systemd-analyze verify --recursive-errors=no "$unit" 2>&1)" && [ -z "$warnings" ] ||
+    die "systemd rejects metastore.service: $warnings"
   systemd-analyze security --offline=true --threshold=25 --no-pager "$unit" >"$scratch/sandbox" 2>&1 ||
-    die "metastore.service may do too much: $(grep '✗' "$scratch/sandbox")"
+    die "the sandbox of metastore.service is too permissive: $(grep '✗' "$scratch/sandbox")"
 }
 
 check_charts() {
@@ -224,12 +224,12 @@ check_charts() {
   grep -q '^kind: MetaStoreCluster$' "$scratch/cluster.yaml" || die "the chart metastore does not create a cluster"
 }
 
-check_components() {
+check_sbom() {
   local library libraries=(go.etcd.io/etcd/client/v3)
   [ -n "${RELEASE_PROGRAMS:-}" ] || libraries+=(openraft librocksdb-sys kube)
   for library in "${libraries[@]}"; do
     jq --exit-status --arg name "$library" 'any(.components[]; .name == $name)' "$DIST/metastore-$version.cdx.json" >/dev/null ||
-      die "the list of components does not contain $library"
+      die "the SBOM does not contain $library"
   done
 }
 

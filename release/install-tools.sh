@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the programs that pack and publish a release: in $METASTORE_CACHE/release, and the Helm of the test lab.
+# Installs the tools that package and publish a release: in $METASTORE_CACHE/release, and the test lab's Helm.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/scripts/go.sh"
@@ -12,15 +12,15 @@ install_helm
 install_crane
 build_go "$root/release/tools" image ./image "-s -w"
 build_go "$root/release/tools" nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm "-s -w"
-command -v jq >/dev/null || install_packages "the list of components" jq
+command -v jq >/dev/null || install_packages "the SBOM" jq
 if has_conda; then install_conda syft "$SYFT" syft; exit; fi
 
-# If two scripts need syft at the same time, the second one waits and uses that of the first.
+# If two scripts need syft at the same time, the second waits and reuses the first one's build.
 exec 9>"$cache/.syft.lock"
 if command -v flock >/dev/null 2>&1; then flock 9; fi
 syft="$cache/syft-$SYFT/bin"
 if [ ! -x "$syft/syft" ]; then
-  need_go "the list of components"
+  need_go "the SBOM"
   say "compiling syft, only for releases: this takes several minutes"
   GOBIN="$syft" CGO_ENABLED=0 "$go" install -trimpath "github.com/anchore/syft/cmd/syft@v$SYFT" >&2 || die "Go could not install syft"
 fi

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles the programs of a release for one architecture, and prints the directory that contains them:
+# Compiles the binaries of a release for one architecture, and prints the directory that contains them:
 #   release/programs.sh x86_64|aarch64
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
@@ -7,9 +7,9 @@ set -euo pipefail
 . "$root/release/zig.sh"
 architecture="$1"
 target="$architecture-unknown-linux-gnu"
-programs="$METASTORE_CACHE/release/programs/$architecture"
+binaries="$METASTORE_CACHE/release/programs/$architecture"
 
-# compile WORKSPACE ARGUMENT...: cargo-auditable adds the list of dependencies to the programs, where scanners for vulnerabilities
+# compile WORKSPACE ARGUMENT...: cargo-auditable adds the list of dependencies to the binaries, where vulnerability scanners
 # find it.
 compile() {
   local workspace="$1"; shift
@@ -19,12 +19,12 @@ compile() {
 install_zig "$target"
 copy_source
 use_zig "$architecture"
-say "compiling the programs for $architecture"
-# The profiles of a member need the names of its functions, which Zig's linker would remove together with the debug information.
+say "compiling the binaries for $architecture"
+# Profiling a member needs its symbol table, which Zig's linker would strip together with the debug information.
 compile . --package=metastore --config=profile.release.package.metastore.strip=false
 compile operator --package={metastore-operator,metastore-volume,metastore-archive,kubectl-metastore}
-mkdir -p "$programs"
-cp "$CARGO_TARGET_DIR/$target/release"/{metastore,metastore-volume,metastore-archive,metastore-operator,kubectl-metastore} "$programs/"
-# Rust's objcopy supports all architectures, whereas that of binutils supports only one.
-LD_LIBRARY_PATH="$(rustc --print sysroot)/lib" "$(rustc --print target-libdir)/../bin/rust-objcopy" --strip-debug "$programs/metastore"
-echo "$programs"
+mkdir -p "$binaries"
+cp "$CARGO_TARGET_DIR/$target/release"/{metastore,metastore-volume,metastore-archive,metastore-operator,kubectl-metastore} "$binaries/"
+# Rust's objcopy supports all architectures, whereas binutils' supports only one.
+LD_LIBRARY_PATH="$(rustc --print sysroot)/lib" "$(rustc --print target-libdir)/../bin/rust-objcopy" --strip-debug "$binaries/metastore"
+echo "$binaries"

@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Tests that two builds of one commit write the same files. The second build has another time zone, other permissions for new files and
-# other temporary directories.
-#   release/reproduce.sh             packs the programs twice that `make release` has compiled last for this machine
-#   release/reproduce.sh --compile   also compiles them twice: the second time everything, in another directory
-# The variables of build.sh select architectures and programs.
+# Tests that two builds of one commit write the same files. The second build has a different time zone, umask and
+# temporary directory.
+#   release/reproduce.sh             packages the host binaries of the last `make release` twice
+#   release/reproduce.sh --compile   also compiles them twice: the second time from scratch, in another directory
+# The variables of build.sh select architectures and binaries.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 case "$*" in
   '')
     export RELEASE_PROGRAMS="${RELEASE_PROGRAMS:-$METASTORE_CACHE/release/programs/$(uname -m)}"
-    [ -x "$RELEASE_PROGRAMS/metastore" ] || die "there are no programs in $RELEASE_PROGRAMS; \`make release\` compiles them"
+    [ -x "$RELEASE_PROGRAMS/metastore" ] || die "there are no binaries in $RELEASE_PROGRAMS; \`make release\` compiles them"
     ;;
-  --compile) [ -z "${RELEASE_PROGRAMS:-}" ] || die "RELEASE_PROGRAMS has programs that are already compiled" ;;
+  --compile) [ -z "${RELEASE_PROGRAMS:-}" ] || die "--compile cannot be combined with the prebuilt binaries of RELEASE_PROGRAMS" ;;
   *) die "usage: release/reproduce.sh [--compile]" ;;
 esac
 scratch="$(mktemp -d)"

@@ -12,10 +12,10 @@ trap 'rm -rf "$libraries"' EXIT
 "$root/release/base.sh" aarch64 "$libraries"
 copy_source
 use_zig aarch64
-# Some tests start this program again, so the kernel has to run programs for arm64 with qemu.
+# Some tests re-execute the test binary, so the kernel has to run arm64 binaries with qemu.
 handlers=/proc/sys/fs/binfmt_misc
 if [ ! -e "$handlers/qemu-aarch64" ]; then
-  [ "$(id -u)" -eq 0 ] || die "the kernel cannot run programs for arm64; please run this as root, or install binfmt-support"
+  [ "$(id -u)" -eq 0 ] || die "the kernel cannot run arm64 binaries; please run this as root, or install binfmt-support"
   [ -e "$handlers/register" ] || mount -t binfmt_misc binfmt_misc "$handlers"
   cat /usr/lib/binfmt.d/qemu-aarch64.conf >"$handlers/register"
 fi

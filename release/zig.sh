@@ -1,9 +1,9 @@
-# Sourced, after environment.sh and settings.sh. Compiles for another architecture, and for older versions of glibc: Zig is the C and C++
-# compiler and the linker, because it has the libraries of all of them.
+# Sourced, after environment.sh and settings.sh. Cross-compiles for other architectures and older glibc versions. Zig is the C and C++
+# compiler and the linker, because it ships the libraries for all these targets.
 # shellcheck shell=bash
 tools="$METASTORE_CACHE/release/tools-$ZIG-$CARGO_ZIGBUILD-$CARGO_AUDITABLE"
 
-# install_zig TARGET: installs Zig and what it needs for a target of Rust.
+# install_zig TARGET: installs Zig and what it needs for a Rust target.
 install_zig() {
   "$root/scripts/install-build-tools.sh"
   select_rust "a release"
@@ -20,7 +20,7 @@ install_zig() {
   fi
 }
 
-# copy_source: copies the last commit, whatever has been changed since, to $source. Only files that differ are written, because
+# copy_source: copies the last commit, without uncommitted changes, to $source. Only files that differ are written, because
 # cargo recognises changes by the modification time.
 copy_source() {
   source="$METASTORE_CACHE/release/source"
@@ -35,15 +35,15 @@ use_zig() {
   export PATH="$tools/bin:$PATH" CARGO_ZIGBUILD_ZIG_PATH="$tools/ziglang/zig"
   export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/distribution" CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false
   local suffix="$1_unknown_linux_gnu" cargo="${CARGO_HOME:-$HOME/.cargo}"
-  # The programs must not depend on the directories of this machine.
+  # The binaries must not depend on the directories of this machine.
   export RUSTFLAGS="--remap-path-prefix=$source=metastore --remap-path-prefix=$CARGO_TARGET_DIR=target --remap-path-prefix=$cargo=cargo"
   local flags="-ffile-prefix-map=$CARGO_TARGET_DIR=target -ffile-prefix-map=$cargo=cargo"
   export "CFLAGS_$suffix=$flags" "CXXFLAGS_$suffix=$flags"
-  # Nor on its processor and kernel, which jemalloc's build examines. Kernels for arm64 have pages of up to 64 KiB; a jemalloc for
+  # Nor on its processor and kernel, which jemalloc's build examines. arm64 kernels have pages of up to 64 KiB; a jemalloc for
   # larger pages works with smaller ones, but not the other way round.
   export JEMALLOC_SYS_WITH_LG_VADDR=48 JEMALLOC_SYS_WITH_LG_HUGEPAGE=21 JEMALLOC_SYS_WITH_LG_PAGE=12
   if [ "$1" = aarch64 ]; then JEMALLOC_SYS_WITH_LG_PAGE=16; fi
-  # Nor on the time. Any constant does; with the date of the commit, cargo would compile all C code again for each commit.
+  # Nor on the time. Any constant works; with the date of the commit, cargo would compile all C code again for each commit.
   export SOURCE_DATE_EPOCH=1798153135
   # Heap profiles need a function of libunwind, for which jemalloc's build looks only in libgcc.
   export "$(tr '[:lower:]' '[:upper:]' <<<"$suffix")_LDFLAGS=-lunwind"

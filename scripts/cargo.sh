@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a command of cargo that compiles, with the cached target directory and native libraries. Installs and compiles only what the
+# Runs a cargo build command, with the cached target directory and native libraries. Installs and compiles only what the
 # selected packages need:
 #   scripts/cargo.sh build --release
 set -euo pipefail

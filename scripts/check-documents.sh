@@ -6,13 +6,13 @@ cd "$root"
 
 failed=0
 links="$(grep -oH ']([^)]*)' -- *.md docs/*.md docs/*/*.md benches/load/results/*.md)" || die "the links of the pages cannot be read"
-complain() { echo "$*" >&2; failed=1; }
-diff <(ls docs/en) <(ls docs/zh) >&2 || complain "docs/en and docs/zh have different pages"
+fail() { echo "$*" >&2; failed=1; }
+diff <(ls docs/en) <(ls docs/zh) >&2 || fail "docs/en and docs/zh have different pages"
 for page in docs/en/*.md; do
-  [ "$(grep -oE '^##+ ' "$page")" = "$(grep -oE '^##+ ' "${page/en/zh}")" ] || complain "$page: the Chinese page has other sections"
+  [ "$(grep -oE '^##+ ' "$page")" = "$(grep -oE '^##+ ' "${page/en/zh}")" ] || fail "$page: the Chinese page has different sections"
 done
 for page in docs/*.md docs/{en,performance}/*.md; do
-  grep -qxF "${page/\/en\//\/LANGUAGE\/}" scripts/site/contents.txt || complain "$page is not in scripts/site/contents.txt"
+  grep -qxF "${page/\/en\//\/LANGUAGE\/}" scripts/site/contents.txt || fail "$page is not in scripts/site/contents.txt"
 done
 
 # Prints the anchors of a page's headings: lower case, dashes instead of spaces, no punctuation.
@@ -24,9 +24,9 @@ while IFS=: read -r file link; do
   path="${target%%#*}"
   found="$(dirname "$file")/$path"
   [ -n "$path" ] || found="$file"
-  if [ ! -e "$found" ]; then complain "$file: $target does not exist"; continue; fi
+  if [ ! -e "$found" ]; then fail "$file: $target does not exist"; continue; fi
   case "$target" in
-    *.md#* | '#'*) grep -qxF -- "${target#*#}" <<<"$(anchors "$found")" || complain "$file: $target has no such heading" ;;
+    *.md#* | '#'*) grep -qxF -- "${target#*#}" <<<"$(anchors "$found")" || fail "$file: $target has no such heading" ;;
   esac
 done <<<"$links"
 
@@ -35,17 +35,17 @@ done <<<"$links"
 RELEASE_REGISTRY=""
 . release/settings.sh
 names="$(grep -nE 'ghcr\.io/|github\.com/[^/ ]*/metastore' -- *.md docs/*.md docs/*/*.md | grep -vF -e "$REGISTRY" -e "$REPOSITORY")" || true
-[ -z "$names" ] || complain "other names than in release/settings.sh: $names"
+[ -z "$names" ] || fail "names that differ from release/settings.sh: $names"
 
 # So do the files that describe packages and charts.
 addresses="$(git grep -E '^(repository|homepage|home)( =|:)' -- '*Cargo.toml' '*Chart.yaml')" || die "git finds no package that names a repository"
 other="$(grep -vF "$REPOSITORY" <<<"$addresses")" || true
-[ -z "$other" ] || complain "another repository than in release/settings.sh: $other"
+[ -z "$other" ] || fail "a repository that differs from release/settings.sh: $other"
 
 # Until these names belong to the project, each page must warn before its first command with them. Remove this check with the warnings.
 for page in $(grep -lE "$REGISTRY|$REPOSITORY" -- *.md docs/*.md docs/*/*.md); do
   grep -m 1 -E "$REGISTRY|$REPOSITORY|published yet|尚未发布" "$page" | grep -qE 'published yet|尚未发布' ||
-    complain "$page: names the registry or the repository without saying first that no version is published yet"
+    fail "$page: names the registry or the repository without saying first that no version is published yet"
 done
 [ "$failed" -eq 0 ] && echo "all pages exist in both languages, and all links are valid"
 exit "$failed"

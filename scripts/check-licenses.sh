@@ -5,7 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 [ $# -gt 0 ] || set -- licenses bans sources
 
-# Other versions have other arguments.
+# Pinned, because the arguments differ between versions.
 VERSION=0.19.0
 prefix="$METASTORE_CACHE/cargo-deny-$VERSION"
 deny="$prefix/bin/cargo-deny"

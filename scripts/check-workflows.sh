@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the workflows of GitHub with actionlint, and their shell commands with shellcheck.
+# Checks the GitHub workflows with actionlint, and their shell commands with shellcheck.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/go.sh"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the formatting, and runs clippy, which must report no warning:
-#   scripts/check.sh [--operator]    both workspaces, or only that of the operator
+#   scripts/check.sh [--operator]    both workspaces, or only the operator's
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/packages.sh"
@@ -23,6 +23,6 @@ if [ "${1:-}" != --operator ]; then
 fi
 cargo fmt --manifest-path operator/Cargo.toml --all --check
 clippy "${operator_packages[@]}" --all-targets
-# Without failpoints, like the program of a release.
+# Without failpoints, like a release build.
 clippy --locked --manifest-path operator/Cargo.toml --workspace --bins --test e2e
 echo "the formatting is correct, and clippy reports no warnings"

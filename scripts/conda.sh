@@ -1,28 +1,28 @@
-# Sourced, after environment.sh and go.sh. Takes programs from conda-forge if micromamba is installed, which saves compiling them.
-# METASTORE_CONDA=0 compiles them nevertheless.
+# Sourced, after environment.sh and go.sh. Installs binaries from conda-forge if micromamba is available, which saves compiling
+# them. METASTORE_CONDA=0 compiles them anyway.
 # shellcheck shell=bash
 
 has_conda() { [ "${METASTORE_CONDA:-1}" != 0 ] && command -v micromamba >/dev/null; }
 
-# install_conda PACKAGE VERSION PROGRAM...: installs the package, unless it is installed, and links its programs into $cache.
+# install_conda PACKAGE VERSION BINARY...: installs the package, unless it is installed, and links its binaries into $cache.
 install_conda() (
   prefix="$METASTORE_CACHE/conda/$1-$2"
   mkdir -p "$METASTORE_CACHE/conda"
-  # If two scripts need a package at the same time, the second one waits and uses that of the first.
+  # If two scripts need a package at the same time, the second waits and reuses the first one's installation.
   exec 8>"$prefix.lock"
   if command -v flock >/dev/null 2>&1; then flock 8; fi
   if [ ! -e "$prefix/.complete" ]; then
     say "installing $1 $2 from conda-forge"
     rm -rf "$prefix"
     micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$1==$2" >&2 ||
-      die "micromamba could not install $1 $2; with METASTORE_CONDA=0 it is not used"
+      die "micromamba could not install $1 $2; set METASTORE_CONDA=0 to do without it"
     touch "$prefix/.complete"
   fi
-  for program in "${@:3}"; do
-    [ -x "$prefix/bin/$program" ] || die "$1 $2 of conda-forge does not contain $program"
-    # Otherwise build_go would take the link for its own result.
-    rm -f "$cache/.$program.stamp"
-    ln -sfn "$prefix/bin/$program" "$cache/$program"
+  for binary in "${@:3}"; do
+    [ -x "$prefix/bin/$binary" ] || die "$1 $2 of conda-forge does not contain $binary"
+    # Otherwise build_go would mistake the link for its own output.
+    rm -f "$cache/.$binary.stamp"
+    ln -sfn "$prefix/bin/$binary" "$cache/$binary"
   done
 )
 
@@ -40,7 +40,7 @@ install_or_build() {
   if has_conda; then install_conda "$1" "$version" "$4"; else build_go "$2" "$4" "$3/cmd/$4" "-s -w"; fi
 }
 
-# install_helm: sets `helm` to the program with which charts are tested, rendered and packed.
+# install_helm: sets `helm` to the binary that tests, renders and packages the charts.
 install_helm() {
   local cache="$METASTORE_CACHE/kubernetes/programs"
   mkdir -p "$cache"

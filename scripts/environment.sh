@@ -13,14 +13,14 @@ die() { printf 'error: %s\n' "$*" >&2; exit 1; }
 # install_packages WHY PACKAGE...: installs Debian packages as root or with sudo, or prints what to install.
 install_packages() {
   local why="$1"; shift
-  command -v apt-get >/dev/null || die "$why needs what Debian has in the packages: $*; this system has no apt-get"
+  command -v apt-get >/dev/null || die "$why needs the equivalent of these Debian packages: $*; this system has no apt-get"
   local as_root=()
   if [ "$(id -u)" -ne 0 ]; then
     command -v sudo >/dev/null || die "$why needs packages; please run as root: apt-get install $*"
     as_root=(sudo)
   fi
   say "$why needs packages; installing them with apt-get: $*"
-  "${as_root[@]}" apt-get update -qq >&2 || say "apt-get update failed; trying with the lists there are"
+  "${as_root[@]}" apt-get update -qq >&2 || say "apt-get update failed; continuing with the existing package lists"
   # Another script may be installing packages.
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" \
     -o DPkg::Lock::Timeout=600 >&2 ||
@@ -32,7 +32,7 @@ select_rust() {
   local version
   version="$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$root/Cargo.toml")"
   [[ "$(rustc --version)" != "rustc $version"[.\ ]* ]] || return 0
-  say "$1 needs Rust $version, and this machine has $(rustc --version); installing Rust $version beside it with rustup"
+  say "$1 needs Rust $version, and this machine has $(rustc --version); installing Rust $version alongside it with rustup"
   rustup toolchain install "$version" --profile minimal --no-self-update >&2 ||
     die "$1 needs Rust $version; please install it with rustup"
   export RUSTUP_TOOLCHAIN="$version"

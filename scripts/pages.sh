@@ -1,7 +1,7 @@
-# Sourced by the scripts that run the commands of pages, one after another in one shell, like a reader who pastes them into a terminal.
+# Sourced by the scripts that run the commands of pages, in order in one shell, like a reader who pastes them into a terminal.
 #
-# The commands are all blocks of the language `sh`. On the operator's pages, a block of `yaml` that begins with `apiVersion:` is a whole
-# manifest, and is applied; other blocks of `yaml` are single fields. A comment in the line before a block excludes it, and must give the
+# The commands are all `sh` code blocks. On the operator's pages, a `yaml` block that begins with `apiVersion:` is a whole
+# manifest, and is applied; other `yaml` blocks are single fields. A comment in the line before a block excludes it, and must give the
 # reason:
 #   <!-- not tested: REASON -->
 
@@ -9,27 +9,27 @@
 member_pages=(getting-started members snapshots migration failures)
 operator_pages=(operator clients backups maintenance runbooks)
 
-# tested_commands PAGE MANIFESTS: prints the page with an empty line in the place of each line that is not to be executed, so that the
+# tested_commands PAGE MANIFESTS: prints the page with an empty line in place of each line that is not executed, so that the
 # shell reports the line numbers of the page. Manifests are applied if MANIFESTS is 1.
 tested_commands() {
   awk -v manifests="$2" '
-    function complain(text) { print FILENAME ":" FNR ": " text >"/dev/stderr"; failed = 1 }
+    function fail(text) { print FILENAME ":" FNR ": " text >"/dev/stderr"; failed = 1 }
     NR == FNR { lines[FNR] = $0; next }
     { is_manifest = manifests && /^ *```yaml$/ && lines[FNR + 1] ~ /^ *apiVersion:/ }
-    excluded && !/^ *```sh$/ && !is_manifest { complain("no block of shell commands follows the comment"); excluded = 0 }
+    excluded && !/^ *```sh$/ && !is_manifest { fail("no block of shell commands follows the comment"); excluded = 0 }
     !inside && /<!-- *not tested/ {
       excluded = 1
-      if (!/^ *<!-- not tested: [^ ].* -->$/) complain("expected <!-- not tested: REASON -->")
+      if (!/^ *<!-- not tested: [^ ].* -->$/) fail("expected <!-- not tested: REASON -->")
     }
     /^ *```/ {
-      if (/```(bash|shell|console)/) complain("blocks of shell commands begin with ```sh")
+      if (/```(bash|shell|console)/) fail("blocks of shell commands begin with ```sh")
       was_applied = applies; inside = !inside; start = index($0, "`")
       applies = is_manifest && !excluded; runs = applies || inside && /```sh$/ && !excluded; excluded = 0
       print applies ? "kubectl apply --filename - <<\\END_OF_MANIFEST" : was_applied ? "END_OF_MANIFEST" : ""
       next
     }
     { print runs ? substr($0, start) : "" }
-    END { if (excluded) complain("no block of shell commands follows the comment"); exit failed }
+    END { if (excluded) fail("no block of shell commands follows the comment"); exit failed }
   ' "$1" "$1"
 }
 
@@ -47,7 +47,7 @@ compare_commands() {
     die "the commands of $1.md differ between the languages"
 }
 
-# extract_commands PAGE...: writes the commands of each page to $scratch/docs/LANGUAGE/PAGE.md. Fails if the languages have other ones.
+# extract_commands PAGE...: writes the commands of each page to $scratch/docs/LANGUAGE/PAGE.md. Fails if the languages differ.
 extract_commands() {
   local page language manifests
   for page; do
@@ -63,7 +63,7 @@ extract_commands() {
 }
 
 # run_commands SECONDS COMMAND...: runs the script on the standard input in the empty directory $scratch/work. The script runs a page with
-# `. ../docs/en/PAGE.md`. COMMAND starts its shell in a process namespace, so that the kernel ends all programs when the shell ends.
+# `. ../docs/en/PAGE.md`. COMMAND starts its shell in a PID namespace, so that the kernel kills all its processes when it exits.
 run_commands() {
   local seconds="$1" code=0; shift
   mkdir "$scratch/work"
@@ -72,14 +72,14 @@ run_commands() {
 set -Eeuo pipefail
 report() {
   local code=$? frame
-  # The line of the command, and if it is in a function, that of the caller.
+  # The line of the command, and of its caller if it is in a function.
   for ((frame = 1; frame < ${#BASH_SOURCE[@]} - 1; frame++)); do
     echo "${BASH_SOURCE[frame]#../}:${BASH_LINENO[frame - 1]}: exit code $code"
   done >../failed
 }
 trap 'report 2>/dev/null' ERR
 PS4='+ ${BASH_SOURCE#../}:$LINENO: '
-# As in a terminal, each program in the background has its own process group.
+# As in a terminal, each background job has its own process group.
 set -mx
 END
   (cd "$scratch/work" && exec timeout --signal=KILL "$seconds" "$@" bash ../shell) </dev/null >"$scratch/output" 2>&1 || code=$?
@@ -91,6 +91,6 @@ END
     tail -n 40 "$scratch/output"
     cat "$scratch/failed" || true
   } >&2 2>/dev/null
-  if [ "$code" -eq 137 ]; then die "the last command above did not end within $seconds seconds"; fi
-  die "a command of the pages failed"
+  if [ "$code" -eq 137 ]; then die "the last command above did not finish within $seconds seconds"; fi
+  die "a command in the pages failed"
 }

@@ -8,6 +8,6 @@ features=()
 case "${ENGINE:-rocksdb}" in
   rocksdb) ;;
   memory) features=(--no-default-features); set -- --storage-engine=memory "$@" ;;
-  *) die "ENGINE is rocksdb or memory, not $ENGINE" ;;
+  *) die "ENGINE must be rocksdb or memory, not $ENGINE" ;;
 esac
 exec "$root/scripts/cargo.sh" run --locked --profile quick --package metastore "${features[@]}" -- "$@"

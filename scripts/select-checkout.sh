@@ -2,9 +2,9 @@
 # Makes this checkout the one that the target directory is built from, and prints the path under which cargo must read it.
 #
 # All checkouts share the target directory, and a new clone compiles only what differs. For this cargo must see the same path, so
-# it reads the checkout through a link. It compares modification times instead of contents, so after a change of checkouts a file
+# it reads the checkout through a link. It compares modification times instead of contents, so after switching checkouts a file
 # gets the time that it had in the previous one if its content is the same, and the current time if not. A time moves backwards only
-# in a new clone, because another target directory would take the file for unchanged.
+# in a new clone, because another target directory would treat the file as unchanged.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 
@@ -14,7 +14,7 @@ link="$target/checkout"
 exec 9>"$link.lock"
 if command -v flock >/dev/null; then flock 9; fi
 
-# identify CHECKOUT: prints a text that differs for a new clone in the same place.
+# identify CHECKOUT: prints an identifier that differs for a new clone in the same place.
 identify() { echo "$1 $(stat --format='%i %W' "$1/scripts" 2>/dev/null)"; }
 
 # list_sources CHECKOUT: prints the modification time, the checksum and the path of each file and directory, separated by tabs.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the commands of the member's pages (scripts/pages.sh) in a network without other servers. Also checks that both languages have the
+# Runs the commands of the member's pages (scripts/pages.sh) in an empty network namespace. Also checks that both languages have the
 # same commands, on the operator's pages too.
-# METASTORE_BIN selects another program than the debug build. With --build, the script only builds and installs what it needs.
+# METASTORE_BIN selects a binary other than the debug build. With --build, the script only builds and installs what it needs.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/packages.sh"
@@ -38,4 +38,4 @@ run_commands "$MAX_SECONDS" env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$scrat
 ip link set lo up
 for page in ${member_pages[*]}; do . "../docs/en/\$page.md"; done
 END
-echo "the commands of the pages work one after another: ${member_pages[*]}"
+echo "the commands in the pages succeed in order: ${member_pages[*]}"

@@ -40,7 +40,7 @@ test_crate() {
       --package metastore-test-features "${@:2}"
     return
   done
-  die "there is no crate $1, but these: ${all[*]}"
+  die "unknown crate $1; available: ${all[*]}"
 }
 
 # require_tests COMMAND...: runs tests, and fails if their filter matches none. cargo accepts such a filter.

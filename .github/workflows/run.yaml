@@ -1,5 +1,5 @@
-# Runs a command for ci.yaml and soak.yaml, as root in a privileged container of Debian 12. The runner's Ubuntu would not do: the tests
-# put the programs that they have compiled into images with the glibc of Debian 12.
+# Runs a command for ci.yaml and soak.yaml, as root in a privileged Debian 12 container. The runner's Ubuntu would not do: the tests
+# put the binaries that they compile into images with Debian 12's glibc.
 name: run
 on:
   workflow_call:
@@ -29,7 +29,7 @@ jobs:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
       # RocksDB, jemalloc and etcd are small, take long to compile, and rarely change. The scripts notice if they are outdated. The
-      # target directory is larger than what GitHub keeps. Pull requests can read what the nightly run has saved.
+      # target directory exceeds GitHub's cache limit. Pull requests can read what the nightly run has saved.
       - uses: actions/cache@v4
         with:
           path: |
@@ -43,8 +43,8 @@ jobs:
         run: |
           sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
           sudo modprobe --all br_netfilter fuse loop overlay
-      # `make test` runs in a user namespace that maps only root, so root must own all files. The lab needs the control groups of the
-      # machine, and directories that are not on an overlay. New loop devices appear only in the machine's /dev.
+      # `make test` runs in a user namespace that maps only root, so root must own all files. The lab needs the host's cgroups,
+      # and directories that are not on an overlay. New loop devices appear only in the host's /dev.
       - name: ${{ inputs.command }}
         env:
           COMMAND: ${{ inputs.command }}

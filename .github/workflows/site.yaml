@@ -1,4 +1,4 @@
-# Builds the manual as a site for each pull request that changes it, and publishes that of the main branch on GitHub Pages. In the
+# Builds the manual as a site for each pull request that changes it, and publishes the main branch's site on GitHub Pages. In the
 # repository's settings, the source of Pages must be "GitHub Actions".
 name: site
 on:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Counts the instructions that operations cost the members, and fails if one costs 3 % more than docs/performance/cost.md says.
+# Counts the instructions that members execute per operation, and fails on a 3 % regression against docs/performance/cost.md.
 #   benches/cost/run.sh            compares with that page
 #   benches/cost/run.sh --update   writes that page
 #   benches/cost/run.sh --print    only prints
@@ -9,9 +9,9 @@ here="$(cd "$(dirname "$0")" && pwd)"
 
 command -v valgrind >/dev/null || install_packages "counting instructions" valgrind
 built="$("$here/build.sh")"
-{ read -r program; read -r compiler; } <<<"$built"
+{ read -r binary; read -r compiler; } <<<"$built"
 clock="$CARGO_TARGET_DIR/frozen_clock.so"
 ${CC:-cc} -shared -fPIC -O2 -Wall -Werror -o "$clock" "$here/src/frozen_clock.c"
-# From the same dependencies as the other tests.
+# Selects the whole workspace, to share compiled dependencies with the other tests.
 exec "$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test cost -- \
-  --metastore "$program" --clock "$clock" --compiler "$compiler" --table "$root/docs/performance/cost.md" "$@"
+  --metastore "$binary" --clock "$clock" --compiler "$compiler" --table "$root/docs/performance/cost.md" "$@"

@@ -3,13 +3,13 @@
 # is a part of docs/performance.md.
 #   KEYS          number of keys, by default 10000000
 #   VALUE_BYTES   size of each value, by default 5000
-#   TMPDIR        directory of the data, which need 170 GB by default
+#   TMPDIR        directory for the data, which needs 170 GB by default
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 export KEYS="${KEYS:-10000000}" VALUE_BYTES="${VALUE_BYTES:-5000}"
 for number in "$KEYS" "$VALUE_BYTES"; do
-  [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "KEYS and VALUE_BYTES are positive numbers, not $number"
+  [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "KEYS and VALUE_BYTES must be positive integers, not $number"
 done
 
 # The restore needs twice the size of the snapshot, whose pages of 4 KiB contain only whole entries. The raft log needs up to 3 GB.

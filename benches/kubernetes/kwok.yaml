@@ -1,4 +1,4 @@
-# One program stands for all kubelets, which would send their requests in parallel.
+# One process stands in for all kubelets, which would send their requests in parallel.
 apiVersion: config.kwok.x-k8s.io/v1alpha1
 kind: KwokConfiguration
 options:

@@ -4,7 +4,7 @@
 #   NODES      number of nodes, by default 1000
 #   PODS       number of pods, a multiple of 50, by default 5000
 #   RUNS       number of runs with each store, by default 5
-#   METASTORE  the program that is measured; built from this checkout if unset
+#   METASTORE  the binary to measure; built from this checkout if unset
 #   OUTPUT     another directory for results.json and its page; the manual is then not changed
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
@@ -20,7 +20,7 @@ NODE=127.0.37.1 API_SERVICE=10.96.0.1 API_SERVER=https://127.0.37.1:6443
 . "$lab/certificates.sh"
 
 main() {
-  trap finish EXIT
+  trap cleanup EXIT
   check_options
   build
   exec 9>"$METASTORE_CACHE/kubernetes/.bench.lock"
@@ -33,7 +33,7 @@ main() {
       measure "$store"
     done
     # An interrupted benchmark keeps the runs that both stores have finished.
-    write_record
+    write_results
     "$here/page.sh" "$output"
   done
 }
@@ -41,20 +41,20 @@ main() {
 check_options() {
   local number
   for number in "$nodes" "$pods" "$runs"; do
-    [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "NODES, PODS and RUNS are positive numbers, not $number"
+    [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "NODES, PODS and RUNS must be positive integers, not $number"
   done
-  [ $((pods % DEPLOYMENTS)) -eq 0 ] || die "PODS is a multiple of $DEPLOYMENTS, not $pods"
-  [ "$nodes" -ge "$ZONES" ] || die "NODES is at least $ZONES, not $nodes"
+  [ $((pods % DEPLOYMENTS)) -eq 0 ] || die "PODS must be a multiple of $DEPLOYMENTS, not $pods"
+  [ "$nodes" -ge "$ZONES" ] || die "NODES must be at least $ZONES, not $nodes"
   mkdir -p "$output"
   command -v jq >/dev/null || install_packages "this benchmark" jq
 }
 
 build() {
-  programs="$("$lab/build.sh" kwok)"
+  binaries="$("$lab/build.sh" kwok)"
   etcd="$("$root/tests/reference/build.sh")/etcd"
   if [ -n "${METASTORE:-}" ]; then
     metastore="$METASTORE" commit="unknown"
-    [ -x "$metastore" ] || die "METASTORE is a program, and $metastore is none"
+    [ -x "$metastore" ] || die "METASTORE must be an executable file, but $metastore is not"
     return
   fi
   "$root/scripts/cargo.sh" build --locked --release --package metastore
@@ -88,27 +88,27 @@ measure() {
 }
 
 start_control_plane() {
-  local program="$etcd" clients="http://$NODE:2379" peers="http://$NODE:2380" file configuration=()
-  [ "$1" = etcd ] || program="$metastore"
-  start store "$program" --name=store --data-dir="$LAB/run/data" "${store_flags[@]}" \
+  local binary="$etcd" clients="http://$NODE:2379" peers="http://$NODE:2380" file configuration=()
+  [ "$1" = etcd ] || binary="$metastore"
+  start store "$binary" --name=store --data-dir="$LAB/run/data" "${store_flags[@]}" \
     --listen-client-urls="$clients" --advertise-client-urls="$clients" \
     --listen-peer-urls="$peers" --initial-advertise-peer-urls="$peers" --initial-cluster="store=$peers"
   store=$!
-  start kube-apiserver "$programs/kube-apiserver" --etcd-servers="$clients" \
+  start kube-apiserver "$binaries/kube-apiserver" --etcd-servers="$clients" \
     --bind-address="$NODE" --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/16 \
     --tls-cert-file="$LAB/pki/apiserver.crt" --tls-private-key-file="$LAB/pki/apiserver.key" --client-ca-file="$LAB/pki/ca.crt" \
     --service-account-issuer=https://kubernetes.default.svc.cluster.local \
     --service-account-key-file="$LAB/pki/accounts.key" --service-account-signing-key-file="$LAB/pki/accounts.key" \
     --authorization-mode=RBAC
   wait_for 300 kubectl get --raw /readyz
-  # With the default limits on the requests of these clients, the time until all pods run would not depend on the store.
-  start kube-controller-manager "$programs/kube-controller-manager" --kubeconfig="$LAB/pki/controllers.conf" \
+  # With the default rate limits of these clients, the time until all pods run would not depend on the store.
+  start kube-controller-manager "$binaries/kube-controller-manager" --kubeconfig="$LAB/pki/controllers.conf" \
     --service-account-private-key-file="$LAB/pki/accounts.key" --root-ca-file="$LAB/pki/ca.crt" --use-service-account-credentials=true \
     --kube-api-qps=5000 --kube-api-burst=5000 --leader-elect=false --bind-address="$NODE"
-  start kube-scheduler "$programs/kube-scheduler" --kubeconfig="$LAB/pki/scheduler.conf" \
+  start kube-scheduler "$binaries/kube-scheduler" --kubeconfig="$LAB/pki/scheduler.conf" \
     --kube-api-qps=5000 --kube-api-burst=5000 --leader-elect=false --bind-address="$NODE"
-  for file in "$here/kwok.yaml" "$programs"/definitions/kwok/*.yaml; do configuration+=(--config="$file"); done
-  start kwok "$programs/kwok" --kubeconfig="$LAB/pki/admin.conf" --v=WARN "${configuration[@]}"
+  for file in "$here/kwok.yaml" "$binaries"/definitions/kwok/*.yaml; do configuration+=(--config="$file"); done
+  start kwok "$binaries/kwok" --kubeconfig="$LAB/pki/admin.conf" --v=WARN "${configuration[@]}"
   # Without this service account no pod can be created.
   wait_for 300 kubectl get serviceaccount default
 }
@@ -156,13 +156,13 @@ list_objects() {
   while kubectl get pods,deployments,nodes --all-namespaces >/dev/null; do sleep 5; done
 }
 
-kubectl() { "$programs/kubectl" --kubeconfig="$LAB/pki/admin.conf" "$@"; }
+kubectl() { "$binaries/kubectl" --kubeconfig="$LAB/pki/admin.conf" "$@"; }
 
 # phase NAME COMMAND...: runs the command, and records its duration and the CPU time of the store.
 phase() {
-  local name="$1" begin="$EPOCHREALTIME" cpu; cpu="$(cpu_seconds)"; shift
+  local name="$1" started="$EPOCHREALTIME" cpu; cpu="$(cpu_seconds)"; shift
   "$@" >>"$LAB/run/load.log"
-  figure "${name}_s" "$(subtract "$EPOCHREALTIME" "$begin")"
+  figure "${name}_s" "$(subtract "$EPOCHREALTIME" "$started")"
   figure "${name}_cpu_s" "$(subtract "$(cpu_seconds)" "$cpu")"
 }
 figure() { echo "$1 $2" >>"$LAB/run/figures"; }
@@ -195,13 +195,13 @@ start() {
 }
 servers=()
 
-# Ends the servers. Their data is not used again.
+# Kills the servers. Their data is not reused.
 stop() {
   [ ${#servers[@]} -eq 0 ] || { kill -KILL "${servers[@]}" && wait "${servers[@]}"; } 2>/dev/null || true
   servers=()
 }
 
-finish() {
+cleanup() {
   local code=$?
   stop
   rm -rf "$LAB/run/data"
@@ -212,13 +212,13 @@ finish() {
 wait_for() {
   local deadline=$((SECONDS + $1)) server; shift
   until "$@" >/dev/null 2>&1; do
-    for server in "${servers[@]}"; do kill -0 "$server" 2>/dev/null || die "a server has ended"; done
+    for server in "${servers[@]}"; do kill -0 "$server" 2>/dev/null || die "a server has exited"; done
     [ "$SECONDS" -lt "$deadline" ] || die "timeout: $*"
     sleep 0.2
   done
 }
 
-write_record() {
+write_results() {
   jq --null-input --slurpfile etcd "$LAB/etcd.samples" --slurpfile metastore "$LAB/MetaStore.samples" \
     --arg commit "$commit" --arg date "$(date -u +%F)" --arg flags "${store_flags[*]}" \
     --arg etcd_version "$("$etcd" --version | sed -n 's/^etcd Version: //p')" --argjson nodes "$nodes" --argjson pods "$pods" \

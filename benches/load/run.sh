@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures MetaStore and etcd with one member and with three. Writes all values to results/, and a summary to docs/performance.md.
-# MEMBERS selects the sizes; arguments are passed to the load program (--runs, --scale, --only). Other loads keep their results.
+# MEMBERS selects the sizes; arguments are passed to the load generator (--runs, --scale, --only). Other workloads keep their results.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"

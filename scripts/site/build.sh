@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the manual as a site in target/site: one book of mdBook for each language. The pages stay readable in the repository, so the
-# books are built from copies with other links.
+# Builds the manual as a site in target/site: one mdBook per language. The pages stay readable in the repository, so the
+# books are built from copies with rewritten links.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../environment.sh"

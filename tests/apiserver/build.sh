@@ -2,13 +2,13 @@
 # Builds kube-apiserver and kubectl of one Kubernetes minor version from the modules pinned in v<version>/go.mod:
 #   tests/apiserver/build.sh 1.37
 # The binaries are stored in ${METASTORE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/metastore}/kubernetes/<version>/, and rebuilt only if
-# go.mod, go.sum or the flags change. Prints this directory. The first build takes about eight minutes of one core.
+# go.mod, go.sum or the flags change. Prints this directory. The first build takes about eight CPU minutes.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../../scripts/environment.sh"
 . "$here/../../scripts/go.sh"
-minor=${1:?which version: 1.34 or 1.37}
+minor=${1:?usage: build.sh 1.34|1.37}
 modules="$here/v$minor"
 [ -f "$modules/go.mod" ] || die "there is no $modules/go.mod"
 cache="$METASTORE_CACHE/kubernetes/$minor"
@@ -28,7 +28,7 @@ if [ "$(cat "$cache/.stamp" 2>/dev/null)" != "$hash" ]; then
   rm -f "$cache/.stamp"
   (cd "$modules" && CGO_ENABLED=0 "$go" build -mod=readonly -trimpath -ldflags "$flags" -o "$cache/" \
     k8s.io/kubernetes/cmd/kube-apiserver k8s.io/kubernetes/cmd/kubectl) ||
-    die "building $version failed; see the messages of Go above"
+    die "building $version failed; see Go's output above"
   echo "$hash" >"$cache/.stamp"
 fi
 echo "$cache"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests what the Helm charts render; needs no Kubernetes. Uses the Helm of the test lab.
+# Tests what the Helm charts render; needs no Kubernetes. Uses the test lab's Helm.
 #   UPDATE_EXPECT=1   writes the expected changes (*.diff) instead of comparing them
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
@@ -12,7 +12,7 @@ version="$(sed -n 's/^version: //p' "$operator/Chart.yaml")"
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
 failed=0
-complain() { echo "$*" >&2; failed=1; }
+fail() { echo "$*" >&2; failed=1; }
 
 # render CHART ARGUMENT...: prints the objects of a release with the name `shop`.
 render() { "$helm" template shop "$@" --namespace trade; }
@@ -23,23 +23,23 @@ changes() {
   render "$chart" >"$scratch/default"
   render "$chart" "$@" >"$scratch/changed"
   diff "$scratch/default" "$scratch/changed" | sed -n "s/\<$version\>/VERSION/; /^[<>]/p" >"$scratch/changes" || true
-  [ -s "$scratch/changes" ] || complain "$*: changes nothing"
+  [ -s "$scratch/changes" ] || fail "$*: changes nothing"
   if [ -n "${UPDATE_EXPECT:-}" ]; then cp "$scratch/changes" "$expected"; fi
-  diff "$expected" "$scratch/changes" >&2 || complain "$*: does not render ${expected#"$root/"}; UPDATE_EXPECT=1 writes it"
+  diff "$expected" "$scratch/changes" >&2 || fail "$*: does not render ${expected#"$root/"}; UPDATE_EXPECT=1 writes it"
 }
 
 # rejects WORDS CHART ARGUMENT...: the chart must fail with an error that contains the words.
 rejects() {
   local words="$1"; shift
-  if render "$@" >/dev/null 2>"$scratch/error"; then complain "accepted: ${*:2}"; return; fi
-  grep -qF -- "$words" "$scratch/error" || complain "${*:2}: the error does not contain '$words': $(cat "$scratch/error")"
+  if render "$@" >/dev/null 2>"$scratch/error"; then fail "accepted: ${*:2}"; return; fi
+  grep -qF -- "$words" "$scratch/error" || fail "${*:2}: the error does not contain '$words': $(cat "$scratch/error")"
 }
 
 # Flux removes symbolic links from charts that it reads from Git.
 links="$(find "$root/charts" -type l)"
-[ -z "$links" ] || complain "the charts contain symbolic links: $links"
+[ -z "$links" ] || fail "the charts contain symbolic links: $links"
 
-"$helm" lint --strict --quiet "$operator" "$cluster" >&2 || complain "helm lint reports problems"
+"$helm" lint --strict --quiet "$operator" "$cluster" >&2 || fail "helm lint reports problems"
 
 changes operator-pods "$operator" --values "$here/operator-pods.yaml"
 changes operator-openshift "$operator" --api-versions security.openshift.io/v1
@@ -50,8 +50,8 @@ changes cluster-openshift "$cluster" --api-versions security.openshift.io/v1
 renames() {
   render "$2" >"$scratch/default"
   render "${@:2}" >"$scratch/changed"
-  ! cmp --silent "$scratch/default" "$scratch/changed" || complain "${*:3}: changes nothing"
-  sed "$1" "$scratch/default" | diff - "$scratch/changed" >&2 || complain "${*:3}: does not rename as expected"
+  ! cmp --silent "$scratch/default" "$scratch/changed" || fail "${*:3}: changes nothing"
+  sed "$1" "$scratch/default" | diff - "$scratch/changed" >&2 || fail "${*:3}: does not rename as expected"
 }
 renames 's/shop-metastore-operator/shop-keeper/' "$operator" --set nameOverride=keeper
 renames 's/shop-metastore-operator/keeper/' "$operator" --set fullnameOverride=keeper
@@ -65,11 +65,11 @@ rejects /fullnameOverride "$operator" --set fullnameOverride=Keeper
 rejects /fullnameOverride "$cluster" --set fullnameOverride=0rders
 
 # Rendered objects work wherever they are applied: either none names the release's namespace, or all that have a namespace do.
-! render "$operator" --api-versions security.openshift.io/v1 | grep -E '^ +namespace: "?trade' >&2 || complain "objects name their namespace"
+! render "$operator" --api-versions security.openshift.io/v1 | grep -E '^ +namespace: "?trade' >&2 || fail "objects name their namespace"
 for values in allNamespaces=true 'watchNamespaces={shop}'; do
   render "$operator" --set "$values,monitoring.enabled=true" --skip-tests |
     awk -v RS='\n---\n' '!/\nkind: (Cluster|Custom)/ && !/\n  namespace: / { print; failed = 1 } END { exit failed }' >&2 ||
-    complain "$values: an object lacks its namespace"
+    fail "$values: an object lacks its namespace"
 done
 
 # `helm upgrade --reuse-values` renders a new chart with the default values of the installed one, which lack newer values.
@@ -77,17 +77,17 @@ for chart in "$operator" "$cluster"; do
   older="$scratch/older/$(basename "$chart")"
   mkdir -p "$scratch/older" && cp -r "$chart" "$older"
   sed -i '/^\(serviceAccount\|podLabels\|podAnnotations\|extraEnv\|nameOverride\|fullnameOverride\):/,/^$/d; /^  digest:/d' "$older/values.yaml"
-  ! cmp --silent "$chart/values.yaml" "$older/values.yaml" || complain "$chart has none of the newer values"
-  [ "$(render "$older")" = "$(render "$chart")" ] || complain "$chart needs values that an older release does not have"
+  ! cmp --silent "$chart/values.yaml" "$older/values.yaml" || fail "$chart has none of the newer values"
+  [ "$(render "$older")" = "$(render "$chart")" ] || fail "$chart needs values that an older release does not have"
 done
 
 # Flux appends the digest of a chart to its version. Each value must still be a valid label.
 for chart in "$operator" "$cluster"; do
-  # One of the long values is cut after a dot.
+  # One of the long values is truncated after a dot.
   for build in 0a1b2c3d4e5f {a,ab}"$(printf '.a%.0s' {1..40})"; do
     "$helm" package "$chart" --version "$version+$build" --destination "$scratch/flux" >/dev/null
     labels="$(render "$scratch/flux/$(basename "$chart")-$version+$build.tgz" | sed -n 's|^ *helm.sh/chart: ||p')"
-    ! grep -vE '^[a-z][A-Za-z0-9_.-]{0,61}[A-Za-z0-9]$' <<<"$labels" >&2 || complain "$chart: the version $version+$build makes an invalid label"
+    ! grep -vE '^[a-z][A-Za-z0-9_.-]{0,61}[A-Za-z0-9]$' <<<"$labels" >&2 || fail "$chart: the version $version+$build is not a valid label"
   done
 done
 
@@ -108,9 +108,9 @@ sorted() { grep -v '^# Source: ' | sort; }
 # both [ARGUMENT...]: prints the lines that the umbrella chart renders.
 both() { render "$umbrella" --set global.region=north "$@" | sorted; }
 [ "$(both --set metastore-operator.enabled=true,metastore.enabled=false)" = "$(render "$operator" | sorted)" ] ||
-  complain "the operator's chart renders other objects as a dependency"
+  fail "the operator's chart renders different objects as a dependency"
 [ "$(both --set metastore-operator.enabled=false,metastore.enabled=true)" = "$(render "$cluster" | sorted)" ] ||
-  complain "the cluster's chart renders other objects as a dependency"
+  fail "the cluster's chart renders different objects as a dependency"
 
 [ "$failed" -eq 0 ] && echo "the charts render what is expected"
 exit "$failed"

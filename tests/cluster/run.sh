@@ -2,11 +2,11 @@
 # Runs the durability and cluster tests with real member processes, and installs missing tools:
 #   tests/cluster/run.sh [--unprivileged | --privileged] [OPTION...] [FILTER...]
 #   --unprivileged   only the cases that any user can run
-#   --privileged     only those in the module `privileged`, which need root, loop devices, /dev/fuse and control groups
+#   --privileged     only those in the module `privileged`, which need root, loop devices, /dev/fuse and cgroups
 #   --build          only builds and installs what the cases need
 #   TEST_THREADS     number of cases that run at the same time
-#   METASTORE_SEED   the seed of kills, orders and power cuts
-# Options and filters are those of Rust's test programs; --ignored selects the cases of `make soak`. Each filter must match a case.
+#   METASTORE_SEED   the seed for kills, orderings and power cuts
+# Options and filters are those of Rust's test harness; --ignored selects the cases of `make soak`. Each filter must match a case.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
@@ -14,13 +14,13 @@ here="$(cd "$(dirname "$0")" && pwd)"
 # mkfs.ext4 is there.
 PATH="$PATH:/usr/sbin:/sbin"
 
-tier=all ignored="" lists="" only_builds="" filters=() selection=() options=()
+tier=all ignored="" list_only="" build_only="" filters=() selection=() options=()
 while [ $# -gt 0 ]; do
   case "$1" in
-    --unprivileged | --privileged) [ "$tier" = all ] || die "give only one of --unprivileged and --privileged"; tier="${1#--}" ;;
+    --unprivileged | --privileged) [ "$tier" = all ] || die "pass only one of --unprivileged and --privileged"; tier="${1#--}" ;;
     --ignored | --include-ignored) ignored="$1" ;;
-    --list) lists=yes ;;
-    --build) only_builds=yes ;;
+    --list) list_only=yes ;;
+    --build) build_only=yes ;;
     --exact | --skip=*) selection+=("$1") ;;
     --skip) selection+=("$1" "${2?$1 needs a value}"); shift ;;
     --test-threads | --color | --format | --logfile) options+=("$1" "${2?$1 needs a value}"); shift ;;
@@ -31,16 +31,16 @@ while [ $# -gt 0 ]; do
 done
 
 require_root() {
-  [ "$(id -u)" -eq 0 ] || die "the privileged cases mount file systems and create control groups: run them as root, or give --unprivileged"
+  [ "$(id -u)" -eq 0 ] || die "the privileged cases mount file systems and create cgroups: run them as root, or pass --unprivileged"
 }
-[ "$tier" != privileged ] || [ -n "$lists" ] || require_root
+[ "$tier" != privileged ] || [ -n "$list_only" ] || require_root
 
 # start_and_stop also builds the binary, with the same dependencies as the suite; `cargo build` would select other features.
-program="$("$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --test cluster --no-run \
+binary="$("$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --test cluster --no-run \
   --message-format=json-render-diagnostics | sed -n 's|.*"executable":"\([^"]*/cluster-[0-9a-f]*\)".*|\1|p')"
-[ -x "$program" ] || die "cargo has not named the program of the cluster tests"
+[ -x "$binary" ] || die "cargo did not report the path of the cluster test binary"
 
-list_cases() { "$program" --list "$@" | sed -n 's/: test$//p' | sort; }
+list_cases() { "$binary" --list "$@" | sed -n 's/: test$//p' | sort; }
 
 # select_cases [FILTER]: prints the cases of the tier that would run.
 select_cases() {
@@ -54,7 +54,7 @@ for filter in "${filters[@]}"; do
 done
 mapfile -t cases < <(select_cases "${filters[@]}")
 [ ${#cases[@]} -gt 0 ] || die "no case is selected"
-if [ -n "$lists" ]; then printf '%s: test\n' "${cases[@]}"; exit; fi
+if [ -n "$list_only" ]; then printf '%s: test\n' "${cases[@]}"; exit; fi
 
 # is_selected PREFIX: whether the name of a selected case starts with it.
 is_selected() { [[ " ${cases[*]}" == *" $1"* ]]; }
@@ -70,9 +70,9 @@ fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
 "$root/tests/reference/build.sh" >&2
 if is_selected upgrade:: || is_selected runbooks::upgrade::; then "$root/tests/released/build.sh" >&2; fi
-[ -z "$only_builds" ] || exit 0
+[ -z "$build_only" ] || exit 0
 
-# The regular cases wait most of the time; those of `make soak` measure it, or keep the processors busy.
+# The regular cases wait most of the time; those of `make soak` measure durations, or are CPU-bound.
 if [ -z "$ignored" ]; then threads=6; else threads=2; fi
 export RUST_TEST_THREADS="${TEST_THREADS:-$threads}"
-exec "$program" $ignored "${options[@]}" --exact "${cases[@]}"
+exec "$binary" $ignored "${options[@]}" --exact "${cases[@]}"

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Compares MetaStore with a real etcd; arguments are passed to the test program. Needs no privileges.
+# Compares MetaStore with a real etcd; arguments are passed to the test binary. Needs no privileges.
 #   --build                              only builds and installs what the cases need
 #   METASTORE_TARGETS (rocksdb,memory)   the storage engines
 #   METASTORE_SIZES (1,3)                the numbers of members, for the cases that support both
 #   METASTORE_SEED                       the first seed of generated input
 #   METASTORE_DIFFERENTIAL_SECONDS       the time for which further seeds are tried
-#   METASTORE_TIME_LIMITS=1              also checks the limits of real time, which need an idle machine
+#   METASTORE_TIME_LIMITS=1              also checks wall-clock limits, which need an idle machine
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 . "$root/scripts/packages.sh"
-# The cases of DNS discovery serve port 53 in namespaces of their own.
+# The DNS discovery cases serve port 53 in their own namespaces.
 PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || install_packages "a network namespace" iproute2
 "$root/tests/reference/build.sh"
 # Also builds the binary, with the same dependencies as the tests below; `cargo build` alone would select other features.

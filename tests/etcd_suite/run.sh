@@ -12,10 +12,10 @@ here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/go.sh"
 
 # The first test reads debug output of Go's HTTP/2 server; the others always skip themselves, even with etcd.
-EXCEPT="TestAuthority|Test(Downgrade|MoveLeader|Snapshot)With.*Auth"
-TEST_SECONDS=900
+EXCLUDED="TestAuthority|Test(Downgrade|MoveLeader|Snapshot)With.*Auth"
+TIMEOUT_SECONDS=900
 
-[ "$(id -u)" -eq 0 ] || die "this suite makes network namespaces: run it as root"
+[ "$(id -u)" -eq 0 ] || die "this suite creates network namespaces: run it as root"
 command -v ip >/dev/null || install_packages "a network namespace" iproute2
 reference="$("$root/tests/reference/build.sh")"
 need_go "building etcd's client suite"
@@ -40,7 +40,7 @@ case "${TARGET:-metastore}" in
     fi
     ln -s "$(realpath "$METASTORE_BIN")" "$work/bin/etcd"
     ;;
-  *) die "TARGET is etcd or metastore" ;;
+  *) die "TARGET must be etcd or metastore" ;;
 esac
 
 # run_one TEST: succeeds only if the test was executed and passed; keeps the output of a failed test.
@@ -48,16 +48,16 @@ run_one() {
   local name="$1" log="$work/$1.log"
   (cd "$work/common" && exec unshare --net sh -c '
     ip link set lo up && exec timeout "$1" ./common.test -test.v -test.timeout "$1s" -test.run "^$2\$" -bin-dir "$3"
-  ' sh "$TEST_SECONDS" "$name" "$work/bin") >"$log" 2>&1 && grep -q -- "^--- PASS: $name " "$log" && result=passed || result=FAILED
-  ! grep -q -- "--- SKIP" "$log" || result="$result, in part skipped"
+  ' sh "$TIMEOUT_SECONDS" "$name" "$work/bin") >"$log" 2>&1 && grep -q -- "^--- PASS: $name " "$log" && result=passed || result=FAILED
+  ! grep -q -- "--- SKIP" "$log" || result="$result, partly skipped"
   echo "$result $name" >>"$work/results"
   say "$result: $name"
 }
 export -f run_one say
-export work TEST_SECONDS
+export work TIMEOUT_SECONDS
 
 if [ $# -gt 0 ]; then tests="$(printf '%s\n' "$@")"; else
-  tests="$(cd "$work/common" && ./common.test -test.list '^Test' -bin-dir "$work/bin" | grep '^Test' | grep -vxE "$EXCEPT")"
+  tests="$(cd "$work/common" && ./common.test -test.list '^Test' -bin-dir "$work/bin" | grep '^Test' | grep -vxE "$EXCLUDED")"
 fi
 : >"$work/results"
 xargs -P "${PARALLEL:-2}" -I{} bash -c 'run_one {}' <<<"$tests"

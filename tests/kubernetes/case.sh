@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Runs one case, for run.sh:
-#   tests/kubernetes/case.sh SUITE FOLDER NAME [FLAG...]
-# SUITE is the test program, which gets the flags. Prints one line with the result, the duration, and the longest time without a
+#   tests/kubernetes/case.sh SUITE DIRECTORY NAME [FLAG...]
+# SUITE is the test binary, which gets the flags. Prints one line with the result, the duration, and the longest time without a
 # successful write, which is marked ABOVE THE GOAL if it missed the goal, or the cost that the case has measured. The line is also
-# appended to FOLDER/times. If the case fails, its complete output is printed first.
+# appended to DIRECTORY/times. If the case fails, its complete output is printed first.
 set -euo pipefail
-suite="$1" folder="$2" name="$3"; shift 3
+suite="$1" directory="$2" name="$3"; shift 3
 
-output="$folder/$name" started="$SECONDS" result=ok
-# Each wait in a case has its own timeout. This one is for programs that hang.
+output="$directory/$name" started="$SECONDS" result=ok
+# Each wait in a case has its own timeout. This one catches hung processes.
 timeout --foreground --kill-after=10s 45m "$suite" --exact "$name" "$@" >"$output" 2>&1 || result=FAILED
 duration="$((SECONDS - started))"
 
@@ -16,7 +16,7 @@ reason="$(sed -n 's/^test .* \.\.\. ignored, //p' "$output")"
 if [ -n "$reason" ]; then
   result="not run, since it $reason"
 elif ! grep -q '^test result: ok\. 1 passed' "$output"; then
-  # The test program also succeeds if no case has this name.
+  # The test binary also succeeds if no case has this name.
   result=FAILED
 fi
 # A case can measure several pauses. A pause that misses its goal is reported before a longer one that was allowed.
@@ -25,5 +25,5 @@ pause="$(grep ABOVE <<<"$pauses" | tail --lines=1)" || pause="$(tail --lines=1 <
 cost="$(sed -n 's/.*cost: \(each of .*\)/\1/p' "$output")"
 [ "$result" != FAILED ] || cat "$output"
 printf '%5s s  %s: %s%s%s\n' "$duration" "$name" "$result" "${pause:+, $pause}" "${cost:+, $cost}" |
-  tee --append "$folder/times"
+  tee --append "$directory/times"
 [ "$result" != FAILED ]

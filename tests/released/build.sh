@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds programs of released commits, once per machine, and prints the directory of each:
+# Builds binaries of released commits, once per machine, and prints the directory of each:
 #   tests/released/build.sh [operator] [COMMIT...]
-# Builds the member, by default that of the previous release, from which clusters are upgraded. With `operator` it also builds the
-# operator and the other programs of the members' image, and copies the release's charts.
+# Builds the member, by default from the previous release, from which clusters are upgraded. With `operator` it also builds the
+# operator and the other binaries of the members' image, and copies the release's charts.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/environment.sh"
 
@@ -21,22 +21,22 @@ main() {
   mkdir -p "$METASTORE_CACHE/released"
   exec 9>"$METASTORE_CACHE/released/.lock"
   for release in "$@"; do
-    programs="$METASTORE_CACHE/released/$release"
+    binaries="$METASTORE_CACHE/released/$release"
     build metastore build_member
     if [ -n "$with_operator" ]; then build metastore-operator build_operator; fi
-    echo "$programs"
+    echo "$binaries"
   done
   if [ -n "${has_built:-}" ]; then rm -rf "$work"; fi
 }
 
-# build PROGRAM COMMAND: runs the command unless the program exists. If several runs need it, one builds it and the others wait.
+# build BINARY COMMAND: runs the command unless the binary exists. If several runs need it, one builds it and the others wait.
 build() {
-  [ ! -x "$programs/$1" ] || return 0
+  [ ! -x "$binaries/$1" ] || return 0
   if command -v flock >/dev/null; then flock 9; fi
-  [ ! -x "$programs/$1" ] || return 0
+  [ ! -x "$binaries/$1" ] || return 0
   say "building $1 of release $release, once for this machine"
   unpack
-  mkdir -p "$programs"
+  mkdir -p "$binaries"
   "$root/scripts/install-build-tools.sh"
   "$2"
   has_built=yes
@@ -48,7 +48,7 @@ unpack() {
   has_release || die "this clone lacks the released commit $release: git fetch --unshallow"
   rm -rf "$work/source"
   mkdir -p "$work/source"
-  # With the times of its commit, cargo would take the sources for those that it has compiled before.
+  # With the commit's timestamps, cargo would mistake the sources for ones that it has already compiled.
   git -C "$root" archive "$release" | tar --extract --touch --directory "$work/source"
   # The cached RocksDB has no flags for newer processors.
   rm -f "$work/source/.cargo/config.toml"
@@ -80,19 +80,19 @@ build_member() {
     libraries+=("JEMALLOC_OVERRIDE=$archive")
   fi
   compile "${libraries[@]}" cargo build --package metastore
-  mv "$work/target/debug/metastore" "$programs/"
+  mv "$work/target/debug/metastore" "$binaries/"
 }
 
 build_operator() {
   # It compiles its own jemalloc: unlike those of the cached one, its symbols have a prefix.
   compile cargo build --manifest-path operator/Cargo.toml \
     --package metastore-operator --package metastore-volume --package metastore-archive
-  rm -rf "$programs/charts"
+  rm -rf "$binaries/charts"
   # The charts contain symbolic links to other directories of the release.
-  cp -RL "$work/source/charts" "$programs/charts"
+  cp -RL "$work/source/charts" "$binaries/charts"
   # The operator comes last, because its existence shows that everything is complete.
-  mv "$work/target/debug"/metastore-{volume,archive} "$programs/"
-  mv "$work/target/debug/metastore-operator" "$programs/"
+  mv "$work/target/debug"/metastore-{volume,archive} "$binaries/"
+  mv "$work/target/debug/metastore-operator" "$binaries/"
 }
 
 main "$@"

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Records what the real member of each released commit writes and answers, for server/tests/released.rs:
+# Records what the real member of each released commit writes and returns, for server/tests/released.rs:
 #   tests/released/record.sh COMMIT...
 # The directory of a commit gets:
 #   rocksdb.tar.gz, memory.tar.gz   a data directory after SIGKILL: a flushed state, and further changes only in the log
 #   snapshot.db.gz                  a snapshot file
 #   rocksdb.txt, memory.txt, snapshot.txt
-#                                   JSON requests, each followed by the response of the released member on a copy of these data
-#   names.txt                       subcommands, flags, metrics and targets of make
+#                                   JSON requests, each followed by the response of the released member on a copy of this data
+#   names.txt                       subcommands, flags, metrics and make targets
 # Needs curl, jq, ip and unprivileged user namespaces.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -14,12 +14,12 @@ here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 
 CLIENT_URL=http://127.0.0.1:2379
-# They determine the ids. The test restores snapshots with the same flags.
+# These flags determine the IDs. The test restores snapshots with the same flags.
 IDENTITY=(--name=m1 --initial-cluster=m1=http://127.0.0.1:2380 --initial-advertise-peer-urls=http://127.0.0.1:2380)
 
 main() {
   [ $# -gt 0 ] || die "usage: record.sh COMMIT..."
-  # In a network of its own, the member can use fixed ports.
+  # In its own network namespace, the member can use fixed ports.
   if [ "$1" != --isolated ]; then
     "$here/build.sh" "$@" >/dev/null
     exec unshare --user --map-root-user --net "$0" --isolated "$("$root/tests/reference/build.sh")" "$@"
@@ -30,7 +30,7 @@ main() {
   trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$scratch"' EXIT
   cd "$scratch"
   for release in "${@:3}"; do
-    program="$("$here/build.sh" "$release")/metastore"
+    binary="$("$here/build.sh" "$release")/metastore"
     mkdir -p "$here/$release"
     for engine in rocksdb memory; do record_directory; done
     record_snapshot
@@ -41,7 +41,7 @@ main() {
 # start DIRECTORY [FLAG...]: starts the member, and sets pid.
 start() {
   : >log
-  "$program" "${IDENTITY[@]}" --data-dir="$1" --storage-engine="$engine" --bcrypt-cost=4 "${@:2}" \
+  "$binary" "${IDENTITY[@]}" --data-dir="$1" --storage-engine="$engine" --bcrypt-cost=4 "${@:2}" \
     --listen-peer-urls=http://127.0.0.1:2380 --listen-client-urls="$CLIENT_URL" --advertise-client-urls="$CLIENT_URL" 2>>log &
   pid=$!
   until grep -q 'ready to serve client requests' log; do
@@ -79,7 +79,7 @@ write_flushed_changes() {
 }
 
 write_logged_changes() {
-  ask auth/authenticate '{"name":"root","password":"secret"}'
+  request auth/authenticate '{"name":"root","password":"secret"}'
   ctl put key0 "only in the log"
   put_with_lease 3
   ctl lease revoke 2
@@ -91,18 +91,18 @@ write_logged_changes() {
   ctl user add token --no-password
   ctl user grant-role token writer
   ctl user passwd eve --interactive=false <<<word
-  ask maintenance/alarm "{\"action\":\"ACTIVATE\",\"alarm\":\"NOSPACE\",\"memberID\":\"$(member_id)\"}"
+  request maintenance/alarm "{\"action\":\"ACTIVATE\",\"alarm\":\"NOSPACE\",\"memberID\":\"$(member_id)\"}"
 }
 
 # put_with_lease ID: the lease lasts for years.
 put_with_lease() {
-  ask lease/grant "{\"ID\":$1,\"TTL\":${1}00000000}"
+  request lease/grant "{\"ID\":$1,\"TTL\":${1}00000000}"
   ctl put "leased$1" "$1" --lease="$1"
 }
 
-# ask PATH BODY [STATUS]: prints a request and its response, which must have this status or 200. Later requests use the token of the
+# request PATH BODY [STATUS]: prints a request and its response, which must have this status or 200. Later requests use the token of the
 # last authentication.
-ask() {
+request() {
   local status
   status="$(curl --silent --show-error --noproxy '*' --output response --write-out '%{http_code}' \
     ${token:+--header "Authorization: $token"} --data "$2" "$CLIENT_URL/v3/$1")"
@@ -116,28 +116,28 @@ ask() {
 member_id() { jq --raw-output .header.member_id response; }
 
 # Reads all state, and then changes it.
-ask_everything() {
+request_everything() {
   local all='"key":"AA==","range_end":"AA=="' key0='"key":"a2V5MA=="' both='"key":"Ym90aA=="' name number revision
   token=""
-  ask kv/range "{$key0}" 400
-  ask auth/authenticate '{"name":"eve","password":"former"}' 400
-  ask auth/authenticate '{"name":"eve","password":"word"}'
-  ask kv/range "{$key0}"
-  ask kv/range "{$both}" 403
-  ask auth/authenticate '{"name":"root","password":"secret"}'
+  request kv/range "{$key0}" 400
+  request auth/authenticate '{"name":"eve","password":"former"}' 400
+  request auth/authenticate '{"name":"eve","password":"word"}'
+  request kv/range "{$key0}"
+  request kv/range "{$both}" 403
+  request auth/authenticate '{"name":"root","password":"secret"}'
   revision="$(jq --raw-output .header.revision response)"
-  ask kv/range "{$all,\"revision\":19}" 400
-  for number in $(seq 20 "$revision"); do ask kv/range "{$all,\"revision\":$number}"; done
-  for name in maintenance/hashkv cluster/member/list lease/leases auth/status auth/user/list auth/role/list; do ask "$name" '{}'; done
-  for number in 1 2 3; do ask lease/timetolive "{\"ID\":$number,\"keys\":true}"; done
-  for name in root eve token; do ask auth/user/get "{\"name\":\"$name\"}"; done
-  for name in reader writer; do ask auth/role/get "{\"role\":\"$name\"}"; done
-  ask maintenance/alarm '{}'
-  ask kv/put "{$key0}" 429
-  ask maintenance/alarm "{\"action\":\"DEACTIVATE\",\"alarm\":\"NOSPACE\",\"memberID\":\"$alarmed_member\"}"
-  ask kv/put "{$key0,\"prev_kv\":true}"
-  ask lease/revoke '{"ID":1}'
-  ask kv/range "{$all}"
+  request kv/range "{$all,\"revision\":19}" 400
+  for number in $(seq 20 "$revision"); do request kv/range "{$all,\"revision\":$number}"; done
+  for name in maintenance/hashkv cluster/member/list lease/leases auth/status auth/user/list auth/role/list; do request "$name" '{}'; done
+  for number in 1 2 3; do request lease/timetolive "{\"ID\":$number,\"keys\":true}"; done
+  for name in root eve token; do request auth/user/get "{\"name\":\"$name\"}"; done
+  for name in reader writer; do request auth/role/get "{\"role\":\"$name\"}"; done
+  request maintenance/alarm '{}'
+  request kv/put "{$key0}" 429
+  request maintenance/alarm "{\"action\":\"DEACTIVATE\",\"alarm\":\"NOSPACE\",\"memberID\":\"$alarmed_member\"}"
+  request kv/put "{$key0,\"prev_kv\":true}"
+  request lease/revoke '{"ID":1}'
+  request kv/range "{$all}"
 }
 
 state_files() { find data/member/state -name '*.sst' -o -name '*.dump' | sort; }
@@ -159,32 +159,32 @@ record_directory() {
   cp --recursive --sparse=always data copy
   tar --create --sparse --exclude='LOG*' --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --directory copy member |
     gzip -9n >"$here/$release/$engine.tar.gz"
-  record_answers copy "$engine"
+  record_responses copy "$engine"
 }
 
 record_snapshot() {
   rm -rf restored
   gzip -9n <snapshot.db >"$here/$release/snapshot.db.gz"
-  "$program" snapshot restore snapshot.db "${IDENTITY[@]}" --data-dir=restored --storage-engine="$engine" >&2
-  record_answers restored snapshot
+  "$binary" snapshot restore snapshot.db "${IDENTITY[@]}" --data-dir=restored --storage-engine="$engine" >&2
+  record_responses restored snapshot
 }
 
-# record_answers DIRECTORY NAME
-record_answers() {
+# record_responses DIRECTORY NAME
+record_responses() {
   start "$1"
-  ask_everything >"$here/$release/$2.txt"
+  request_everything >"$here/$release/$2.txt"
   stop TERM
 }
 
 list_names() {
   local file
-  list_command "$program" metastore
+  list_command "$binary" metastore
   # A release that has this tool has a file for it.
   if has_file server/src/command/etcdutl.rs; then
-    ln -sf "$program" etcdutl
+    ln -sf "$binary" etcdutl
     list_command ./etcdutl etcdutl
   fi
-  # Tests of the release compare these files with its programs.
+  # Tests of the release compare these files with its binaries.
   for file in operator/help/{metastore-operator,metastore-archive,kubectl-metastore}.txt; do
     if has_file "$file"; then show "$file" | list_flags; fi
   done
@@ -196,7 +196,7 @@ list_names() {
 has_file() { git -C "$root" cat-file -e "$release:$1" 2>/dev/null; }
 show() { git -C "$root" show "${@/#/$release:}"; }
 
-# list_command PROGRAM NAME [SUBCOMMAND...]: prints a command, its flags, and the same for its subcommands.
+# list_command BINARY NAME [SUBCOMMAND...]: prints a command, its flags, and the same for its subcommands.
 list_command() {
   local help name
   help="$("$1" "${@:3}" --help 2>&1)"

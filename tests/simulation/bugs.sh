@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Tests that simulations can fail: adds the bugs in bugs/ to a copy of the source. For each bug, runs the simulations of the seeds from 1 on
-# until one fails. Prints a table with the results. Fails if a bug is not found, or with another error than expected.
+# Tests that simulations can fail: injects the bugs in bugs/ into a copy of the source. For each bug, runs the simulations of the seeds
+# from 1 on until one fails. Prints a table with the results. Fails if a bug is not found, or causes an unexpected error.
 #   tests/simulation/bugs.sh [BUG...]
 #   tests/simulation/bugs.sh --check   only checks that all bugs can be added
 #   METASTORE_BUG_SEEDS                maximum number of simulations for each bug (10000)
 # A bug is a patch for the source of the members. It begins with a description, a line with `options:` if the simulations need any, and
-# the line `error:` with a regular expression for the expected error. All bugs are compiled into one program. So a patch must only have an
+# the line `error:` with a regular expression for the expected error. All bugs are compiled into one binary. So a patch must only have an
 # effect if the expression HAS_BUG is true, which means that the variable METASTORE_BUG has its name.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/environment.sh"
@@ -14,7 +14,7 @@ bugs="$root/tests/simulation/bugs"
 seeds="${METASTORE_BUG_SEEDS:-10000}"
 source="$METASTORE_CACHE/simulation/source"
 target="$CARGO_TARGET_DIR/bugs"
-program="$target/simulation/metastore-simulation"
+binary="$target/simulation/metastore-simulation"
 # Which check fails first depends on the seed. So `error:` can contain these words: for clients that have read old data or lost a lease
 # or lock, for lists and watches that do not match the history of the store, and for members that have different data or do not serve
 # clients.
@@ -38,10 +38,10 @@ main() {
   copy_source
   CARGO_TARGET_DIR="$target" "$source/scripts/cargo.sh" build --quiet --profile simulation --locked --package metastore-simulation 9>&-
   table=$'| bug | found | error | seed | seconds |\n|---|---|---|---|---|\n'
-  failed=0 most=0
+  failed=0 max_seed=0
   for bug in "$@"; do find_bug "$bug"; done
   printf '%s' "$table"
-  echo "soak: $# bugs, $failed of them not found as expected; the others within $most seeds"
+  echo "soak: $# bugs, $failed of them not found as expected; the others within $max_seed seeds"
   [ "$failed" -eq 0 ]
 }
 
@@ -91,22 +91,22 @@ copy_source() {
 
 # find_bug BUG: runs simulations with a bug until one fails, and adds a row to the table.
 find_bug() {
-  local bug="$1" options seed error begin="$SECONDS" found=NO
+  local bug="$1" options seed error started="$SECONDS" found=NO
   read -ra options < <(header "$bug" options; echo)
   seed="$(METASTORE_BUG="$bug" run_until_failure "${options[@]}")"
   if [ -z "$seed" ]; then
     error=none
-  elif ! "$program" --faults --seed="$seed" "${options[@]}" >/dev/null; then
+  elif ! "$binary" --faults --seed="$seed" "${options[@]}" >/dev/null; then
     error="the seed also fails without the bug"
   elif error="$(grep -Eo --max-count=1 "($(expected_error "$bug")).{0,100}" "$errors/$seed")"; then
-    found=yes most=$((seed > most ? seed : most))
+    found=yes max_seed=$((seed > max_seed ? seed : max_seed))
   else
     head -n 40 "$errors/$seed" >&2
-    error="another one than expected"
+    error="an unexpected error"
   fi
   [ "$found" = yes ] || failed=$((failed + 1))
   local row
-  row="| $bug | $found | $(head -n 1 <<<"$error" | tr '|' /) | ${seed:--} | $((SECONDS - begin)) |"
+  row="| $bug | $found | $(head -n 1 <<<"$error" | tr '|' /) | ${seed:--} | $((SECONDS - started)) |"
   table+="$row"$'\n'
   say "$row"
 }
@@ -114,11 +114,11 @@ find_bug() {
 # run_until_failure OPTION...: prints the first seed with an error, or nothing. The error is in $errors/SEED.
 run_until_failure() {
   rm -f "$errors"/[0-9]*
-  # With `--seeds`, the program would also search for the smallest failure. The exit code 255 ends xargs, and cat waits for the
+  # With `--seeds`, the binary would also search for the smallest failure. The exit code 255 ends xargs, and cat waits for the
   # simulations that still run.
   # shellcheck disable=SC2016
   seq "$seeds" | xargs -P "$(nproc)" -I{} bash -c 'if "${@:2}" >/dev/null 2>"$1"; then rm "$1"; else exit 255; fi' - \
-    "$errors/{}" "$program" --faults --seed={} "$@" 2>/dev/null 9>&- | cat || true
+    "$errors/{}" "$binary" --faults --seed={} "$@" 2>/dev/null 9>&- | cat || true
   find "$errors" -name '[0-9]*' -printf '%f\n' | sort -n | head -n 1
 }
 

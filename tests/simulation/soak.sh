@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs simulations with a program that is optimised by a profile. It is compiled twice, which only pays off for thousands of seeds.
-#   tests/simulation/soak.sh [OPTION...]   runs the program with these options instead of the seeds from 0 on
+# Runs simulations with a profile-guided (PGO) build. That compiles twice, which only pays off for thousands of seeds.
+#   tests/simulation/soak.sh [OPTION...]   runs the binary with these options instead of the seeds from 0 on
 #   METASTORE_SOAK_SEEDS                   number of seeds (100000)
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/environment.sh"
@@ -20,7 +20,7 @@ build() {
 [ -x "$profdata" ] || rustup component add llvm-tools >&2 || die "a profile needs llvm-tools, which rustup could not install"
 say "compiling the simulation for a profile"
 build "-Cprofile-generate=$directory/counts"
-# A new profile recompiles all crates, so it is only recorded for a changed program.
+# A new profile recompiles all crates, so it is only recorded for a changed binary.
 if [ "$built" -nt "$directory/all.profdata" ]; then
   rm -rf "$directory/counts"
   "$built" --faults --seeds 1000000..1000030 >/dev/null
@@ -29,8 +29,8 @@ fi
 say "compiling the simulation with the profile"
 build "-Cprofile-use=$directory/all.profdata"
 [ $# -gt 0 ] || set -- --faults --seeds "0..${METASTORE_SOAK_SEEDS:-100000}"
-# Each seed starts the program again, so a later build must not replace it.
-program="$directory/metastore-simulation-$(sha256sum "$built" | cut -c1-12)"
-[ -x "$program" ] || install "$built" "$program"
-# With `exec`, the processor time of the builds would count as that of the simulations.
-"$program" "$@"
+# Each seed re-executes the binary, so a later build must not replace it.
+binary="$directory/metastore-simulation-$(sha256sum "$built" | cut -c1-12)"
+[ -x "$binary" ] || install "$built" "$binary"
+# With `exec`, the CPU time of the builds would be attributed to the simulations.
+"$binary" "$@"

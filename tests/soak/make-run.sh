@@ -20,7 +20,7 @@ for engine in "$@"; do
     ARGS="--data-dir $scratch/$engine --listen-client-urls $clients --advertise-client-urls $clients --listen-peer-urls $peers" &
   group=$!
   until "$etcdctl" --endpoints "$clients" put greeting hello >/dev/null 2>&1; do
-    kill -0 "$group" 2>/dev/null || die "make run ENGINE=$engine has ended"
+    kill -0 "$group" 2>/dev/null || die "make run ENGINE=$engine has exited"
     [ $((SECONDS - started)) -lt 7200 ] || die "make run ENGINE=$engine does not serve clients after two hours"
     sleep 1
   done

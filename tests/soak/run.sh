@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs the long tests one after another. Each line of list.txt has the form "description | command". Writes results.md with the date,
+# Runs the long tests in order. Each line of list.txt has the form "description | command". Writes results.md with the date,
 # the commit, the duration and the result of each test. The result is in the lines of the output that begin with "soak: ".
 #   SOAK=<pattern>           runs only the matching lines; the report keeps the results of the others
 #   METASTORE_SEED           seed of the random tests; by default a new one
-#   METASTORE_SOAK_SECONDS   duration of tests without an end of their own (600)
+#   METASTORE_SOAK_SECONDS   duration of open-ended tests (600)
 #   METASTORE_SOAK_SEEDS     number of simulated clusters (100000)
 set -uo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
@@ -36,7 +36,7 @@ while IFS='|' read -r name command; do
   started="$(date +%s)"
   if bash -c "$command" </dev/null >"$output" 2>&1; then result="passed"; else result="FAILED with METASTORE_SEED=$METASTORE_SEED"; failed=1; fi
   seconds="$(($(date +%s) - started))"
-  # In the first of these lines, the test program prints the test's name before the result.
+  # In the first of these lines, the test binary prints the test's name before the result.
   summary="$(sed -n -E 's/^(test [^ ]+ \.\.\. )?soak: //p' "$output" | paste -sd ';' | sed 's/;/; /g; s/|/\//g')"
   # The first lines contain the error, the following ones the backtrace.
   [ "$result" = passed ] || { grep -a -A 5 -E '(^---- |Error: )' "$output" | head -n 60; tail -n 20 "$output"; } >&2

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes etcd-<version>.db.gz, a snapshot of a cluster of an older etcd, and etcd-<version>.txt, what that etcd's own tools say of
-# it: commands, and below each its answer. The case `snapshot::older_versions` restores it and asks the same. Run once for each
+# Generates etcd-<version>.db.gz, a snapshot of an older etcd cluster, and etcd-<version>.txt, a transcript of that version's own tools:
+# each command, then its output. The case `snapshot::older_versions` restores the snapshot and replays the commands. Run once for each
 # version: make.sh 3.5.36 3.6.17
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
@@ -51,30 +51,30 @@ write_history() {
   ctl auth enable
 }
 
-# What of an answer is the data's, and not the cluster's or the moment's.
-lasting() { grep -vE '^("(ClusterID|MemberID|RaftTerm|Endpoint|TTL|HashRevision)" :.*)?$'; }
-ask() {
+# Drops the fields that depend on the cluster or on the time rather than on the data.
+stable_fields() { grep -vE '^("(ClusterID|MemberID|RaftTerm|Endpoint|TTL|HashRevision)" :.*)?$'; }
+record() {
   echo "> $*"
-  ctl --user root:secret "$@" | lasting
+  ctl --user root:secret "$@" | stable_fields
 }
 
-tell() {
+write_transcript() {
   local fields=--write-out=fields revision lease
   echo "# etcd $1"
   echo "> snapshot status $fields"
   etcdutl snapshot status snapshot.db "$fields"
   for revision in 45 60 0; do
-    ask get a z --rev="$revision" "$fields"
-    # At the compaction a member answers what it remembers of before.
-    [ "$revision" = 45 ] || ask endpoint hashkv --rev="$revision" "$fields"
+    record get a z --rev="$revision" "$fields"
+    # At the compaction revision a member returns a cached hash from before the compaction.
+    [ "$revision" = 45 ] || record endpoint hashkv --rev="$revision" "$fields"
   done
-  ask lease list "$fields"
-  for lease in $(ctl --user root:secret lease list | tail -n +2); do ask lease timetolive "$lease" --keys "$fields"; done
-  ask user list
-  ask user get eve
-  ask role list
-  ask role get reader
-  ask auth status
+  record lease list "$fields"
+  for lease in $(ctl --user root:secret lease list | tail -n +2); do record lease timetolive "$lease" --keys "$fields"; done
+  record user list
+  record user get eve
+  record role list
+  record role get reader
+  record auth status
 }
 
 for version in "$@"; do
@@ -84,7 +84,7 @@ for version in "$@"; do
   start
   write_history
   ctl --user root:secret snapshot save snapshot.db
-  tell "$version" >"$here/etcd-${version%.*}.txt"
+  write_transcript "$version" >"$here/etcd-${version%.*}.txt"
   gzip -9n <snapshot.db >"$here/etcd-${version%.*}.db.gz"
   kill $(jobs -p)
   wait || true

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Installs the programs of the lab (up.sh), and prints their directory,
+# Installs the binaries of the lab (up.sh), and prints their directory,
 # ${METASTORE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/metastore}/kubernetes/programs:
-#   tests/kubernetes/lab/build.sh [PROGRAM...]    also builds versitygw, cert-manager, flux, kubeadm or kwok, which are needed less often
+#   tests/kubernetes/lab/build.sh [BINARY...]    also builds versitygw, cert-manager, flux, kubeadm or kwok, which are needed less often
 # If micromamba is installed, Kubernetes, Helm and CoreDNS come from conda-forge (scripts/conda.sh). Otherwise they are compiled from
-# the Go modules next to this script, which takes about 17 minutes of one core. Their go.mod files select the versions for both ways,
-# except that of CoreDNS, of which conda-forge has only an old one.
+# the Go modules next to this script, which takes about 17 CPU minutes. Their go.mod files pin the versions in both cases, except
+# for CoreDNS, of which conda-forge has only an old version.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../../scripts/environment.sh"
@@ -13,7 +13,7 @@ here="$(cd "$(dirname "$0")" && pwd)"
 cache="$METASTORE_CACHE/kubernetes/programs"
 mkdir -p "$cache"
 
-# If two test runs start at the same time, the second one waits and uses the programs of the first.
+# If two test runs start at the same time, the second one waits and uses the binaries of the first.
 exec 9>"$cache/.lock"
 if command -v flock >/dev/null 2>&1; then flock 9; fi
 
@@ -27,7 +27,7 @@ if has_conda; then
   install_conda coredns 1.8.4 coredns
 else
   build_go "$here/programs" kubernetes . "$(kubernetes_flags "v$version")"
-  for program in "${kubernetes[@]}" kubectl; do ln -sfn kubernetes "$cache/$program"; done
+  for binary in "${kubernetes[@]}" kubectl; do ln -sfn kubernetes "$cache/$binary"; done
   build_go "$here/dns" coredns .
 fi
 install_helm
@@ -52,7 +52,7 @@ fi
 copy_crds() {
   local pins="$here/$1/go.mod" module="$2" to="$cache/definitions/$3" source file; shift 3
   if cmp --silent "$pins" "$to/go.mod"; then return; fi
-  need_go "reading the kinds of $module"
+  need_go "reading the CRDs of $module"
   source="$(cd "$(dirname "$pins")" && "$go" mod download "$module" >&2 && "$go" list -m -f '{{.Dir}}' "$module")"
   mkdir -p "$to"
   for file in "$@"; do install -m 644 "$source/$file" "$to/"; done
@@ -63,8 +63,8 @@ copy_crds() {
 example=example/prometheus-operator-crd/monitoring.coreos.com
 copy_crds monitoring github.com/prometheus-operator/prometheus-operator monitoring "$example"_{podmonitors,prometheusrules}.yaml
 
-for program in "$@"; do
-  case "$program" in
+for binary in "$@"; do
+  case "$binary" in
     versitygw) build_go "$here/s3" versitygw github.com/versity/versitygw/cmd/versitygw "-s -w" ;;
     cert-manager)
       build_go "$here/issuer" cert-manager . "-s -w"
@@ -91,7 +91,7 @@ for program in "$@"; do
         $stages/node/fast/node-initialize.yaml $stages/node/heartbeat-with-lease/node-heartbeat-with-lease.yaml \
         $stages/pod/fast/pod-{ready,delete}.yaml
       ;;
-    *) die "the lab has no program $program" ;;
+    *) die "the lab has no binary $binary" ;;
   esac
 done
 echo "$cache"

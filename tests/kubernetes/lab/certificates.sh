@@ -17,7 +17,7 @@ make_certificates() (
   certificate scheduler /CN=system:kube-scheduler
   certificate proxy /CN=system:kube-proxy
   certificate kubelet /O=system:nodes/CN=system:node:lab "DNS:lab,IP:$NODE,IP:127.0.0.1"
-  for user in admin controllers scheduler proxy kubelet; do login "$user" >"$user.conf"; done
+  for user in admin controllers scheduler proxy kubelet; do kubeconfig "$user" >"$user.conf"; done
   echo "$NODE" >complete
 )
 
@@ -29,8 +29,8 @@ certificate() {
     openssl x509 -req -CA ca.crt -CAkey ca.key -CAcreateserial -days 3650 -extfile "$1.extensions" -out "$1.crt" 2>/dev/null
 }
 
-# login USER: prints a kubeconfig.
-login() {
+# kubeconfig USER: prints a kubeconfig.
+kubeconfig() {
   inline() { base64 --wrap=0 <"$1"; }
   cat <<EOF
 apiVersion: v1

@@ -1,4 +1,4 @@
-# Sourced by up.sh. Creates the configuration files of the node's programs in $LAB/configuration.
+# Sourced by up.sh. Creates the configuration files of the node's daemons in $LAB/configuration.
 
 write_configuration() {
   mkdir -p "$LAB"/configuration/{network,manifests}
@@ -6,7 +6,7 @@ write_configuration() {
   network_configuration >"$LAB/configuration/network/10-lab.conflist"
   kubelet_configuration >"$LAB/configuration/kubelet.yaml"
   proxy_configuration >"$LAB/configuration/proxy.yaml"
-  names_configuration >"$LAB/configuration/Corefile"
+  dns_configuration >"$LAB/configuration/Corefile"
   echo "nameserver $NODE" >"$LAB/configuration/resolv.conf"
 }
 
@@ -80,7 +80,7 @@ maxPods: 60
 EOF
 }
 
-# The limits of connections apply to the whole machine, so they are not changed.
+# The conntrack limits apply to the whole host, so they are not changed.
 proxy_configuration() {
   cat <<EOF
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
@@ -98,7 +98,7 @@ EOF
 }
 
 # Only names of pods and services are resolved.
-names_configuration() {
+dns_configuration() {
   cat <<EOF
 cluster.local:53 in-addr.arpa:53 ip6.arpa:53 {
   bind $NODE

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Kills, pauses, continues or starts a program of the lab's node, such as kubelet or containerd:
+# Kills, pauses, continues or starts a daemon of the lab's node, such as kubelet or containerd:
 #   tests/kubernetes/lab/daemon.sh kill|pause|continue|start NAME
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"
@@ -11,5 +11,5 @@ case "$1" in
   pause) send STOP ;;
   continue) send CONT ;;
   start) mapfile -d '' -t command <"$LAB/run/$name.command" && start "$name" "${command[@]}" ;;
-  *) die "what is $1?" ;;
+  *) die "unknown action: $1" ;;
 esac

@@ -6,16 +6,16 @@ set -euo pipefail
 if is_up; then
   init="$(cat "$LAB/init.pid")"
   kill -KILL "$init"
-  wait_for "the end of the node" test ! -d "/proc/$init"
+  wait_for "the node to exit" test ! -d "/proc/$init"
 fi
 ip link delete "$LINK" 2>/dev/null || true
-groups_are_gone() {
-  local folder remaining=0
-  for folder in $(hierarchies); do
-    [ -d "$folder/$GROUP" ] || continue
-    find "$folder/$GROUP" -depth -type d -exec rmdir {} + 2>/dev/null || remaining=1
+remove_cgroups() {
+  local hierarchy remaining=0
+  for hierarchy in $(hierarchies); do
+    [ -d "$hierarchy/$GROUP" ] || continue
+    find "$hierarchy/$GROUP" -depth -type d -exec rmdir {} + 2>/dev/null || remaining=1
   done
   return "$remaining"
 }
-wait_for "the end of the control groups" groups_are_gone
+wait_for "the cgroups to be removed" remove_cgroups
 rm -rf "$LAB"/{run,var,volumes,configuration,init.pid,init.namespace}

@@ -9,7 +9,7 @@ set -euo pipefail
 is_up || die "the lab is not up"
 # The node has $LAB/var as /var. kubeadm's default directories are in /etc, which the node shares with this machine.
 directory=/var/lib/kubeadm
-outside="$LAB$directory"
+host_directory="$LAB$directory"
 manifests="$LAB/configuration/manifests"
 # kubeadm selects the flags of etcd by this tag, so it has to begin with the version of etcd that the member is compatible with.
 repository=lab/metastore tag=3.7.5-metastore
@@ -17,17 +17,17 @@ repository=lab/metastore tag=3.7.5-metastore
 main() {
   case "${1:-} $#" in
     "local 2")
-      programs="$("$here/build.sh" kubeadm)"
+      binaries="$("$here/build.sh" kubeadm)"
       in_node ctr --namespace k8s.io images tag --force "docker.io/library/$2" "docker.io/$repository/etcd:$tag" >/dev/null
       create "{ local: { imageRepository: $repository, imageTag: $tag } }"
       phase etcd local --dry-run
       start_pods
       ;;
     "external 3")
-      programs="$("$here/build.sh" kubeadm)"
-      install -D -m 600 "$3/ca.crt" "$outside/pki/etcd/ca.crt"
-      install -m 600 "$3/tls.crt" "$outside/pki/apiserver-etcd-client.crt"
-      install -m 600 "$3/tls.key" "$outside/pki/apiserver-etcd-client.key"
+      binaries="$("$here/build.sh" kubeadm)"
+      install -D -m 600 "$3/ca.crt" "$host_directory/pki/etcd/ca.crt"
+      install -m 600 "$3/tls.crt" "$host_directory/pki/apiserver-etcd-client.crt"
+      install -m 600 "$3/tls.key" "$host_directory/pki/apiserver-etcd-client.key"
       create "{ external: { endpoints: [\"$2\"], caFile: $directory/pki/etcd/ca.crt,
         certFile: $directory/pki/apiserver-etcd-client.crt, keyFile: $directory/pki/apiserver-etcd-client.key } }"
       start_pods
@@ -39,8 +39,8 @@ main() {
 
 # create ETCD: creates the certificates and the manifest of kube-apiserver. ETCD is the field `etcd` of kubeadm's configuration.
 create() {
-  mkdir -p "$outside"
-  configuration "$1" >"$outside/kubeadm.yaml"
+  mkdir -p "$host_directory"
+  configuration "$1" >"$host_directory/kubeadm.yaml"
   phase certs all
   phase kubeconfig super-admin --kubeconfig-dir="$directory"
   phase control-plane apiserver --dry-run
@@ -48,8 +48,8 @@ create() {
 
 # The kubelet starts the pods when their manifests appear.
 start_pods() {
-  mv "$outside"/manifests/*.yaml "$manifests/"
-  echo "$outside/super-admin.conf"
+  mv "$host_directory"/manifests/*.yaml "$manifests/"
+  echo "$host_directory/super-admin.conf"
 }
 
 configuration() {
@@ -61,7 +61,7 @@ nodeRegistration: { name: lab }
 ---
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
-kubernetesVersion: $("$programs/kubeadm" version --output=short)
+kubernetesVersion: $("$binaries/kubeadm" version --output=short)
 certificatesDir: $directory/pki
 imageRepository: lab
 networking: { serviceSubnet: "$SERVICES" }
@@ -72,14 +72,14 @@ EOF
 # phase NAME... [FLAG...]: runs a phase of `kubeadm init`. With --dry-run it only writes manifests, and not to /etc/kubernetes.
 phase() {
   in_node env KUBEADM_INIT_DRYRUN_DIR="$directory/manifests" \
-    "$programs/kubeadm" init phase "$@" --config="$directory/kubeadm.yaml" >>"$LAB/log/kubeadm.log" 2>&1 ||
+    "$binaries/kubeadm" init phase "$@" --config="$directory/kubeadm.yaml" >>"$LAB/log/kubeadm.log" 2>&1 ||
     die "kubeadm init phase $* failed; see $LAB/log/kubeadm.log"
 }
 
 stop() {
   rm -f "$manifests"/{etcd,kube-apiserver}.yaml
-  wait_for "the end of the static pods" are_deleted
-  rm -rf "$outside" "$LAB/var/lib/etcd"
+  wait_for "the static pods to be deleted" are_deleted
+  rm -rf "$host_directory" "$LAB/var/lib/etcd"
 }
 
 are_deleted() {

@@ -3,7 +3,7 @@
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 PATH="$PATH:/usr/sbin:/sbin"
 
-# Only one lab can run on a machine, because the names of its network link and control groups are fixed.
+# Only one lab can run on a machine, because the names of its network link and cgroups are fixed.
 LAB="${LAB:-$METASTORE_CACHE/kubernetes/lab}"
 LINK=metastore-lab
 GROUP=metastore-lab
@@ -16,7 +16,7 @@ case "${LAB_NETWORK:-ipv4}" in
     HOSTS=10.210.0.1/30,fd10:210::1/64 NODES=10.210.0.2/30,fd10:210::2/64
     PODS=10.244.0.0/24,fd10:244::/64 SERVICES=10.96.0.0/16,fd10:96::/112 API_SERVICE=10.96.0.1
     ;;
-  *) die "LAB_NETWORK is ipv4, ipv6 or dual, not $LAB_NETWORK" ;;
+  *) die "LAB_NETWORK must be ipv4, ipv6 or dual, not $LAB_NETWORK" ;;
 esac
 # The first address of the node.
 NODE="${NODES%%/*}"
@@ -31,12 +31,12 @@ is_up() {
   init="$(cat "$LAB/init.pid" 2>/dev/null)" && [ "$(readlink "/proc/$init/ns/pid")" = "$(cat "$LAB/init.namespace")" ]
 }
 
-# The directories in which the lab has a control group: one for each controller, or a single one with cgroup2.
+# The directories in which the lab has a cgroup: one for each controller, or a single one with cgroup2.
 hierarchies() {
-  local folder
+  local directory
   if [ -e /sys/fs/cgroup/cgroup.controllers ]; then echo /sys/fs/cgroup; return; fi
-  for folder in /sys/fs/cgroup/*; do
-    if [ -e "$folder/cgroup.procs" ]; then echo "$folder"; fi
+  for directory in /sys/fs/cgroup/*; do
+    if [ -e "$directory/cgroup.procs" ]; then echo "$directory"; fi
   done
 }
 
@@ -47,7 +47,7 @@ in_node() { nsenter --target "$(cat "$LAB/init.pid")" --mount --pid --net --ipc 
 start() {
   local name="$1"; shift
   printf '%s\0' "$@" >"$LAB/run/$name.command"
-  # shellcheck disable=SC2016 # the node's shell replaces these
+  # shellcheck disable=SC2016 # the node's shell expands these
   in_node sh -c 'log="$1" pid="$2"; shift 2; cd /; setsid "$@" >>"$log" 2>&1 </dev/null & echo $! >"$pid"' \
     sh "$LAB/log/$name.log" "$LAB/run/$name.pid" "$@"
 }
@@ -56,7 +56,7 @@ start() {
 wait_for() {
   local deadline=$((SECONDS + 300)) what="$1"; shift
   until "$@" >/dev/null 2>&1; do
-    [ "$SECONDS" -lt "$deadline" ] || die "$what: not yet, and it should be by now; logs are in $LAB/log"
+    [ "$SECONDS" -lt "$deadline" ] || die "timed out waiting for $what; logs are in $LAB/log"
     sleep 0.1
   done
 }

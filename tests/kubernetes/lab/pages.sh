@@ -5,7 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/lab.sh"
 . "$root/scripts/pages.sh"
 MAX_SECONDS=1800
-# Those that the pages create.
+# The namespaces that the pages create.
 namespaces=(metastore billing)
 is_up || die "the lab is not up"
 
@@ -17,13 +17,13 @@ remove_objects() {
   helm uninstall metastore-operator --namespace metastore --ignore-not-found --wait
   kubectl delete namespace "${namespaces[@]}" --ignore-not-found
 }
-finish() {
+cleanup() {
   [ $? -eq 0 ] || kubectl get "$kinds,pods" --namespace metastore --output=wide >&2 || true
   remove_objects
   rm -rf "$scratch"
 }
 kinds="$(basename --suffix=.yaml "$root"/crds/*.yaml | paste --serial --delimiters=,)"
-trap finish EXIT
+trap cleanup EXIT
 
 extract_commands "${operator_pages[@]}"
 remove_objects

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Starts a registry in the lab's node if none is running, and prints its address:
 #   tests/kubernetes/lab/registry.sh
-# The registry listens on the loopback interface of the node, because only there containerd pulls images without TLS. `node.sh` runs its
+# The registry listens on the loopback interface of the node, because containerd pulls without TLS only from there. `node.sh` runs its
 # clients there.
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Starts a single-node Kubernetes on this machine, without Docker or a virtual machine; needs root.
 #   tests/kubernetes/lab/up.sh [ARCHIVE...]    imports images that pack.sh has created
-#   tests/kubernetes/lab/up.sh --build         only installs the programs and packages
+#   tests/kubernetes/lab/up.sh --build         only installs the binaries and packages
 # Prints its kubeconfig. If the lab is already running, only the images are imported.
 #   LAB_STORE=metastore    stores its objects in three members of $METASTORE_BIN instead of etcd; restarts a lab that uses etcd
-#   LAB_NETWORK=ipv6|dual  gives the node, pods and services IPv6 addresses only, or those of both families; restarts a lab with others
+#   LAB_NETWORK=ipv6|dual  gives the node, pods and services IPv6 addresses only, or dual-stack ones; restarts a lab with another network
 #
 # Store, API server, controllers, scheduler, kubelet, proxy, containerd, DNS and a provisioner run below one init process in separate
 # namespaces: when this process ends, so do all daemons, containers, mounts and firewall rules (down.sh). Outside of $LAB, the lab uses
-# only a network link and control groups of the machine.
+# only a network link and cgroups on the host.
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"
 . "$root/scripts/go.sh"
@@ -16,8 +16,8 @@ set -euo pipefail
 . "$here/configuration.sh"
 
 main() {
-  if [ "$*" = --build ]; then install_programs; return; fi
-  [ "$(id -u)" -eq 0 ] || die "the lab needs root: it makes namespaces and control groups"
+  if [ "$*" = --build ]; then install_binaries; return; fi
+  [ "$(id -u)" -eq 0 ] || die "the lab needs root: it creates namespaces and cgroups"
   # The file contains the store and the network of the running lab. Without LAB_STORE and LAB_NETWORK any is accepted.
   if ! is_up || ! grep -qsx "${LAB_STORE:-.*} ${LAB_NETWORK:-.*}" "$LAB/run/complete"; then start_lab; fi
   for archive in "$@"; do import "$archive"; done
@@ -25,7 +25,7 @@ main() {
 }
 
 start_lab() {
-  install_programs
+  install_binaries
   check_kernel
   "$here/down.sh"
   rm -rf "$LAB/log"
@@ -39,17 +39,17 @@ start_lab() {
   echo "$store ${LAB_NETWORK:-ipv4}" >"$LAB/run/complete"
 }
 
-# Sets the store of Kubernetes: its program and the number of its members.
+# Sets the store of Kubernetes: its binary and the number of its members.
 choose_store() {
   store="${LAB_STORE:-etcd}"
   case "$store" in
-    etcd) store_program="$("$root/tests/reference/build.sh")/etcd" members=1 ;;
-    metastore) store_program="$(realpath "${METASTORE_BIN:?names the program of the members}")" members=3 ;;
-    *) die "LAB_STORE is etcd or metastore, not $store" ;;
+    etcd) store_binary="$("$root/tests/reference/build.sh")/etcd" members=1 ;;
+    metastore) store_binary="$(realpath "${METASTORE_BIN:?must be the path of the metastore binary}")" members=3 ;;
+    *) die "LAB_STORE must be etcd or metastore, not $store" ;;
   esac
 }
 
-install_programs() {
+install_binaries() {
   local missing=()
   command -v containerd >/dev/null || missing+=(containerd)
   command -v runc >/dev/null || missing+=(runc)
@@ -58,8 +58,8 @@ install_programs() {
   for tool in iptables nft:nftables conntrack socat ethtool openssl unshare:util-linux; do
     command -v "${tool%%:*}" >/dev/null || missing+=("${tool##*:}")
   done
-  [ ${#missing[@]} -eq 0 ] || install_packages "a Kubernetes on this machine" "${missing[@]}"
-  programs="$("$here/build.sh")"
+  [ ${#missing[@]} -eq 0 ] || install_packages "the Kubernetes lab" "${missing[@]}"
+  binaries="$("$here/build.sh")"
   choose_store
   # pack.sh needs it.
   cache="$METASTORE_CACHE/release"
@@ -73,9 +73,9 @@ check_kernel() {
   [[ "$NODES" != *:* ]] || [ -e /proc/net/if_inet6 ] || die "this kernel has no IPv6, which LAB_NETWORK=$LAB_NETWORK needs"
 }
 
-# Creates an empty node with its own processes, mounts and network, a link to this machine, and control groups for its pods.
+# Creates an empty node with its own processes, mounts and network, a link to this machine, and cgroups for its pods.
 make_node() {
-  cp "$programs/init" "$LAB/run/init"
+  cp "$binaries/init" "$LAB/run/init"
   setsid unshare --mount --pid --net --ipc --uts --fork --kill-child=KILL --mount-proc --propagation private \
     bash "$here/node-init.sh" "$LAB" "$METASTORE_CACHE" "$CARGO_TARGET_DIR" "$root" "${TMPDIR:-/tmp}" \
     >"$LAB/log/init.log" 2>&1 </dev/null &
@@ -93,19 +93,19 @@ make_node() {
   for address in ${NODES//,/ }; do in_node ip address add "$address" dev eth0; done
   in_node ip link set eth0 up
   for address in ${HOSTS//,/ }; do in_node ip route add default via "${address%/*}"; done
-  make_groups
+  make_cgroups
 }
 
-make_groups() {
-  local folder controller file
-  for folder in $(hierarchies); do
+make_cgroups() {
+  local hierarchy controller file
+  for hierarchy in $(hierarchies); do
     # With cgroup2 a group has only the controllers that its parent delegates, and the kubelet needs all of them.
-    for controller in $(cat "$folder/cgroup.controllers" 2>/dev/null); do
-      echo "+$controller" >"$folder/cgroup.subtree_control" || true
+    for controller in $(cat "$hierarchy/cgroup.controllers" 2>/dev/null); do
+      echo "+$controller" >"$hierarchy/cgroup.subtree_control" || true
     done
-    mkdir -p "$folder/$GROUP"
-    [ "$(basename "$folder")" = cpuset ] || continue
-    for file in cpuset.cpus cpuset.mems; do cat "$folder/$file" >"$folder/$GROUP/$file"; done
+    mkdir -p "$hierarchy/$GROUP"
+    [ "$(basename "$hierarchy")" = cpuset ] || continue
+    for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$hierarchy/$GROUP/$file"; done
   done
 }
 
@@ -120,7 +120,7 @@ start_store() {
   done
   for member in $(seq "$members"); do
     url="http://127.0.1.$member"
-    start "$store-$member" "$store_program" --name="$store-$member" --data-dir="/var/lib/$store-$member" \
+    start "$store-$member" "$store_binary" --name="$store-$member" --data-dir="/var/lib/$store-$member" \
       --unsafe-no-fsync --log-level=warn \
       --listen-client-urls="$url:2379" --advertise-client-urls="$url:2379" \
       --listen-peer-urls="$url:2380" --initial-advertise-peer-urls="$url:2380" --initial-cluster="$peers"
@@ -130,7 +130,7 @@ start_store() {
 start_control_plane() {
   start_store
   start containerd containerd --config "$LAB/configuration/containerd.toml" --log-level info
-  start kube-apiserver "$programs/kube-apiserver" --etcd-servers="$servers" \
+  start kube-apiserver "$binaries/kube-apiserver" --etcd-servers="$servers" \
     --advertise-address="$NODE" --bind-address=0.0.0.0 --secure-port=6443 --service-cluster-ip-range="$SERVICES" \
     --tls-cert-file="$LAB/pki/apiserver.crt" --tls-private-key-file="$LAB/pki/apiserver.key" --client-ca-file="$LAB/pki/ca.crt" \
     --service-account-issuer=https://kubernetes.default.svc.cluster.local \
@@ -144,7 +144,7 @@ start_control_plane() {
     --requestheader-extra-headers-prefix=X-Remote-Extra- \
     --proxy-client-cert-file="$LAB/pki/front-proxy.crt" --proxy-client-key-file="$LAB/pki/front-proxy.key"
   wait_for containerd in_node ctr version
-  "$here/pack.sh" "$LAB/run/init.tar" lab/init:1 "$programs/init"
+  "$here/pack.sh" "$LAB/run/init.tar" lab/init:1 "$binaries/init"
   import "$LAB/run/init.tar"
   wait_for kube-apiserver kubectl get --raw /readyz
 }
@@ -152,23 +152,23 @@ start_control_plane() {
 start_node() {
   local started; started="$(date -u +%Y-%m-%dT%H:%M:%SZ)"
   # With one client for each controller, the default rate limit causes delays of seconds.
-  start kube-controller-manager "$programs/kube-controller-manager" --kubeconfig="$LAB/pki/controllers.conf" \
+  start kube-controller-manager "$binaries/kube-controller-manager" --kubeconfig="$LAB/pki/controllers.conf" \
     --service-account-private-key-file="$LAB/pki/accounts.key" --root-ca-file="$LAB/pki/ca.crt" \
     --use-service-account-credentials=true --kube-api-qps=300 --kube-api-burst=600 --leader-elect=false --bind-address=127.0.0.1
-  start kube-scheduler "$programs/kube-scheduler" --kubeconfig="$LAB/pki/scheduler.conf" --leader-elect=false --bind-address=127.0.0.1
-  start kubelet "$programs/kubelet" --config="$LAB/configuration/kubelet.yaml" --kubeconfig="$LAB/pki/kubelet.conf" \
+  start kube-scheduler "$binaries/kube-scheduler" --kubeconfig="$LAB/pki/scheduler.conf" --leader-elect=false --bind-address=127.0.0.1
+  start kubelet "$binaries/kubelet" --config="$LAB/configuration/kubelet.yaml" --kubeconfig="$LAB/pki/kubelet.conf" \
     --hostname-override=lab --node-ip="$(sed 's,/[0-9]*,,g' <<<"$NODES")"
-  start kube-proxy "$programs/kube-proxy" --config="$LAB/configuration/proxy.yaml"
-  start coredns "$programs/coredns" -conf "$LAB/configuration/Corefile"
-  start provisioner "$programs/provisioner" "$API_SERVER" "$LAB/pki" "$LAB/volumes"
+  start kube-proxy "$binaries/kube-proxy" --config="$LAB/configuration/proxy.yaml"
+  start coredns "$binaries/coredns" -conf "$LAB/configuration/Corefile"
+  start provisioner "$binaries/provisioner" "$API_SERVER" "$LAB/pki" "$LAB/volumes"
   kubectl apply -f "$here/storage.yaml" >/dev/null
   wait_for "the node" kubectl wait --for=condition=Ready node/lab --timeout=0
   # Without this service account no pod can be created.
-  wait_for "the service account of pods" kubectl get serviceaccount default
-  say "a Kubernetes on $store is up, since $started"
+  wait_for "the default service account" kubectl get serviceaccount default
+  say "Kubernetes is up on $store; its node was started at $started"
 }
 
-kubectl() { "${programs:-}/kubectl" --kubeconfig "$LAB/pki/admin.conf" "$@"; }
+kubectl() { "${binaries:-}/kubectl" --kubeconfig "$LAB/pki/admin.conf" "$@"; }
 
 import() {
   in_node ctr --namespace k8s.io images import "$(realpath "$1")" >>"$LAB/log/images.log" 2>&1 ||

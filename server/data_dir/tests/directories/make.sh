@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Makes the data directories of older etcds that the tests of this crate import. For each there are two files:
-#   <name>.tar.gz  the directory, as a real etcd has left it
+# Generates the data directories of older etcd versions that the tests of this crate import. For each there are two files:
+#   <name>.tar.gz  the directory, as a real etcd left it
 #   <name>.txt     the state that this etcd shows, after a restart on a copy of the directory
-# Usage: make.sh [NAME...]; without names, all are made. The older etcds are built from their Go modules.
+# Usage: make.sh [NAME...]; without names, all are generated. The older versions are built from their Go modules.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../../../scripts/environment.sh"
@@ -13,7 +13,7 @@ scratch=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$scratch"' EXIT
 cd "$scratch"
 
-# build VERSION: sets bin. Keeps the programs for the next run.
+# build VERSION: sets bin. Keeps the binaries for the next run.
 build() {
   bin="$METASTORE_CACHE/older-etcd/$1"
   [ ! -x "$bin/etcdutl" ] || return 0
@@ -36,8 +36,8 @@ start() {
 cluster=m1=http://127.0.0.1:29380
 user=()
 ctl() { "$reference/etcdctl" --endpoints=http://127.0.0.1:29381 "${user[@]}" "$@"; }
-until_ready() { until ctl endpoint health >/dev/null 2>&1; do sleep 0.1; done; }
-finish() {
+wait_ready() { until ctl endpoint health >/dev/null 2>&1; do sleep 0.1; done; }
+stop() {
   kill "-$1" "$pid"
   wait "$pid" || true
 } 2>/dev/null
@@ -75,21 +75,21 @@ kill_under_load() {
     writers+=($!)
   done
   sleep 2
-  finish KILL
+  stop KILL
   wait "${writers[@]}" || true
 }
 
 describe() {
-  local one
+  local item
   ctl endpoint hashkv | sed -E 's/.*, (.*), .*/hash \1/'
   ctl get key --write-out=fields | sed -n 's/^"Revision" : /revision /p'
   ctl member list | sort | awk -F', ' '{ print "member " $1 ($6 == "true" ? " without" : " with") " a vote" }'
-  for one in $(ctl lease list | tail -n +2 | sort); do
-    ctl lease timetolive "$one" --keys |
+  for item in $(ctl lease list | tail -n +2 | sort); do
+    ctl lease timetolive "$item" --keys |
       sed -E 's/lease ([0-9a-f]+) granted with TTL\(([0-9]+)s\).*keys\(\[(.*)\]\)/lease \1 of \2 s: \3/'
   done
   ctl role list | sed 's/^/role /'
-  for one in $(ctl user list); do ctl user get "$one" | sed -nE "s/^Roles: ?/user $one: /p"; done
+  for item in $(ctl user list); do ctl user get "$item" | sed -nE "s/^Roles: ?/user $item: /p"; done
   ctl auth status | sed -nE 's/^AuthRevision: /auth revision /p'
 }
 
@@ -101,72 +101,72 @@ pack() {
     gzip -9n >"$here/$1.tar.gz"
 }
 
-# finish_with NAME DIRECTORY: stores the directory of the only member, and what etcd shows of a copy.
-finish_with() {
+# record NAME DIRECTORY: stores the directory of the only member, and what etcd shows of a copy.
+record() {
   pack "$1" "$2"
   start m1 copy
-  until_ready
+  wait_ready
   describe >"$here/$1.txt"
-  finish TERM
+  stop TERM
 }
 
 killed() {
   build "$1"
   start m1 data
-  until_ready
+  wait_ready
   write_history
   kill_under_load
 }
 
 make_3.5-killed() {
   killed 3.5.36
-  finish_with 3.5-killed data
+  record 3.5-killed data
 }
 
 make_3.6-killed() {
   killed 3.6.17
-  finish_with 3.6-killed data
+  record 3.6-killed data
 }
 
-# An upgrade, of which the new version has not yet made a snapshot.
+# An upgrade after which the new version has not taken a snapshot yet.
 make_3.5-then-3.6() {
   killed 3.5.36
   build 3.6.17
   start m1 data
-  until_ready
+  wait_ready
   ctl put upgraded yes
-  finish TERM
-  finish_with 3.5-then-3.6 data
+  stop TERM
+  record 3.5-then-3.6 data
 }
 
 make_3.5-restored() {
   build 3.5.36
   start m1 data
-  until_ready
+  wait_ready
   write_history
   ctl snapshot save snapshot.db
-  finish TERM
+  stop TERM
   "$bin/etcdutl" snapshot restore snapshot.db --data-dir restored --name m1 --initial-cluster "$cluster" \
     --initial-advertise-peer-urls http://127.0.0.1:29380
-  finish_with 3.5-restored restored
+  record 3.5-restored restored
 }
 
-# Versions 3.5.1 to 3.5.19 never change a member in the database, so that a promoted one stays a learner there.
+# Versions 3.5.1 to 3.5.19 never change a member in the database, so that a promoted member stays a learner there.
 make_3.5-promoted() {
   local learner first
   build 3.5.16
   start m1 data
   first=$pid
-  until_ready
+  wait_ready
   learner=$(ctl member add m2 --learner --peer-urls=http://127.0.0.1:29390 | sed -n 's/^Member *\([0-9a-f]*\) added.*/\1/p')
   cluster+=,m2=http://127.0.0.1:29390
   start m2 second --initial-cluster-state existing
   until ctl member promote "$learner"; do sleep 0.2; done
   ctl put key value
   describe >"$here/3.5-promoted.txt"
-  finish KILL
+  stop KILL
   pid=$first
-  finish KILL
+  stop KILL
   pack 3.5-promoted data
 }
 
