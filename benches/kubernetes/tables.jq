@@ -4,7 +4,7 @@ def phase($name):
   values($name + "_s") + values($name + "_cpu_s") | map(rounded) | "| \($name) | \(join(" | ")) |";
 
 "",
-"| phase | time in s, etcd | MetaStore | CPU time of the store in s, etcd | MetaStore |",
+"| phase | etcd duration (s) | MetaStore duration (s) | etcd CPU time (s) | MetaStore CPU time (s) |",
 "|---|---|---|---|---|",
 (("create", "update", "drain", "idle", "delete") as $name | phase($name)),
 "",
@@ -12,4 +12,4 @@ def phase($name):
 "|---|---|---|---|---|",
 "| \(.samples.etcd | length) | \(.machine) | commit \(.commit) | \(.etcd_version) | \(.date) |",
 "",
-"Flags of both beside names, addresses and directories: `\(.flags)`."
+"Both stores run with these flags, apart from names, addresses and directories: `\(.flags)`."

@@ -4,7 +4,7 @@ set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
 
-# summary TABLES: prints one row for each load, with the values of etcd and of MetaStore.
+# summary TABLES: prints one row for each workload, with the values of etcd and of MetaStore.
 summary() {
   awk -F ' *[|] *' '
     $2 == "load" { measured = $3 == "figure"; next }
@@ -16,7 +16,8 @@ summary() {
       return sprintf(" %.*f | %.*f |", digits, etcd[load, name], digits, metastore[load, name])
     }
     END {
-      print "| load | operations/s, etcd | MetaStore | p99 in ms, etcd | MetaStore | CPU in µs, etcd | MetaStore | memory in MiB, etcd | MetaStore |"
+      print "| workload | etcd ops/s | MetaStore ops/s | etcd p99 (ms) | MetaStore p99 (ms) |" \
+        " etcd CPU (µs) | MetaStore CPU (µs) | etcd memory (MiB) | MetaStore memory (MiB) |"
       print "|---|---|---|---|---|---|---|---|---|"
       for (i = 1; i <= count; i++) {
         load = loads[i]
@@ -26,21 +27,21 @@ summary() {
     }' "$1"
 }
 
-# idle TABLES: prints what a member costs without load, if that was measured.
+# idle TABLES: prints what an idle member costs, if that was measured.
 idle() {
   awk -F ' *[|] *' '
     $2 == "load" { measured = $3 == "figure"; next }
     measured && NF == 7 { etcd[$3] = $4; metastore[$3] = $5 }
     function row(name, label) {
       if (!(name in etcd)) return
-      if (!head++) print "\n| without load | etcd | MetaStore |\n|---|---|---|"
+      if (!head++) print "\n| idle member | etcd | MetaStore |\n|---|---|---|"
       printf "| %s | %.1f | %.1f |\n", label, etcd[name], metastore[name]
     }
     END {
-      row("idle_cpu_ms", "CPU time of a member in 30 s, in ms")
-      row("anonymous_mib", "anonymous memory in MiB")
-      row("resident_mib", "resident memory in MiB")
-      row("connection_kb", "memory of a connection with one watch, in kB")
+      row("idle_cpu_ms", "CPU time in 30 s (ms)")
+      row("anonymous_mib", "anonymous memory (MiB)")
+      row("resident_mib", "resident memory (MiB)")
+      row("connection_kb", "memory per connection with one watch (kB)")
     }' "$1"
 }
 
@@ -49,7 +50,7 @@ waits() {
   awk -F ' *[|] *' '
     $2 == "load" { measured = $3 == "figure"; next }
     !measured || $3 !~ /^longest_(put|range|renewal)_ms$/ { next }
-    !head++ { print "\n| load | request | longest wait in ms, etcd | MetaStore |\n|---|---|---|---|" }
+    !head++ { print "\n| workload | request | etcd max latency (ms) | MetaStore max latency (ms) |\n|---|---|---|---|" }
     { split($3, name, "_"); printf "| %s | %s | %.0f | %.0f |\n", $2, name[2], $4, $5 }' "$1"
 }
 
