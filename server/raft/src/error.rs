@@ -45,7 +45,6 @@ pub enum ReadError {
 /// Why raft could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The log could not be opened.
     #[error("open raft log: {0}")]
     Log(#[from] metastore_wal::Error),
     /// This member was part of the cluster before and has lost its data.
@@ -54,12 +53,12 @@ pub enum StartError {
     /// The member has a state but no log. The log contains its vote and the entries that it has acknowledged.
     #[error(
         "the log in {0} is empty, but the member's state is not: is --wal-dir as before, and its volume mounted? If the log is \
-         lost for good, let the member join its cluster anew with another data directory"
+         permanently lost, let the member rejoin its cluster with another data directory"
     )]
     LogMissing(PathBuf),
     /// The log has purged entries that the state does not include.
     #[error(
-        "the state of this member is missing or older than its log: let the member join its cluster anew with an empty data \
+        "the state of this member is missing or older than its log: let the member rejoin its cluster with an empty data \
          directory, or restore a backup if it was alone"
     )]
     StateMissing,
@@ -71,9 +70,7 @@ pub enum StartError {
         "member {member:x} has --storage-engine={peer_engine} and this one --storage-engine={local_engine}: all members of a cluster need the same"
     )]
     EngineMismatch {
-        /// The other member.
         member: u64,
-        /// Its engine.
         peer_engine: String,
         local_engine: String,
     },
@@ -88,7 +85,6 @@ pub enum StartError {
 #[derive(Debug, Clone, Default, PartialEq, Eq, thiserror::Error)]
 #[error("raft failed: {reason}")]
 pub struct Failure {
-    /// The error message.
     pub reason: String,
     /// Whether a file is corrupt, so that a restart does not help.
     pub is_corruption: bool,

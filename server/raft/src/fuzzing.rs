@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_fuzzing::{Decoder, join_parts, split_parts};
-use metastore_proto::commandpb::{self, Command, command::Request};
-use metastore_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use metastore_proto::commandpb::{self, command::Request};
 use metastore_proto::peerpb::{self, ProposeRequest, SnapshotHeader};
+use metastore_proto::requests::{IntoOp, command, put, txn};
 use openraft::EntryPayload;
 use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
 use prost::Message;
 
 use crate::rpc::snapshot_receiver::rows_to_batch;
-use crate::types::{self, Entry, Membership, PeerNode, Proposal, TypeConfig, Vote};
+use crate::types::{
+    self, Entry, Membership, PeerNode, Proposal, StoredMembership, TypeConfig, Vote,
+};
 use crate::wire;
 
 /// Decodes the entry of a log.
@@ -19,9 +21,8 @@ pub const ENTRY: Decoder = Decoder {
     name: "log-entry",
     generate: || {
         entries()
-            .iter()
-            .map(|entry| types::encode_entry(entry).to_vec())
-            .collect()
+            .map(|entry| types::encode_entry(&entry).to_vec())
+            .into()
     },
     decode: |input| {
         let entry = types::decode_entry(types::log_id(1, 1), input.to_vec().into());
@@ -91,39 +92,31 @@ fn is_readable(entry: &Entry) -> bool {
     }
 }
 
-/// Creates an entry of each kind.
-fn entries() -> [Entry; 3] {
-    let put = PutRequest {
-        key: "key".into(),
-        value: vec![7; 30].into(),
-        ..PutRequest::default()
-    };
-    let nested = TxnRequest {
-        success: vec![RequestOp {
-            request: Some(request_op::Request::RequestPut(put.clone())),
-        }],
-        ..TxnRequest::default()
-    };
-    let command = |request| Command {
-        caller: None,
-        request: Some(request),
-    };
-    let batch = commandpb::Entry {
-        format: 1,
-        origin: 7,
-        sequence: 9,
-        commands: vec![command(Request::Put(put)), command(Request::Txn(nested))],
-    };
+fn membership() -> Membership {
     let node = PeerNode {
         name: "a".into(),
         peer_urls: ["http://a:2380".to_owned()].into(),
     };
-    let voters = vec![BTreeSet::from([1])];
-    let membership = Membership::new(voters, BTreeMap::from([(1, node)])).expect("valid");
+    Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, node)])).expect("valid")
+}
+
+fn proposal() -> Proposal {
+    let put = put("key", vec![7; 30]);
+    let nested = txn([], [put.clone().op()], []);
+    Proposal::from_entry(commandpb::Entry {
+        format: 1,
+        origin: 7,
+        sequence: 9,
+        commands: vec![command(Request::Put(put)), command(Request::Txn(nested))],
+    })
+}
+
+/// Creates an entry of each kind.
+fn entries() -> [Entry; 3] {
     let payloads = [
-        EntryPayload::Membership(membership),
+        EntryPayload::Membership(membership()),
         EntryPayload::Blank,
-        EntryPayload::Normal(Proposal::from_entry(batch)),
+        EntryPayload::Normal(proposal()),
     ];
     let mut indexes = 0..;
     payloads.map(|payload| Entry {
@@ -137,10 +130,6 @@ fn requests() -> Vec<u8> {
         id: Some(wire::log_id(entry.log_id)),
         data: types::encode_entry(&entry),
     });
-    let [.., proposal] = self::entries();
-    let EntryPayload::Normal(proposal) = proposal.payload else {
-        unreachable!("the last entry is a proposal");
-    };
     let append = peerpb::AppendRequest {
         vote: Some(peerpb::Vote::default()),
         prev: None,
@@ -150,7 +139,7 @@ fn requests() -> Vec<u8> {
         is_question: false,
     };
     let propose = ProposeRequest {
-        entry: proposal.encoded(),
+        entry: proposal().encoded(),
         term: 1,
     };
     let vote = VoteRequest::<TypeConfig>::new(Vote::new(1, 7), Some(types::log_id(1, 2)));
@@ -179,13 +168,10 @@ fn responses() -> Vec<Vec<u8>> {
 }
 
 fn snapshot() -> Vec<u8> {
-    let [membership, ..] = entries();
-    let EntryPayload::Membership(membership) = membership.payload else {
-        unreachable!("the first entry is a membership");
-    };
+    let stored = StoredMembership::new(None, membership());
     let header = SnapshotHeader {
         format: 1,
-        membership: types::encode_membership(&membership).into(),
+        membership: types::encode_stored_membership(&stored).into(),
         engine: "memory".to_owned(),
         ..SnapshotHeader::default()
     };

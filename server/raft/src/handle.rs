@@ -16,12 +16,14 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
 use crate::error::{Failure, ProposeError, ReadError};
+use crate::leadership::transfer;
 use crate::lease_requests::{self, Renewal};
-use crate::membership::removal;
+use crate::membership::{progress, removal};
 use crate::metrics::Counters;
 use crate::proposal::proposer;
 use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
+use crate::read::read_index;
 use crate::replica::Replica;
 use crate::replica::progress::LogProgress;
 use crate::rpc::grpc_service::PeerService;
@@ -101,7 +103,7 @@ impl RaftHandle {
         let replica = self.replica.clone();
         let round = move || {
             let replica = replica.clone();
-            async move { replica.run_read_index().await }
+            async move { read_index::run_read_index(&replica).await }
         };
         let is_expensive = self.replica.shared.voters() > 1;
         self.reads
@@ -122,7 +124,7 @@ impl RaftHandle {
     /// Resolves when this member has applied everything that was committed before the call. Unlike
     /// [`Self::read_barrier`], it also waits for entries that no client has seen yet.
     pub async fn wait_all_applied(&self) -> Result<(), ReadError> {
-        self.replica.wait_all_applied().await
+        read_index::wait_all_applied(&self.replica).await
     }
 
     /// Resolves when this member has applied the entry at `index`, which may never happen.
@@ -135,18 +137,12 @@ impl RaftHandle {
         self.replica.shared.leadership()
     }
 
-    /// Returns a channel with all changes of the leadership.
     pub fn watch_leadership(&self) -> tokio::sync::watch::Receiver<Leadership> {
         self.replica.shared.watch_leadership()
     }
 
-    /// Returns the committed and the applied index.
     pub fn log_indexes(&self) -> LogIndexes {
-        let metrics = self.replica.raft.data_metrics();
-        let committed = metrics
-            .borrow_watched()
-            .local_committed
-            .map_or(0, |id| id.index + 1);
+        let committed = self.replica.committed().map_or(0, |index| index + 1);
         let applied = self.replica.shared.applied();
         LogIndexes {
             committed: committed.max(applied),
@@ -212,8 +208,8 @@ impl RaftHandle {
         let replica = &self.replica;
         let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time;
         let limit = limit + (delays * 2).min(replica.timeouts.request_timeout);
-        if let Err(error) = tokio::time::timeout(limit, replica.transfer_leadership(|_| true)).await
-        {
+        let transfer = transfer::transfer_leadership(replica, |_| true);
+        if let Err(error) = tokio::time::timeout(limit, transfer).await {
             let local_member_id = format!("{:x}", replica.shared.member_id);
             tracing::warn!(local_member_id, %error, "leadership transfer failed");
         }
@@ -221,7 +217,7 @@ impl RaftHandle {
 
     /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the caller limits the time.
     pub async fn transfer_leadership_to(&self, target: u64) {
-        self.replica.transfer_leadership_to(target).await;
+        transfer::transfer_leadership_to(&self.replica, target).await;
     }
 
     /// Returns how long a request may wait for the log.
@@ -232,8 +228,7 @@ impl RaftHandle {
     /// Returns the ids of the voters, ascending. They match the table of members, except for a member that was just
     /// added or removed.
     pub fn voters(&self) -> Vec<u64> {
-        let membership = self.replica.membership();
-        let mut voters: Vec<u64> = membership.membership().voter_ids().collect();
+        let mut voters: Vec<u64> = self.replica.membership().voter_ids().collect();
         voters.sort_unstable();
         voters
     }
@@ -250,7 +245,7 @@ impl RaftHandle {
 
     /// Returns how much of the log a member has, from the leader.
     pub async fn progress(&self, member: u64) -> Result<LogProgress, ReadError> {
-        self.replica.progress_from_leader(member).await
+        progress::progress_from_leader(&self.replica, member).await
     }
 
     /// Returns whether this member has been removed from its cluster. Another member may have reported that.

@@ -3,4 +3,4 @@
 pub(crate) mod election;
 pub(crate) mod heartbeat;
 pub(crate) mod publisher;
-mod transfer;
+pub(crate) mod transfer;

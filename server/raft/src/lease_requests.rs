@@ -5,7 +5,7 @@
 //! reports that a lease does not exist only if its state includes everything that was granted before the request. A
 //! newly elected leader is not the primary lessor immediately, so the request is retried.
 //!
-//! Does not depend on how the remaining time is measured, nor on synchronized clocks.
+//! The clocks of the members need not be synchronized.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,20 +14,20 @@ use metastore_peer::{FrameClient, Kind};
 use metastore_proto::peerpb::{
     LeaseRemainingRequest, LeaseRemainingResponse, LeaseRenewRequest, LeaseRenewResponse,
 };
-
 use tokio::runtime::Handle;
 
 use crate::error::ReadError;
 use crate::read::batcher::ReadIndexBatcher;
+use crate::read::read_index::read_index;
+use crate::read::slow_entry::wait_readable;
 use crate::replica::Replica;
 
 /// Time after which a request to the leader is retried (etcd: LeaseRenew of server/etcdserver/v3_server.go).
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A renewed lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Renewal {
-    /// Its TTL in seconds.
+    /// In seconds.
     pub ttl: i64,
     /// Whether the log contains a remaining TTL of the lease. It is outdated now, but a new leader would use it.
     pub checkpointed: bool,
@@ -56,7 +56,7 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    /// Creates the handler. Confirmations run on the current runtime.
+    /// Confirmations run on the current runtime.
     pub(crate) fn new(lessor: Arc<dyn PrimaryLessor>) -> Self {
         Self {
             lessor,
@@ -150,12 +150,12 @@ async fn wait_for_committed(replica: &Replica) -> Option<()> {
 }
 
 async fn confirm_leadership(replica: &Replica) -> Option<()> {
-    let index = replica.read_index().await?;
+    let index = read_index(replica).await?;
     readable(replica, index).await
 }
 
 async fn readable(replica: &Replica, index: u64) -> Option<()> {
-    let readable = replica.wait_readable(index);
+    let readable = wait_readable(replica, index);
     let limit = replica.timeouts.request_timeout;
     tokio::time::timeout(limit, readable).await.ok()
 }

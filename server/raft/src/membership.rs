@@ -2,5 +2,6 @@
 
 pub(crate) mod joining;
 mod log_growth;
+pub(crate) mod progress;
 pub(crate) mod removal;
 pub(crate) mod sync;

@@ -1,5 +1,5 @@
 //! Linearizable reads.
 
 pub(crate) mod batcher;
-mod read_index;
-mod slow_entry;
+pub(crate) mod read_index;
+pub(crate) mod slow_entry;

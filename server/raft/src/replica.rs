@@ -12,11 +12,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use metastore_peer::{PeerLinks, Peers, hello_request};
+use metastore_proto::peerpb::HelloResponse;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-
-use metastore_proto::peerpb::HelloResponse;
 
 use crate::apply::adapter::StateMachineAdapter;
 use crate::apply::visible_state::VisibleState;
@@ -73,7 +72,7 @@ impl Replica {
     pub(crate) fn links(&self, id: u64) -> Option<PeerLinks> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let node = metrics.membership_config.membership().get_node(&id)?;
+        let node = metrics.membership_config.get_node(&id)?;
         Some(self.peers.links(id, &node.peer_urls))
     }
 
@@ -82,18 +81,14 @@ impl Replica {
         self.shared.leadership().leader == self.shared.member_id
     }
 
-    /// Returns this member's last vote.
     pub(crate) fn vote(&self) -> Vote {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.vote
+        self.raft.server_metrics().borrow_watched().vote
     }
 
     /// Returns the index of the last entry that this member knows to be committed.
     pub(crate) fn committed(&self) -> Option<u64> {
         let metrics = self.raft.data_metrics();
-        let committed = metrics.borrow_watched().local_committed;
-        committed.map(|id| id.index)
+        metrics.borrow_watched().local_committed.map(|id| id.index)
     }
 
     /// Returns when this member last became the leader, if it ever did.
@@ -110,7 +105,7 @@ impl Replica {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut leader = metrics.current_leader.unwrap_or(0);
-        let voters = metrics.membership_config.membership().voter_ids().count();
+        let voters = metrics.membership_config.voter_ids().count();
         self.shared.set_voters(voters);
         let limit = self.timeouts.election_timeout;
         let term = metrics.current_term;
@@ -146,20 +141,13 @@ impl Replica {
     pub(crate) fn check_connections(&self) {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         let leader = leader.filter(|id| *id != self.shared.member_id);
-        let leader = leader.map(|id| {
-            (
-                id,
-                self.shared
-                    .has_recent_leader_contact(self.peers.failover_timeout()),
-            )
-        });
+        let limit = self.peers.failover_timeout();
+        let leader = leader.map(|id| (id, self.shared.has_recent_leader_contact(limit)));
         self.peers.check(leader);
     }
 
-    /// Returns the last log id of this member.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        let metrics = self.raft.data_metrics();
-        metrics.borrow_watched().last_log
+        self.raft.data_metrics().borrow_watched().last_log
     }
 
     /// Sends a Hello request to another member. Returns none if it does not respond in time.

@@ -45,7 +45,11 @@ pub(crate) struct SharedState {
     /// The origin of `members`, which each append needs.
     origin: AtomicU64,
     removed: watch::Sender<bool>,
-    leader_contact: LeaderContact,
+    start: Instant,
+    /// The last contact with a leader, in milliseconds since `start`; 0 if there was none.
+    leader_contact_ms: AtomicU64,
+    /// When the leader's process was found to have exited, in milliseconds since `start`; 0 if it was not.
+    leader_exit_ms: AtomicU64,
     /// Notifies the task that replaces a lost leader.
     pub(crate) leader_ended: Notify,
     voters: AtomicUsize,
@@ -75,7 +79,9 @@ impl SharedState {
             origin: AtomicU64::new(members.origin()),
             members: watch::Sender::new(members),
             removed: watch::Sender::new(removed),
-            leader_contact: LeaderContact::default(),
+            start: Instant::now(),
+            leader_contact_ms: AtomicU64::new(0),
+            leader_exit_ms: AtomicU64::new(0),
             leader_ended: Notify::new(),
             voters: AtomicUsize::new(0),
             stopped: watch::Sender::default(),
@@ -158,17 +164,14 @@ impl SharedState {
         });
     }
 
-    /// Records that this member has been removed.
     pub(crate) fn set_removed(&self) {
         self.removed.send_replace(true);
     }
 
-    /// Returns whether this member has been removed.
     pub(crate) fn is_removed(&self) -> bool {
         *self.removed.borrow()
     }
 
-    /// Resolves when this member has been removed.
     pub(crate) async fn wait_removed(&self) {
         // The sender lives in self, so the wait cannot end early.
         let _ = self.removed.subscribe().wait_for(|removed| *removed).await;
@@ -222,31 +225,34 @@ impl SharedState {
     }
 
     pub(crate) fn record_leader_contact(&self) {
-        self.leader_contact.now();
+        let millis = self.start.elapsed().as_millis() as u64;
+        self.leader_contact_ms
+            .store(millis.max(1), Ordering::Relaxed);
     }
 
     /// Records that the leader's process had exited at `time`. This holds until the next append or heartbeat arrives.
     pub(crate) fn record_leader_exit(&self, time: Instant) {
-        self.leader_contact.end(time);
+        let millis = time.saturating_duration_since(self.start).as_millis() as u64;
+        self.leader_exit_ms.store(millis.max(1), Ordering::Relaxed);
         self.leader_ended.notify_one();
     }
 
-    /// Returns whether the process of the last leader has exited.
     pub(crate) fn has_leader_exited(&self) -> bool {
-        self.leader_contact.has_ended()
+        let exit_ms = self.leader_exit_ms.load(Ordering::Relaxed);
+        exit_ms != 0 && exit_ms >= self.leader_contact_ms.load(Ordering::Relaxed)
     }
 
     /// Returns whether an append or heartbeat of a leader has arrived within `limit`.
     pub(crate) fn has_recent_leader_contact(&self, limit: Duration) -> bool {
-        self.has_had_leader_contact() && self.leader_contact.elapsed() <= limit
+        let contact = || Duration::from_millis(self.leader_contact_ms.load(Ordering::Relaxed));
+        self.has_had_leader_contact() && self.start.elapsed().saturating_sub(contact()) <= limit
     }
 
     /// Returns whether an append or heartbeat of a leader has arrived since the start.
     pub(crate) fn has_had_leader_contact(&self) -> bool {
-        self.leader_contact.at_ms.load(Ordering::Relaxed) != 0
+        self.leader_contact_ms.load(Ordering::Relaxed) != 0
     }
 
-    /// Records that the group is being stopped.
     pub(crate) fn set_stopped(&self) {
         self.stopped.send_replace(true);
     }
@@ -255,51 +261,9 @@ impl SharedState {
         *self.stopped.borrow()
     }
 
-    /// Resolves when the group is being stopped.
     pub(crate) async fn wait_stopped(&self) {
         // The sender lives in self, so the wait cannot end early.
         let _ = self.stopped.subscribe().wait_for(|stopped| *stopped).await;
-    }
-}
-
-/// The time of the last contact with the leader, in milliseconds since the start; 0 if there was none.
-struct LeaderContact {
-    start: Instant,
-    at_ms: AtomicU64,
-    /// When the leader's process was found to have exited; 0 if it was not.
-    ended_ms: AtomicU64,
-}
-
-impl Default for LeaderContact {
-    fn default() -> Self {
-        Self {
-            start: Instant::now(),
-            at_ms: AtomicU64::new(0),
-            ended_ms: AtomicU64::new(0),
-        }
-    }
-}
-
-impl LeaderContact {
-    fn now(&self) {
-        let millis = self.start.elapsed().as_millis() as u64;
-        self.at_ms.store(millis.max(1), Ordering::Relaxed);
-    }
-
-    fn end(&self, time: Instant) {
-        let time = time.saturating_duration_since(self.start).as_millis() as u64;
-        self.ended_ms.store(time.max(1), Ordering::Relaxed);
-    }
-
-    fn has_ended(&self) -> bool {
-        let ended_ms = self.ended_ms.load(Ordering::Relaxed);
-        ended_ms != 0 && ended_ms >= self.at_ms.load(Ordering::Relaxed)
-    }
-
-    fn elapsed(&self) -> Duration {
-        self.start
-            .elapsed()
-            .saturating_sub(Duration::from_millis(self.at_ms.load(Ordering::Relaxed)))
     }
 }
 
@@ -325,7 +289,7 @@ mod tests {
     #[test]
     fn a_heartbeat_after_an_exit_restores_the_leader() {
         let shared = SharedState::new(1, 0, Arc::default(), false);
-        assert!(!shared.has_leader_exited(), "none has been heard yet");
+        assert!(!shared.has_leader_exited(), "there was no leader yet");
         shared.record_leader_contact();
         assert!(!shared.has_leader_exited());
         let ended = Instant::now();

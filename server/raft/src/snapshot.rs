@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use metastore_peer::Client;
 use metastore_proto::peerpb::{SnapshotHeader, SnapshotProgressRequest};
-use openraft::storage::Snapshot;
+use openraft::LogIdOptionExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -26,8 +26,6 @@ pub(crate) use chunks::first_row;
 use cache::TransferGuard;
 use chunks::read_chunks;
 
-type C = TypeConfig;
-
 /// Number of chunks that are read ahead of the network.
 const CHUNKS_AHEAD: usize = 4;
 pub(crate) const FORMAT: u32 = 1;
@@ -41,14 +39,14 @@ pub(crate) enum SnapshotData {
     Received(StagedEngine),
 }
 
-pub(crate) type SnapshotOf = openraft::type_config::alias::SnapshotOf<C, SnapshotData>;
+pub(crate) type SnapshotOf = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
 /// Sends a pinned state. Resolves with the receiver's vote after it has installed the state.
 pub(crate) async fn send(
     mut client: Client,
     target: u64,
     vote: Vote,
-    snapshot: Snapshot<types::CommittedLeaderId, u64, types::PeerNode, SnapshotData>,
+    snapshot: SnapshotOf,
 ) -> Result<Vote, Status> {
     let SnapshotData::Pinned(pinned) = snapshot.snapshot else {
         return Err(Status::internal(
@@ -71,7 +69,7 @@ pub(crate) async fn send(
         engine: pinned.engine.to_owned(),
     };
     tracing::info!(
-        snapshot_index = pinned.meta.last_log_id.map_or(0, |id| id.index + 1),
+        snapshot_index = pinned.meta.last_log_id.next_index(),
         remote_peer_id = format_args!("{target:x}"),
         snapshot = format_args!("{:x}", pinned.id),
         skip,

@@ -21,21 +21,11 @@ const CURRENT: &str = "CURRENT";
 /// Why the state could not be opened or replaced.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    /// An operation on the directory failed.
     #[error("state directory {}: {source}", path.display())]
-    Directory {
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
+    Directory { path: PathBuf, source: io::Error },
     /// `CURRENT` does not name a directory.
     #[error("state directory {}: CURRENT is corrupt: {content:?}", path.display())]
-    Corrupt {
-        path: PathBuf,
-        /// The content of `CURRENT`.
-        content: String,
-    },
-    /// The engine could not be opened.
+    Corrupt { path: PathBuf, content: String },
     #[error(transparent)]
     Engine(#[from] metastore_engine::Error),
 }
@@ -52,7 +42,6 @@ impl StateError {
     }
 }
 
-/// The directory of a member's state.
 pub struct StateDirectory {
     path: PathBuf,
     kind: Kind,
@@ -67,36 +56,30 @@ impl StateDirectory {
         kind: Kind,
         options: Options,
     ) -> Result<(Self, Arc<dyn Engine>), StateError> {
-        let directory_error = |source| StateError::Directory {
-            path: path.to_owned(),
-            source,
-        };
-        fs::create_dir_all(path).map_err(directory_error)?;
+        fs::create_dir_all(path).map_err(io_error(path))?;
         let number = match fs::read_to_string(path.join(CURRENT)) {
             Ok(content) => content.trim().parse().map_err(|_| StateError::Corrupt {
                 path: path.to_owned(),
                 content: content.clone(),
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                write_current(path, 1).map_err(directory_error)?;
+                write_current(path, 1).map_err(io_error(path))?;
                 1
             }
-            Err(error) => return Err(directory_error(error)),
+            Err(error) => return Err(io_error(path)(error)),
         };
         // If the writer of `CURRENT` was killed after the rename, the name may not be durable yet.
         let sync = |directory: File| directory.sync_all();
-        File::open(path).and_then(sync).map_err(directory_error)?;
-        remove_others(path, number).map_err(directory_error)?;
+        File::open(path).and_then(sync).map_err(io_error(path))?;
+        remove_others(path, number).map_err(io_error(path))?;
         let engine = metastore_engine::open(kind, &path.join(number.to_string()), options.clone())?;
-        Ok((
-            Self {
-                path: path.to_owned(),
-                kind,
-                options,
-                number: Mutex::new(number),
-            },
-            engine,
-        ))
+        let directory = Self {
+            path: path.to_owned(),
+            kind,
+            options,
+            number: Mutex::new(number),
+        };
+        Ok((directory, engine))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -112,10 +95,7 @@ impl StateDirectory {
         let number = *self.number.lock() + 1;
         let path = self.path.join(number.to_string());
         if path.exists() {
-            fs::remove_dir_all(&path).map_err(|source| StateError::Directory {
-                path: path.clone(),
-                source,
-            })?;
+            fs::remove_dir_all(&path).map_err(io_error(&path))?;
         }
         let engine = metastore_engine::open(self.kind, &path, self.options.clone())?;
         Ok(StagedEngine { number, engine })
@@ -123,11 +103,7 @@ impl StateDirectory {
 
     /// Replaces the engine in use with a staged one, which must have been flushed.
     pub(crate) fn promote(&self, staged: &StagedEngine) -> Result<(), StateError> {
-        let directory_error = |source| StateError::Directory {
-            path: self.path.clone(),
-            source,
-        };
-        write_current(&self.path, staged.number).map_err(directory_error)?;
+        write_current(&self.path, staged.number).map_err(io_error(&self.path))?;
         *self.number.lock() = staged.number;
         Ok(())
     }
@@ -143,6 +119,11 @@ impl StateDirectory {
 pub(crate) struct StagedEngine {
     number: u64,
     pub(crate) engine: Arc<dyn Engine>,
+}
+
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> StateError {
+    let path = path.to_owned();
+    |source| StateError::Directory { path, source }
 }
 
 fn write_current(path: &Path, number: u64) -> io::Result<()> {
@@ -167,45 +148,36 @@ mod tests {
     use super::*;
     use metastore_engine::{Batch, Keyspace};
 
+    fn open(directory: &tempfile::TempDir) -> (StateDirectory, Arc<dyn Engine>) {
+        StateDirectory::open(directory.path(), Kind::Memory, Options::default()).expect("open")
+    }
+
     #[test]
     fn opens_the_promoted_state() {
         let directory = tempfile::tempdir().expect("temporary directory");
-        let open = || {
-            StateDirectory::open(directory.path(), Kind::Memory, Options::default()).expect("open")
-        };
-        let (state, first) = open();
-        let mut batch = Batch::new();
-        batch.put(Keyspace::System, b"which", b"first");
-        first.write(&batch).expect("write");
+        let (state, first) = open(&directory);
         let staged = state.stage().expect("stage");
-        let mut batch = Batch::new();
-        batch.put(Keyspace::System, b"which", b"second");
-        staged.engine.write(&batch).expect("write");
+        for (engine, value) in [(&first, "first"), (&staged.engine, "second")] {
+            let mut batch = Batch::new();
+            batch.put(Keyspace::System, b"which", value.as_bytes());
+            engine.write(&batch).expect("write");
+        }
         staged.engine.flush().expect("flush");
         state.promote(&staged).expect("promote");
-        drop((first, staged));
-        drop(state);
-        let (_, engine) = open();
-        assert_eq!(
-            engine
-                .get(Keyspace::System, b"which")
-                .expect("get")
-                .as_deref(),
-            Some(b"second".as_slice())
-        );
+        drop((first, staged, state));
+        let (_, engine) = open(&directory);
+        let value = engine.get(Keyspace::System, b"which").expect("get");
+        assert_eq!(value.as_deref(), Some(b"second".as_slice()));
     }
 
     #[test]
     fn deletes_states_that_were_not_promoted() {
         let directory = tempfile::tempdir().expect("temporary directory");
-        let (state, engine) =
-            StateDirectory::open(directory.path(), Kind::Memory, Options::default()).expect("open");
+        let (state, engine) = open(&directory);
         let staged = state.stage().expect("stage");
         staged.engine.flush().expect("flush");
-        drop((staged, engine));
-        drop(state);
-        let _opened =
-            StateDirectory::open(directory.path(), Kind::Memory, Options::default()).expect("open");
+        drop((staged, engine, state));
+        let _opened = open(&directory);
         assert!(!directory.path().join("2").exists());
     }
 }

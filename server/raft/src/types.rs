@@ -16,10 +16,7 @@ use openraft::impls::leader_id_std;
 use openraft::type_config::alias::{LogIdOf, StoredMembershipOf, VoteOf};
 
 pub use error_cause::ErrorCause;
-pub use membership::{
-    PeerNode, decode_membership, decode_stored_membership, encode_membership,
-    encode_stored_membership,
-};
+pub use membership::{PeerNode, decode_stored_membership, encode_stored_membership};
 pub use proposal::Proposal;
 
 openraft::declare_raft_types!(
@@ -49,13 +46,11 @@ pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>
 /// The committed part of a leader id: the term.
 pub type CommittedLeaderId = openraft::vote::leader_id_std::CommittedLeaderId<u64>;
 
-/// Creates the log id of `term` and `index`.
 #[must_use]
 pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term), index)
 }
 
-/// Why an entry cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The entry has no kind byte.
@@ -66,11 +61,7 @@ pub enum DecodeError {
     UnknownKind(u8),
     /// The content does not match the kind.
     #[error("malformed {what}: {reason}")]
-    Malformed {
-        /// The part that cannot be decoded.
-        what: &'static str,
-        reason: String,
-    },
+    Malformed { what: &'static str, reason: String },
 }
 
 /// The first byte of an encoded entry, which determines what follows. The numbers are never reused.
@@ -99,9 +90,6 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 }
 
 /// Returns the snapshot metadata of an applied state: its last log id and the membership.
-///
-/// # Errors
-/// The membership is corrupt.
 pub(crate) fn position_of(applied_state: &AppliedState) -> io::Result<SnapshotMeta> {
     Ok(SnapshotMeta {
         last_log_id: applied_state
@@ -112,9 +100,6 @@ pub(crate) fn position_of(applied_state: &AppliedState) -> io::Result<SnapshotMe
 }
 
 /// Decodes the membership of a state. Without bytes, returns the empty membership.
-///
-/// # Errors
-/// The bytes are corrupt.
 pub(crate) fn stored_membership_of(bytes: Option<&[u8]>) -> io::Result<StoredMembership> {
     match bytes {
         Some(bytes) => decode_stored_membership(bytes).map_err(io::Error::other),
@@ -137,7 +122,7 @@ pub fn decode_entry(log_id: LogId, data: Bytes) -> Result<Entry, DecodeError> {
             });
         }
         Some(&kind::PROPOSAL) => EntryPayload::Normal(Proposal::from_tagged(data)),
-        Some(&kind::MEMBERSHIP) => EntryPayload::Membership(decode_membership(&data[1..])?),
+        Some(&kind::MEMBERSHIP) => EntryPayload::Membership(membership::decode(&data[1..])?),
         Some(&other) => return Err(DecodeError::UnknownKind(other)),
     };
     Ok(Entry { log_id, payload })
@@ -151,12 +136,6 @@ mod tests {
 
     use super::*;
 
-    fn round_trip(entry: Entry) {
-        let read = decode_entry(entry.log_id, encode_entry(&entry)).unwrap();
-        assert_eq!(read.log_id, entry.log_id);
-        assert_eq!(read.payload, entry.payload);
-    }
-
     #[test]
     fn decodes_every_kind_of_entry() {
         let node = |name: &str| PeerNode {
@@ -166,36 +145,24 @@ mod tests {
         let nodes = BTreeMap::from([(1, node("a")), (2, node("b")), (u64::MAX, node("c"))]);
         let joint =
             Membership::new(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], nodes).unwrap();
-        let command = commandpb::Entry {
-            format: 1,
-            origin: 7,
-            sequence: 9,
-            commands: vec![],
-        };
-        round_trip(Entry {
-            log_id: log_id(0, 0),
-            payload: EntryPayload::Membership(joint),
-        });
-        round_trip(Entry {
-            log_id: log_id(1, 1),
-            payload: EntryPayload::Blank,
-        });
-        round_trip(Entry {
-            log_id: log_id(3, 2),
-            payload: EntryPayload::Normal(Proposal::from_entry(command)),
-        });
+        let proposal = Proposal::without_client(commandpb::Command::default());
+        for (log_id, payload) in [
+            (log_id(0, 0), EntryPayload::Membership(joint)),
+            (log_id(1, 1), EntryPayload::Blank),
+            (log_id(3, 2), EntryPayload::Normal(proposal)),
+        ] {
+            let entry = Entry { log_id, payload };
+            assert_eq!(decode_entry(log_id, encode_entry(&entry)).unwrap(), entry);
+        }
     }
 
     #[test]
     fn rejects_unknown_kinds_of_entries() {
-        let read = decode_entry(log_id(1, 1), Bytes::from_static(&[9, 1, 2]));
-        assert_eq!(read.unwrap_err(), DecodeError::UnknownKind(9));
-        assert_eq!(
-            decode_entry(log_id(1, 1), Bytes::new()).unwrap_err(),
-            DecodeError::Empty
-        );
-        assert!(decode_entry(log_id(1, 1), Bytes::from_static(&[kind::BLANK, 0])).is_err());
-        assert!(decode_entry(log_id(1, 1), Bytes::from_static(&[kind::MEMBERSHIP, 0xff])).is_err());
+        let error = |bytes: &[u8]| decode_entry(log_id(1, 1), bytes.to_vec().into()).err();
+        assert_eq!(error(&[9, 1, 2]), Some(DecodeError::UnknownKind(9)));
+        assert_eq!(error(&[]), Some(DecodeError::Empty));
+        assert!(error(&[kind::BLANK, 0]).is_some());
+        assert!(error(&[kind::MEMBERSHIP, 0xff]).is_some());
     }
 
     #[test]

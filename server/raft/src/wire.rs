@@ -85,11 +85,8 @@ pub(crate) fn from_append_request(
         .entries
         .into_iter()
         .map(|entry| {
-            let id = from_log_id(
-                entry
-                    .id
-                    .ok_or_else(|| Malformed("entry without id".into()))?,
-            );
+            let id = entry.id.map(from_log_id);
+            let id = id.ok_or_else(|| Malformed("entry without id".into()))?;
             types::decode_entry(id, entry.data).map_err(|error| Malformed(error.to_string()))
         })
         .collect();
@@ -119,18 +116,14 @@ pub(crate) fn from_append_response(
     response: peerpb::AppendResponse,
 ) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
     use peerpb::append_response::Result as Answer;
-    Ok(
-        match response
-            .result
-            .ok_or_else(|| Malformed("empty append response".into()))?
-        {
-            Answer::Matched(matched) => Ok(matched.id.map(from_log_id)),
-            Answer::Conflict(conflict) => Err(StreamAppendError::Conflict(from_log_id(conflict))),
-            Answer::HigherVote(higher) => {
-                Err(StreamAppendError::HigherVote(from_vote(Some(higher))?))
-            }
-        },
-    )
+    let Some(result) = response.result else {
+        return Err(Malformed("empty append response".into()));
+    };
+    Ok(match result {
+        Answer::Matched(matched) => Ok(matched.id.map(from_log_id)),
+        Answer::Conflict(conflict) => Err(StreamAppendError::Conflict(from_log_id(conflict))),
+        Answer::HigherVote(higher) => Err(StreamAppendError::HigherVote(from_vote(Some(higher))?)),
+    })
 }
 
 pub(crate) fn vote_request(request: &VoteRequest<TypeConfig>, origin: u64) -> peerpb::VoteRequest {

@@ -15,7 +15,7 @@ use metastore_state_machine::{AppliedState, LogPosition, Outcome, StateMachine, 
 use openraft::storage::{
     ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot,
 };
-use openraft::{EntryPayload, OptionalSend};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend};
 use prost::Message;
 
 use crate::apply::flush::StateFlusher;
@@ -40,7 +40,6 @@ const MAX_APPLY_SLICE: Duration = Duration::from_millis(2);
 /// Returns whether a command may take long to apply.
 pub type IsSlowCommand = fn(&Command) -> bool;
 
-/// The state machine that openraft uses.
 pub(crate) struct StateMachineAdapter {
     pub(crate) machine: StateMachine,
     pub(crate) view: StateView,
@@ -59,7 +58,6 @@ pub(crate) struct StateMachineAdapter {
 type PendingOutcomes = Vec<(u64, Vec<Outcome>)>;
 
 impl StateMachineAdapter {
-    /// Returns whether a batch may take long to apply.
     fn is_slow(&self, batch: &Entry) -> bool {
         batch.commands.len() > MAX_INLINE_COMMANDS
             || batch.commands.iter().any(self.is_slow_command)
@@ -167,7 +165,6 @@ pub(crate) fn apply_membership(
     machine.apply_membership(log_position(id), &stored, &members_of(membership));
 }
 
-/// Converts a membership to the members of the state machine.
 fn members_of(membership: &types::Membership) -> Vec<Member> {
     let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
     membership
@@ -194,14 +191,10 @@ impl RaftStateMachine<C> for StateMachineAdapter {
     type SnapshotBuilder = FlushedSnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let applied = self
-            .machine
-            .applied()
-            .map(|position| types::log_id(position.term, position.index));
-        Ok((
-            applied,
-            types::stored_membership_of(self.machine.raft_membership())?,
-        ))
+        let applied = self.machine.applied();
+        let applied = applied.map(|position| types::log_id(position.term, position.index));
+        let membership = types::stored_membership_of(self.machine.raft_membership())?;
+        Ok((applied, membership))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
@@ -270,7 +263,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 "a snapshot without a state cannot be installed",
             ));
         };
-        let incoming_leader_snapshot_index = meta.last_log_id.map_or(0, |id| id.index + 1);
+        let incoming_leader_snapshot_index = meta.last_log_id.next_index();
         let current_applied_index = self.shared.applied();
         tracing::info!(
             current_applied_index,
@@ -278,8 +271,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             "applying snapshot"
         );
         self.snapshot_cache.clear();
-        self.visible
-            .replacing_state(meta.last_log_id.map_or(0, |id| id.index + 1));
+        self.visible.replacing_state(incoming_leader_snapshot_index);
         metastore_blocking::block_in_place(|| {
             self.directory.promote(&staged).map_err(io::Error::other)?;
             let (store, writer) = self
@@ -293,8 +285,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
         })?;
         self.flusher.set_durable(meta.clone());
         self.shared.set_members(self.view.members());
-        self.shared
-            .set_applied(meta.last_log_id.map_or(0, |id| id.index + 1));
+        self.shared.set_applied(incoming_leader_snapshot_index);
         // The installed state does not contain the outcomes of its commands.
         self.shared.waiters.fail_all(ProposeError::ConnectionLost);
         if let Some(last) = meta.last_log_id {

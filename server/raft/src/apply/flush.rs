@@ -12,14 +12,13 @@ use parking_lot::Mutex;
 
 use crate::types::{self, SnapshotMeta};
 
-/// Flushes the state and records the position up to which it is durable.
 pub(crate) struct StateFlusher {
     store: Store,
     durable: Mutex<SnapshotMeta>,
 }
 
 impl StateFlusher {
-    /// Creates a flusher. The state with which the store was opened is durable.
+    /// The state with which the store was opened is durable.
     pub(crate) fn new(store: Store) -> io::Result<Self> {
         let snapshot = store.snapshot().map_err(failed)?;
         let durable = Mutex::new(snapshot_meta(&snapshot)?);
@@ -61,7 +60,6 @@ impl StateFlusher {
         }
     }
 
-    /// Returns the position up to which the state is durable.
     pub(crate) fn durable(&self) -> SnapshotMeta {
         self.durable.lock().clone()
     }

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 
+use crate::leadership::transfer::begin_transfer;
 use crate::replica::Replica;
 
 /// Interval between two checks while the disk is full.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the disk must be full. A purge of the log may free disk space.
 const FULL_GRACE_PERIOD: Duration = Duration::from_secs(2);
-/// Time until the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the group is stopped.
@@ -45,7 +45,7 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
                 "disk is full; transferring leadership to a member with free disk space"
             );
             // The next check shows whether the transfer succeeded.
-            replica.begin_transfer(target);
+            begin_transfer(&replica, target);
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metastore_mvcc::Store;
+use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::apply::flush::StateFlusher;
@@ -19,7 +20,6 @@ use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::SnapshotCache;
 use crate::types::error_cause::is_corruption;
 
-/// Interval between two checks of the log.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A flush is due after this size of the log, or after this age of the oldest change.
 const MAX_UNFLUSHED_BYTES: u64 = 128 << 20;
@@ -29,7 +29,6 @@ const MIN_RETAINED_ENTRIES: u64 = 10_000;
 /// Size of the log that is retained for them if the disk is full.
 const RETAINED_BYTES_WHEN_FULL: u64 = 16 << 20;
 
-/// Flushes the state and purges the log.
 pub(crate) struct LogRetention {
     pub(crate) replica: Arc<Replica>,
     pub(crate) log: LogStore,
@@ -129,16 +128,16 @@ impl LogRetention {
 
     /// Purges the entries that are durable and no longer needed.
     async fn purge(&self) {
-        let bytes_max = if self.replica.disk_space.is_full() {
+        let max_bytes = if self.replica.disk_space.is_full() {
             RETAINED_BYTES_WHEN_FULL.min(self.max_log_bytes)
         } else {
             self.max_log_bytes
         };
         let durable = self.flusher.durable().last_log_id;
         let retained = RetentionNeeds {
-            durable: durable.map_or(0, |id| id.index + 1),
+            durable: durable.next_index(),
             followers: slowest_follower(&self.replica),
-            too_many_bytes: self.log.purge_index_for(bytes_max).map(|index| index + 1),
+            too_many_bytes: self.log.purge_index_for(max_bytes).map(|index| index + 1),
             transfer: self.snapshot_cache.first_needed_index(),
             full: self.replica.disk_space.is_full(),
         };
@@ -184,9 +183,7 @@ fn slowest_follower(replica: &Replica) -> Option<u64> {
     let local_id = replica.shared.member_id;
     let replication = metrics.replication.as_ref()?;
     let followers = replication.iter().filter(|(id, _)| **id != local_id);
-    followers
-        .map(|(_, matched)| matched.map_or(0, |id| id.index + 1))
-        .min()
+    followers.map(|(_, matched)| matched.next_index()).min()
 }
 
 #[cfg(test)]
@@ -203,56 +200,37 @@ mod tests {
 
     #[test]
     fn entries_are_never_purged_before_they_are_flushed() {
-        let retained = RetentionNeeds {
+        let mut retained = RetentionNeeds {
             too_many_bytes: Some(200_000),
             full: true,
             ..NEEDS
         };
         assert_eq!(retained.purge_end(), 100_000);
-        assert_eq!(
-            RetentionNeeds {
-                durable: 0,
-                ..retained
-            }
-            .purge_end(),
-            0
-        );
+        retained.durable = 0;
+        assert_eq!(retained.purge_end(), 0);
     }
 
     #[test]
     fn entries_for_followers_are_kept_up_to_a_size() {
-        let retained = RetentionNeeds {
+        let mut retained = RetentionNeeds {
             followers: Some(5_000),
             ..NEEDS
         };
         assert_eq!(NEEDS.purge_end(), 90_000);
         assert_eq!(retained.purge_end(), 5_000);
-        let too_many_bytes = Some(60_000);
-        assert_eq!(
-            RetentionNeeds {
-                too_many_bytes,
-                ..retained
-            }
-            .purge_end(),
-            60_000
-        );
+        retained.too_many_bytes = Some(60_000);
+        assert_eq!(retained.purge_end(), 60_000);
     }
 
     #[test]
     fn entries_for_a_snapshot_transfer_are_kept_unless_the_disk_is_full() {
-        let retained = RetentionNeeds {
+        let mut retained = RetentionNeeds {
             too_many_bytes: Some(95_000),
             transfer: Some(40_000),
             ..NEEDS
         };
         assert_eq!(retained.purge_end(), 40_000);
-        assert_eq!(
-            RetentionNeeds {
-                full: true,
-                ..retained
-            }
-            .purge_end(),
-            95_000
-        );
+        retained.full = true;
+        assert_eq!(retained.purge_end(), 95_000);
     }
 }

@@ -24,11 +24,8 @@ pub(crate) async fn bootstrap(
     options: &Options,
 ) -> Result<(), StartError> {
     initialize_empty_member(replica, runtime, options).await?;
-    let elections = Elections::new(
-        replica.clone(),
-        options.settings.pre_vote,
-        options.settings.early_election,
-    );
+    let settings = options.settings;
+    let elections = Elections::new(replica.clone(), settings.pre_vote, settings.early_election);
     runtime.spawn(elections.run());
     Ok(())
 }

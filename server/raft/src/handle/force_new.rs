@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_proto::commandpb::{self, Command, OnlyMember, command::Request};
-use metastore_state_machine::{ENTRY_FORMAT, Members};
+use metastore_proto::commandpb::{OnlyMember, command::Request};
+use metastore_proto::requests::command;
+use metastore_state_machine::Members;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::error::StartError;
@@ -58,25 +59,13 @@ pub(crate) async fn force_new_cluster(
         log_id: log_id(term, last.index + offset),
         payload,
     };
+    let proposal = Proposal::without_client(command(Request::OnlyMember(only_member)));
     let entries = vec![
         entry(1, openraft::EntryPayload::Membership(membership)),
-        entry(2, openraft::EntryPayload::Normal(proposal(only_member))),
+        entry(2, openraft::EntryPayload::Normal(proposal)),
     ];
     log.save_vote(&Vote::new(term, member))
         .await
         .map_err(failed)?;
     log.append_and_wait(entries).await.map_err(failed)
-}
-
-/// Creates a proposal without a waiting client: origin 0 is not a member.
-fn proposal(only_member: OnlyMember) -> Proposal {
-    Proposal::from_entry(commandpb::Entry {
-        format: ENTRY_FORMAT,
-        origin: 0,
-        sequence: 0,
-        commands: vec![Command {
-            caller: None,
-            request: Some(Request::OnlyMember(only_member)),
-        }],
-    })
 }

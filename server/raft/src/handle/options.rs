@@ -13,10 +13,9 @@ use crate::replica::disk_space::NeedsSpace;
 use crate::rpc::grpc_service::LocalMemberInfo;
 use crate::types::PeerNode;
 
-/// What flags select. The configuration and the node contain it as a whole.
+/// The settings that come from flags. The configuration and the node embed this struct.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// Interval between heartbeats.
     pub heartbeat: Duration,
     /// Time without contact to the leader after which a follower campaigns.
     pub election: Duration,
@@ -49,13 +48,10 @@ pub struct Options {
     pub peer_urls: Vec<String>,
     pub log_directory: PathBuf,
     pub settings: Settings,
-    /// Opens connections to other members.
     pub connect: Connect,
-    /// Information about this member for its peers.
     pub identity: Arc<dyn LocalMemberInfo>,
     pub lessor: Arc<dyn PrimaryLessor>,
-    /// Returns whether a command needs disk space, and is rejected when the disk is full.
     pub needs_space: NeedsSpace,
-    /// Returns whether a command may take long, so that it does not run on raft's thread.
+    /// A slow command does not run on raft's thread.
     pub is_slow_command: IsSlowCommand,
 }

@@ -141,10 +141,8 @@ fn other(error: impl std::fmt::Display) -> StartError {
 
 /// Returns how long a connection may receive nothing. The response to a ping must fit in, at any usable distance.
 fn idle_timeout(options: &Options) -> Duration {
-    options
-        .settings
-        .peer_idle_timeout
-        .max(options.settings.election * 2)
+    let settings = &options.settings;
+    settings.peer_idle_timeout.max(settings.election * 2)
 }
 
 fn peers(options: &Options, runtime: &Handle) -> Peers {
@@ -152,13 +150,8 @@ fn peers(options: &Options, runtime: &Handle) -> Peers {
     // A late heartbeat must not cause a failover, but another connection should be used before an election starts.
     let failover_timeout = (options.settings.election / 4).max(options.settings.heartbeat * 2);
     let times = (idle_timeout(options), failover_timeout);
-    Peers::new(
-        cluster,
-        member,
-        options.connect.clone(),
-        times,
-        runtime.clone(),
-    )
+    let connect = options.connect.clone();
+    Peers::new(cluster, member, connect, times, runtime.clone())
 }
 
 /// Opens the log that belongs to the state of `machine`.

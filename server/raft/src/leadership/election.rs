@@ -1,7 +1,7 @@
 //! Decides when this member campaigns. openraft's own timer is off, because its timeouts do not grow with the delays.
 //!
-//! A voter without a leader asks the other voters again and again. It campaigns when a quorum has no leader either and
-//! would accept its log; this is the pre-vote. Members with longer logs, and then those with smaller ids, go first.
+//! A voter without a leader polls the other voters. It campaigns when a quorum has no leader either and would accept
+//! its log; this is the pre-vote. Members with longer logs, and then those with smaller ids, go first.
 //!
 //! Guarantees: a leader that is in contact with a quorum is not disturbed, because every member of a quorum must have
 //! lost it first. Each wait includes the measured durations of round trips and syncs, and grows after failed elections,
@@ -21,8 +21,8 @@ use crate::replica::Replica;
 use crate::types::{LogId, Vote};
 use crate::wire;
 
-/// Questions to one voter within a heartbeat interval, while an election is likely.
-const QUESTIONS_PER_HEARTBEAT: u32 = 5;
+/// How often each voter is polled per heartbeat interval, while an election is likely.
+const POLLS_PER_HEARTBEAT: u32 = 5;
 /// Heartbeat intervals for which this member waits for each voter that goes first.
 const TURN_HEARTBEAT_INTERVALS: u32 = 3;
 /// Heartbeat intervals for which a restarted member waits for a leader: one until its next heartbeat, and one for its
@@ -44,7 +44,7 @@ pub(crate) struct Elections {
     led_term: u64,
 }
 
-/// What a campaign depends on. It begins again when this changes.
+/// The inputs of a campaign, which restarts when they change.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Situation {
     vote: Vote,
@@ -148,9 +148,9 @@ impl Elections {
         let (voters, since) = (replica.other_voters(), Instant::now());
         // openraft lets no leader campaign, not even one without a quorum.
         let lost_leader = (vote.committed && !is_restart).then_some(vote.leader_id.voted_for);
-        let min_pause = timeouts.heartbeat / QUESTIONS_PER_HEARTBEAT;
-        let first_question = |id: &u64| ask(replica, *id, Duration::ZERO);
-        let mut questions: FuturesUnordered<_> = voters.iter().map(first_question).collect();
+        let min_pause = timeouts.heartbeat / POLLS_PER_HEARTBEAT;
+        let first_poll = |id: &u64| ask(replica, *id, Duration::ZERO);
+        let mut polls: FuturesUnordered<_> = voters.iter().map(first_poll).collect();
         let mut answers = Answers::new();
         let mut agreed_at = None;
         loop {
@@ -165,12 +165,12 @@ impl Elections {
             tokio::select! {
                 biased;
                 () = wait_until(turn) => return,
-                Some((id, answer)) = questions.next() => {
+                Some((id, answer)) = polls.next() => {
                     answers.insert(id, answer);
-                    // Without a quorum the questions become rare.
+                    // Without a quorum the polls become rare.
                     let pause = if has_agreed { Duration::ZERO } else { since.elapsed() / 8 };
                     let pause = pause.min(timeouts.election_timeout / 2).max(min_pause);
-                    questions.push(ask(replica, id, pause));
+                    polls.push(ask(replica, id, pause));
                 }
             }
         }

@@ -100,7 +100,7 @@ impl HeartbeatLink {
             Some(append_response::Result::HigherVote(_))
         );
         if !is_replaced && let Some(vote) = request.vote {
-            // A response that has waited for a frozen leader says nothing about the present.
+            // A response that has waited for a frozen leader does not prove current contact.
             let contact = Instant::now().min(sent + self.timeouts.election_timeout);
             let contacts = &self.shared.follower_contacts;
             contacts.record(vote.term, self.target, contact);
@@ -122,19 +122,20 @@ impl HeartbeatLink {
     }
 }
 
-impl Replica {
-    /// Accepts a heartbeat without waiting for openraft, if this member follows its sender already and has the entry that
-    /// it names. Otherwise returns false.
-    pub(crate) fn accept_heartbeat(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        // The log has each vote before another member can learn of it.
-        let is_accepted = request.entries.is_empty()
-            && self.log.vote() == Some(request.vote)
-            && request.prev_log_id.is_none_or(|id| self.log.covers(id))
-            && !self.shared.is_stopped();
-        if is_accepted && request.leader_commit.min(request.prev_log_id) > self.log.committed() {
-            // The first poll passes the commit index to openraft. If it cannot, the next heartbeat does.
-            let _ = self.raft.append_entries(request.clone()).now_or_never();
-        }
-        is_accepted
+/// Accepts a heartbeat without waiting for openraft, if this member follows its sender already and has the entry that
+/// it names. Otherwise returns false.
+pub(crate) fn accept_heartbeat(
+    replica: &Replica,
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> bool {
+    // The log has each vote before another member can learn of it.
+    let is_accepted = request.entries.is_empty()
+        && replica.log.vote() == Some(request.vote)
+        && request.prev_log_id.is_none_or(|id| replica.log.covers(id))
+        && !replica.shared.is_stopped();
+    if is_accepted && request.leader_commit.min(request.prev_log_id) > replica.log.committed() {
+        // The first poll passes the commit index to openraft. If it cannot, the next heartbeat does.
+        let _ = replica.raft.append_entries(request.clone()).now_or_never();
     }
+    is_accepted
 }

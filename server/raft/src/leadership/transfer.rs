@@ -5,108 +5,106 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
 
-use crate::replica::Replica;
 use crate::replica::progress::PeerView;
+use crate::replica::{OpenRaft, Replica};
 use crate::types::{LogId, Vote};
 
 /// Interval between two checks of whether a member has become a voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl Replica {
-    /// Transfers leadership to the voter with the longest log, of those for which `is_candidate` returns true. Resolves
-    /// when this member does not lead, or no other member can.
-    pub(crate) async fn transfer_leadership(&self, is_candidate: impl Fn(u64) -> bool) {
-        while self.is_leader() {
-            let can_lead = |id| is_candidate(id) && self.is_reachable(id);
-            match self.most_up_to_date_voter(can_lead) {
-                Some(target) => return self.wait_for_transfer(target).await,
-                None if self.has_pending_promotion() => tokio::time::sleep(POLL_INTERVAL).await,
-                None => return,
-            }
+/// Transfers leadership to the voter with the longest log, of those for which `is_candidate` returns true. Resolves
+/// when this member does not lead, or no other member can.
+pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn(u64) -> bool) {
+    while replica.is_leader() {
+        let can_lead = |id| is_candidate(id) && replica.is_reachable(id);
+        match replica.most_up_to_date_voter(can_lead) {
+            Some(target) => return wait_for_transfer(replica, target).await,
+            None if has_pending_promotion(replica) => tokio::time::sleep(POLL_INTERVAL).await,
+            None => return,
         }
     }
+}
 
-    /// Transfers leadership to `target` if this member leads. Resolves when `target` leads; the caller limits the time.
-    pub(crate) async fn transfer_leadership_to(&self, target: u64) {
-        while self.shared.leadership().leader != target {
-            let votes = self.other_voters().contains(&target);
-            // The leader accepts no writes during a transfer, so none begins that would fail.
-            if votes && self.has_caught_up(target) {
-                let limit = self.timeouts.max_election_time;
-                let _ = tokio::time::timeout(limit, self.wait_for_transfer(target)).await;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+/// Transfers leadership to `target` if this member leads. Resolves when `target` leads; the caller limits the time.
+pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
+    while replica.shared.leadership().leader != target {
+        let votes = replica.other_voters().contains(&target);
+        // The leader accepts no writes during a transfer, so none begins that would fail.
+        if votes && replica.has_caught_up(target) {
+            let limit = replica.timeouts.max_election_time;
+            let _ = tokio::time::timeout(limit, wait_for_transfer(replica, target)).await;
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
 
-    /// Resolves when a later term has a leader. That is this member again if the transfer has failed.
-    async fn wait_for_transfer(&self, target: u64) {
-        let (local_id, since) = (self.shared.member_id, Instant::now());
-        let local_member_id = format!("{local_id:x}");
+/// Resolves when a later term has a leader. That is this member again if the transfer has failed.
+async fn wait_for_transfer(replica: &Replica, target: u64) {
+    let (local_id, since) = (replica.shared.member_id, Instant::now());
+    let local_member_id = format!("{local_id:x}");
+    tracing::info!(
+        local_member_id,
+        current_leader_member_id = local_member_id,
+        transferee_member_id = format_args!("{target:x}"),
+        "leadership transfer starting"
+    );
+    let mut leadership = replica.shared.watch_leadership();
+    let term = leadership.borrow().term;
+    begin_transfer(replica, target);
+    let elected = leadership.wait_for(|now| now.leader != 0 && now.term > term);
+    let leader = elected.await.map_or(local_id, |now| now.leader);
+    if leader != local_id {
         tracing::info!(
             local_member_id,
-            current_leader_member_id = local_member_id,
-            transferee_member_id = format_args!("{target:x}"),
-            "leadership transfer starting"
+            old_leader_member_id = local_member_id,
+            new_leader_member_id = format_args!("{leader:x}"),
+            took = ?since.elapsed(),
+            "leadership transfer finished"
         );
-        let mut leadership = self.shared.watch_leadership();
-        let term = leadership.borrow().term;
-        self.begin_transfer(target);
-        let elected = leadership.wait_for(|now| now.leader != 0 && now.term > term);
-        let leader = elected.await.map_or(local_id, |now| now.leader);
-        if leader != local_id {
-            tracing::info!(
-                local_member_id,
-                old_leader_member_id = local_member_id,
-                new_leader_member_id = format_args!("{leader:x}"),
-                took = ?since.elapsed(),
-                "leadership transfer finished"
-            );
-        }
     }
+}
 
-    /// Starts a transfer, which ends even if the caller is cancelled and the target never campaigns.
-    ///
-    /// In openraft a transfer never expires: the leader accepts no writes, and cannot campaign, until it sees a later term.
-    /// So after an election timeout it grants the vote that the target would have requested, and becomes a follower.
-    pub(crate) fn begin_transfer(&self, target: u64) {
-        let (raft, log, vote) = (self.raft.clone(), self.log.clone(), self.vote());
-        if !vote.committed || vote.leader_id.voted_for != self.shared.member_id {
+/// Starts a transfer, which ends even if the caller is cancelled and the target never campaigns.
+///
+/// In openraft a transfer never expires: the leader accepts no writes, and cannot campaign, until it sees a later term.
+/// So after an election timeout it grants the vote that the target would have requested, and becomes a follower.
+pub(crate) fn begin_transfer(replica: &Replica, target: u64) {
+    let (raft, log, vote) = (replica.raft.clone(), replica.log.clone(), replica.vote());
+    if !vote.committed || vote.leader_id.voted_for != replica.shared.member_id {
+        return;
+    }
+    let timeout = replica.timeouts.election_timeout;
+    tokio::spawn(async move {
+        let _ = raft.trigger().transfer_leader(target).await;
+        tokio::time::sleep(timeout).await;
+        if log.vote() == Some(vote) {
+            let next = Vote::new(vote.leader_id.term + 1, target);
+            let mut request = VoteRequest::new(next, log.last());
+            request.leadership_transfer = true;
+            let _ = raft.vote(request).await;
+        }
+    });
+}
+
+/// Returns whether a reachable member is about to become a voter.
+fn has_pending_promotion(replica: &Replica) -> bool {
+    let (members, voters) = (replica.shared.members(), replica.other_voters());
+    let local_id = replica.shared.member_id;
+    members.iter().any(|member| {
+        let is_pending =
+            !member.is_learner && member.id != local_id && !voters.contains(&member.id);
+        is_pending && replica.has_caught_up(member.id)
+    })
+}
+
+/// Resolves when the log of this member is as long as the leader's, which arrives over another connection; the
+/// caller limits the time. In openraft a member without the last entry rejects the leadership, although the leader
+/// has already stopped writing.
+pub(crate) async fn wait_for_log(raft: &OpenRaft, last: Option<LogId>) {
+    let mut metrics = raft.data_metrics();
+    while metrics.borrow_watched().last_log < last {
+        if metrics.changed().await.is_err() {
             return;
-        }
-        let timeout = self.timeouts.election_timeout;
-        tokio::spawn(async move {
-            let _ = raft.trigger().transfer_leader(target).await;
-            tokio::time::sleep(timeout).await;
-            if log.vote() == Some(vote) {
-                let next = Vote::new(vote.leader_id.term + 1, target);
-                let mut request = VoteRequest::new(next, log.last());
-                request.leadership_transfer = true;
-                let _ = raft.vote(request).await;
-            }
-        });
-    }
-
-    /// Returns whether a reachable member is about to become a voter.
-    fn has_pending_promotion(&self) -> bool {
-        let (members, voters) = (self.shared.members(), self.other_voters());
-        let local_id = self.shared.member_id;
-        members.iter().any(|member| {
-            let is_pending =
-                !member.is_learner && member.id != local_id && !voters.contains(&member.id);
-            is_pending && self.has_caught_up(member.id)
-        })
-    }
-
-    /// Resolves when the log of this member is as long as the leader's, which arrives over another connection; the
-    /// caller limits the time. In openraft a member without the last entry rejects the leadership, although the leader
-    /// has already stopped writing.
-    pub(crate) async fn wait_for_log(&self, last: Option<LogId>) {
-        let mut metrics = self.raft.data_metrics();
-        while metrics.borrow_watched().last_log < last {
-            if metrics.changed().await.is_err() {
-                return;
-            }
         }
     }
 }

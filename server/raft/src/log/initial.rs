@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::mpsc;
 
-use metastore_proto::commandpb::{self, Command};
-use metastore_state_machine::{ENTRY_FORMAT, LogPosition};
+use metastore_proto::commandpb::Command;
+use metastore_state_machine::LogPosition;
 use metastore_wal::{self as wal, DurableCallback, Position, Vote, Wal};
 use openraft::EntryPayload;
 
@@ -46,12 +46,8 @@ pub fn encode_continued_membership(
     members: BTreeMap<u64, PeerNode>,
 ) -> Result<Vec<u8>, String> {
     let duplicate_urls = |(id, node): (u64, PeerNode)| {
-        let peer_urls = [&*node.peer_urls, &*node.peer_urls].concat();
-        let node = PeerNode {
-            name: node.name,
-            peer_urls: peer_urls.into(),
-        };
-        (id, node)
+        let peer_urls = [&*node.peer_urls, &*node.peer_urls].concat().into();
+        (id, PeerNode { peer_urls, ..node })
     };
     let members = members.into_iter().map(duplicate_urls).collect();
     encode_membership_at(position, voters, &members)
@@ -75,16 +71,14 @@ fn encode_membership_at(
 /// # Errors
 /// As for [`Wal::open`].
 pub fn create_initial_log(directory: PathBuf, vote_for: u64) -> Result<(), wal::Error> {
-    create_log(
-        directory,
-        ContinuedLog {
-            applied: INITIAL_LOG_POSITION,
-            term: INITIAL_LOG_POSITION.term,
-            vote_for,
-            committed: None,
-            entries: Vec::new(),
-        },
-    )
+    let log = ContinuedLog {
+        applied: INITIAL_LOG_POSITION,
+        term: INITIAL_LOG_POSITION.term,
+        vote_for,
+        committed: None,
+        entries: Vec::new(),
+    };
+    create_log(directory, log)
 }
 
 /// The log of a member that was a member of another program's raft group.
@@ -134,16 +128,10 @@ fn wait_until_durable(
     receiver.recv().map_err(|_| wal::Error::Closed)?
 }
 
-/// Creates an entry for which no client waits: origin 0 is not a member.
 fn log_entry((position, command): (LogPosition, Option<Command>)) -> LogEntry {
     let payload = match command {
         None => EntryPayload::Blank,
-        Some(command) => EntryPayload::Normal(Proposal::from_entry(commandpb::Entry {
-            format: ENTRY_FORMAT,
-            origin: 0,
-            sequence: 0,
-            commands: vec![command],
-        })),
+        Some(command) => EntryPayload::Normal(Proposal::without_client(command)),
     };
     let log_id = types::log_id(position.term, position.index);
     Entry { log_id, payload }.into()

@@ -14,10 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::Stream;
 use metastore_wal::{self as wal, Position, Wal};
-use openraft::storage::LeaderBoundedStreamResult;
-use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::storage::{IOFlushed, LeaderBoundedStreamResult, LogState, RaftLogStorage};
 use openraft::type_config::alias::LeaderIdOf;
-use openraft::{EntryPayload, OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
 use crate::types::{self, Entry, LogId, TypeConfig, Vote};
@@ -33,12 +32,6 @@ const MAX_PENDING_BYTES: usize = 64 << 20;
 #[derive(Debug, Clone)]
 #[repr(transparent)]
 pub(crate) struct LogEntry(Entry);
-
-impl LogEntry {
-    fn has_membership(&self) -> bool {
-        matches!(self.0.payload, EntryPayload::Membership(_))
-    }
-}
 
 impl From<Entry> for LogEntry {
     fn from(entry: Entry) -> Self {
@@ -72,12 +65,6 @@ impl LogStore {
         })
     }
 
-    /// Returns whether the log has disk space. If it is [`wal::LogSpace::Full`], new commands must be rejected.
-    #[must_use]
-    pub fn space(&self) -> wal::LogSpace {
-        self.wal.space()
-    }
-
     /// Returns the number of bytes written since the log was opened.
     #[must_use]
     pub fn bytes_appended(&self) -> u64 {
@@ -99,7 +86,7 @@ impl LogStore {
 
     /// Returns the index after the last entry.
     pub(crate) fn length(&self) -> u64 {
-        self.last().map_or(0, |last| last.index + 1)
+        self.last().next_index()
     }
 
     /// Returns the index after the last entry with a membership that raft has appended since the start; 0 if there is none.
@@ -124,9 +111,8 @@ impl LogStore {
         committed.map(log_id)
     }
 
-    /// Returns whether the log has this entry.
     pub(crate) fn contains(&self, id: LogId) -> bool {
-        self.wal.term_at(id.index) == Some(position(id).term)
+        self.wal.with_summary(|log| log.term_at(id.index)) == Some(position(id).term)
     }
 
     /// Returns whether the log has this entry of its leader, or has purged it.
@@ -154,20 +140,23 @@ impl LogStore {
 
     /// Appends entries before raft runs, and waits until they are durable.
     pub(crate) async fn append_and_wait(&self, entries: Vec<Entry>) -> io::Result<()> {
-        let (sender, receiver) = oneshot::channel();
         let entries = entries.into_iter().map(LogEntry).collect();
-        self.wal
-            .append(entries, Box::new(|result| drop(sender.send(result))))?;
-        Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
+        wait_for_callback(|done| self.wal.append(entries, done)).await
     }
 
     /// Waits until everything queued before is durable.
     pub(crate) async fn wait_until_durable(&self) -> io::Result<()> {
-        let (sender, receiver) = oneshot::channel();
-        self.wal
-            .on_all_durable(Box::new(|result| drop(sender.send(result))))?;
-        Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
+        wait_for_callback(|done| self.wal.on_all_durable(done)).await
     }
+}
+
+/// Starts a write, and waits until the log reports it as durable.
+async fn wait_for_callback(
+    write: impl FnOnce(wal::DurableCallback) -> Result<(), wal::Error>,
+) -> io::Result<()> {
+    let (sender, receiver) = oneshot::channel();
+    write(Box::new(|result| drop(sender.send(result))))?;
+    Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
@@ -198,10 +187,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if vote.granted && self.wal.vote().is_some_and(is_same) {
             return Ok(self.wal.save_granted_vote(vote)?);
         }
-        let (sender, receiver) = oneshot::channel();
-        self.wal
-            .save_vote(vote, Box::new(|result| drop(sender.send(result))))?;
-        Ok(receiver.await.map_err(|_| wal::Error::Closed)??)
+        wait_for_callback(|done| self.wal.save_vote(vote, done)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -225,7 +211,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<LogEntry> = entries.into_iter().map(LogEntry).collect();
-        if let Some(membership) = entries.iter().rfind(|entry| entry.has_membership()) {
+        let is_membership =
+            |entry: &&LogEntry| matches!(entry.0.payload, EntryPayload::Membership(_));
+        if let Some(membership) = entries.iter().rfind(is_membership) {
             let end = membership.0.log_id.index + 1;
             self.membership_end.store(end, Ordering::Release);
         }
@@ -250,7 +238,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// Reads the log of a [`LogStore`].
 #[derive(Debug, Clone)]
 pub struct LogReader {
     wal: Wal<LogEntry>,
@@ -377,15 +364,10 @@ fn log_id(position: Position) -> LogId {
 }
 
 fn raft_vote(vote: wal::Vote) -> Vote {
-    let wal::Vote {
-        term,
-        member,
-        granted,
-    } = vote;
-    if granted {
-        Vote::new_committed(term, member)
+    if vote.granted {
+        Vote::new_committed(vote.term, vote.member)
     } else {
-        Vote::new(term, member)
+        Vote::new(vote.term, vote.member)
     }
 }
 

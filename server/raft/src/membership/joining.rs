@@ -42,7 +42,7 @@ pub async fn fetch_existing_cluster(
                 "it knows of no members yet".to_owned()
             }
             Ok(Err(status)) => status.to_string(),
-            Err(_) => "it does not answer".to_owned(),
+            Err(_) => "no response in time".to_owned(),
         };
         tracing::warn!(
             address = url,

@@ -1,12 +1,11 @@
 //! Stores the recent lengths of the log, to look up the length at an earlier time.
 //!
 //! On a slow connection some entries are always in flight, so a new member never has the whole log. It has caught up when
-//! it has all entries that the log had at that earlier time. Does not depend on a clock: the caller passes the time.
+//! it has all entries that the log had at that earlier time.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The recent lengths of a log.
 #[derive(Debug, Default)]
 pub(crate) struct LogGrowth {
     /// Lengths that are newer than the requested age, each with the time at which the log reached it.

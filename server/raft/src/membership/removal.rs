@@ -13,9 +13,7 @@ use tokio::time::Instant;
 
 use crate::replica::Replica;
 
-/// Interval between two rounds of requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval at which raft's membership on this member is checked.
 const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The others count as permanently unreachable when none has responded for this time. (etcd exits one second after its
 /// removal in any case.)
@@ -33,13 +31,13 @@ pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
         return true;
     }
     let query_members = move || async move {
-        let peers = other_members(replica);
+        let peers = replica.other_members();
         let calls = peers.iter().map(|id| replica.call_hello(*id));
         join_all(calls).await
     };
     // Another voter can be removed meanwhile.
     let timeout = || {
-        let voters: Vec<u64> = replica.membership().membership().voter_ids().collect();
+        let voters: Vec<u64> = replica.membership().voter_ids().collect();
         unreachable_timeout(&voters, id)
     };
     is_removal_confirmed(query_members, timeout).await
@@ -80,106 +78,69 @@ fn confirms_removal(response: &HelloResponse) -> bool {
     response.asker_removed && !response.asker_votes
 }
 
-/// Returns all other members that take part in raft.
-fn other_members(replica: &Replica) -> Vec<u64> {
-    let now = replica.membership();
-    let ids = now.membership().nodes().map(|(id, _)| *id);
-    ids.filter(|id| *id != replica.shared.member_id).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn removal_is_confirmed_when_the_vote_does_not_count() {
-        let response = |asker_removed, asker_votes| HelloResponse {
+    fn response(asker_removed: bool, asker_votes: bool) -> HelloResponse {
+        HelloResponse {
             asker_removed,
             asker_votes,
             ..HelloResponse::default()
-        };
-        assert!(confirms_removal(&response(true, false)));
-        assert!(
-            !confirms_removal(&response(true, true)),
-            "raft has not followed yet"
-        );
-        assert!(
-            !confirms_removal(&response(false, false)),
-            "one that lags behind"
-        );
+        }
     }
 
-    /// The responses of another member: none while it is down, then those of a member that lags behind.
-    async fn respond_after(
-        since: Instant,
-        unreachable_for: Duration,
-    ) -> Vec<Option<HelloResponse>> {
-        let reachable_for = since.elapsed().checked_sub(unreachable_for);
-        vec![reachable_for.map(|reachable_for| HelloResponse {
-            asker_removed: true,
-            asker_votes: reachable_for < UNREACHABLE_TIMEOUT,
-            ..HelloResponse::default()
-        })]
+    #[test]
+    fn removal_is_confirmed_when_the_vote_does_not_count() {
+        assert!(confirms_removal(&response(true, false)));
+        assert!(!confirms_removal(&response(true, true)), "it still votes");
+        assert!(!confirms_removal(&response(false, false)), "lagging");
+    }
+
+    /// Waits with another member that is down at first, and then lags behind. Returns the result and the time it took.
+    async fn confirm_removal(down_for: Duration, timeout: Duration) -> (bool, Duration) {
+        let since = Instant::now();
+        let query = || {
+            let up_for = since.elapsed().checked_sub(down_for);
+            let response = up_for.map(|up_for| response(true, up_for < UNREACHABLE_TIMEOUT));
+            std::future::ready(vec![response])
+        };
+        let is_confirmed = is_removal_confirmed(query, || timeout).await;
+        (is_confirmed, since.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_removed_member_exits_when_no_other_member_is_reachable() {
-        let since = Instant::now();
-        assert!(
-            is_removal_confirmed(
-                || respond_after(since, UNREACHABLE_TIMEOUT / 2),
-                || UNREACHABLE_TIMEOUT
-            )
-            .await
-        );
-        let took = since.elapsed();
-        assert!(took >= UNREACHABLE_TIMEOUT * 3 / 2, "gone after {took:?}");
-        let since = Instant::now();
-        assert!(
-            !is_removal_confirmed(
-                || respond_after(since, UNREACHABLE_TIMEOUT * 2),
-                || UNREACHABLE_TIMEOUT
-            )
-            .await
-        );
-        let took = since.elapsed();
-        assert!(
-            took >= UNREACHABLE_TIMEOUT && took < UNREACHABLE_TIMEOUT * 2,
-            "gone after {took:?}"
-        );
+        let timeout = UNREACHABLE_TIMEOUT;
+        let (is_confirmed, took) = confirm_removal(timeout / 2, timeout).await;
+        assert!(is_confirmed && took >= timeout * 3 / 2, "{took:?}");
+        let (is_confirmed, took) = confirm_removal(timeout * 2, timeout).await;
+        assert!(!is_confirmed);
+        assert!((timeout..timeout * 2).contains(&took), "{took:?}");
     }
 
     /// Without the removed member's vote, the other one could not remove it from the voters.
     #[tokio::test(start_paused = true)]
     async fn a_removed_member_of_two_waits_for_a_restart_of_the_other_host() {
-        let (of_two, since) = (unreachable_timeout(&[1, 2], 2), Instant::now());
-        let restart = Duration::from_secs(240);
-        assert!(is_removal_confirmed(|| respond_after(since, restart), || of_two).await);
-        let took = since.elapsed();
-        assert!(took >= restart + UNREACHABLE_TIMEOUT, "gone after {took:?}");
+        let (timeout, restart) = (unreachable_timeout(&[1, 2], 2), Duration::from_secs(240));
+        let (is_confirmed, took) = confirm_removal(restart, timeout).await;
+        assert!(is_confirmed);
+        assert!(took >= restart + UNREACHABLE_TIMEOUT, "{took:?}");
         // The wait is limited.
-        let since = Instant::now();
+        let limit = UNREACHABLE_TIMEOUT_TWO_VOTERS;
+        let (is_confirmed, took) = confirm_removal(limit * 2, timeout).await;
+        assert!(!is_confirmed);
         assert!(
-            !is_removal_confirmed(
-                || respond_after(since, UNREACHABLE_TIMEOUT_TWO_VOTERS * 2),
-                || of_two
-            )
-            .await
+            took >= limit && took < limit + UNREACHABLE_TIMEOUT,
+            "{took:?}"
         );
-        let took = since.elapsed();
-        let is_due = took >= UNREACHABLE_TIMEOUT_TWO_VOTERS
-            && took < UNREACHABLE_TIMEOUT_TWO_VOTERS + UNREACHABLE_TIMEOUT;
-        assert!(is_due, "gone after {took:?}");
     }
 
     #[test]
     fn only_a_voter_of_two_waits_longer() {
-        assert_eq!(unreachable_timeout(&[1, 2, 3], 2), UNREACHABLE_TIMEOUT);
-        assert_eq!(
-            unreachable_timeout(&[1, 3], 2),
-            UNREACHABLE_TIMEOUT,
-            "its vote is gone"
-        );
-        assert_eq!(unreachable_timeout(&[2], 2), UNREACHABLE_TIMEOUT);
+        for voters in [&[1, 2, 3][..], &[1, 3], &[2]] {
+            let timeout = unreachable_timeout(voters, 2);
+            assert_eq!(timeout, UNREACHABLE_TIMEOUT, "{voters:?}");
+        }
     }
 }

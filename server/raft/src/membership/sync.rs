@@ -20,7 +20,9 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, EntryPayload};
 
+use crate::leadership::transfer::transfer_leadership;
 use crate::membership::log_growth::LogGrowth;
+use crate::read::read_index::read_index;
 use crate::replica::Replica;
 use crate::replica::progress::PeerView;
 use crate::types::{CommittedLeaderId, Membership, PeerNode, TypeConfig};
@@ -30,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after raft has rejected a change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Members that all respond and have the whole log. Without a next step for them there is none for any others.
+/// The best case: all members respond and have the whole log. If it has no next step, no other case has one.
 struct AllCaughtUp;
 
 impl PeerView for AllCaughtUp {
@@ -45,7 +47,7 @@ impl PeerView for AllCaughtUp {
 
 /// The next change that the leader makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum MembershipStep {
+enum MembershipStep {
     /// Updates the peer URLs of these members.
     UpdateNodes(BTreeMap<u64, PeerNode>),
     /// Replaces the voters and learners.
@@ -64,13 +66,14 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
     while !replica.shared.is_stopped() {
         replica.peers.remove(|id| replica.is_removed(id));
         let last = replica.last_log_id();
-        replica.record_log_length(&mut growth);
-        if replica.is_leader() && replica.next_step().is_some() {
+        record_log_length(&replica, &mut growth);
+        if replica.is_leader() && current_step(&replica, &*replica).is_some() {
             take_step(&replica).await;
         }
         // While the log grows, its length is read at intervals, because each entry would wake this task.
         let is_leader = replica.is_leader();
-        let polls = is_leader && (growth.is_pending() || !replica.is_in_sync());
+        let may_need_step = || current_step(&replica, &AllCaughtUp).is_some();
+        let polls = is_leader && (growth.is_pending() || may_need_step());
         tokio::select! {
             changed = members.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
@@ -86,12 +89,12 @@ async fn take_step(replica: &Replica) {
     let term = replica.shared.leadership().term;
     // A new leader may not have applied all entries of its predecessors. Its old table of members could restore removed
     // ones.
-    let Some(index) = replica.read_index().await else {
+    let Some(index) = read_index(replica).await else {
         return;
     };
     replica.shared.wait_applied(index).await;
     let now = replica.membership();
-    let Some(step) = replica.next_step() else {
+    let Some(step) = current_step(replica, replica) else {
         return;
     };
     tracing::info!(?step, "changing raft's membership");
@@ -116,7 +119,7 @@ async fn take_step(replica: &Replica) {
         }
         MembershipStep::TransferLeadership => {
             let members = replica.shared.members();
-            let transfer = replica.transfer_leadership(|id| members.get(id).is_some());
+            let transfer = transfer_leadership(replica, |id| members.get(id).is_some());
             let _ = tokio::time::timeout(replica.timeouts.max_election_time, transfer).await;
             return;
         }
@@ -134,32 +137,24 @@ fn report(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) {
     }
 }
 
-impl Replica {
-    /// Records the length of the log, and updates the earlier one.
-    fn record_log_length(&self, growth: &mut LogGrowth) {
-        let earlier = match self.log_length() {
-            Some(length) => growth.record(Instant::now(), length, self.timeouts.max_election_time),
-            None => {
-                *growth = LogGrowth::default();
-                None
-            }
-        };
-        self.earlier_length
-            .store(earlier.unwrap_or(u64::MAX), Relaxed);
-    }
+/// Records the length of the log, and updates the earlier one.
+fn record_log_length(replica: &Replica, growth: &mut LogGrowth) {
+    let earlier = match replica.log_length() {
+        Some(length) => growth.record(Instant::now(), length, replica.timeouts.max_election_time),
+        None => {
+            *growth = LogGrowth::default();
+            None
+        }
+    };
+    replica
+        .earlier_length
+        .store(earlier.unwrap_or(u64::MAX), Relaxed);
+}
 
-    /// Returns whether raft's membership matches the table of members, so that there is no next step whatever the other
-    /// members do.
-    fn is_in_sync(&self) -> bool {
-        let (members, now) = (self.shared.members(), self.membership());
-        let local_id = self.shared.member_id;
-        next_step(&members, now.membership(), local_id, &AllCaughtUp).is_none()
-    }
-
-    fn next_step(&self) -> Option<MembershipStep> {
-        let (members, now) = (self.shared.members(), self.membership());
-        next_step(&members, now.membership(), self.shared.member_id, self)
-    }
+/// Returns the [`next_step`] from this member's current state.
+fn current_step(replica: &Replica, peers: &impl PeerView) -> Option<MembershipStep> {
+    let (members, now) = (replica.shared.members(), replica.membership());
+    next_step(&members, now.membership(), replica.shared.member_id, peers)
 }
 
 /// Returns the next change from raft's membership `now` towards the table of members; none if they match, or if the
@@ -168,7 +163,7 @@ impl Replica {
 /// Only one voter changes at a time, so that every quorum overlaps the previous ones. A removed voter that does not
 /// respond is removed first, because it weakens the quorum. One that responds is removed last, because it strengthens
 /// the quorum.
-pub(crate) fn next_step(
+fn next_step(
     members: &Members,
     now: &Membership,
     leader: u64,
@@ -206,7 +201,6 @@ pub(crate) fn next_step(
     (is_removed && voters.iter().any(can_lead)).then_some(MembershipStep::TransferLeadership)
 }
 
-/// Returns the members whose peer URLs have changed.
 fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<u64, PeerNode> {
     let update = |(id, node): (&u64, &PeerNode)| {
         let urls = &members.get(*id)?.peer_urls;
@@ -270,16 +264,23 @@ mod tests {
         voters.chain(learners).map(member).collect()
     }
 
+    fn node(id: u64) -> PeerNode {
+        PeerNode {
+            peer_urls: urls(id).into(),
+            ..PeerNode::default()
+        }
+    }
+
     fn raft(voters: &[u64], learners: &[u64]) -> Membership {
-        let node = |id: &u64| {
-            let node = PeerNode {
-                peer_urls: urls(*id).into(),
-                ..PeerNode::default()
-            };
-            (*id, node)
-        };
-        let nodes: BTreeMap<_, _> = voters.iter().chain(learners).map(node).collect();
+        let ids = voters.iter().chain(learners);
+        let nodes: BTreeMap<_, _> = ids.map(|id| (*id, node(*id))).collect();
         Membership::new(vec![voters.iter().copied().collect()], nodes).expect("a membership")
+    }
+
+    const NO_PEERS: TestPeers = TestPeers(&[], &[]);
+
+    fn change(voters: &[u64], learners: &[u64]) -> Option<MembershipStep> {
+        Some(MembershipStep::ChangeVoters(raft(voters, learners)))
     }
 
     /// Member 1 leads.
@@ -289,27 +290,21 @@ mod tests {
 
     #[test]
     fn a_new_member_becomes_a_voter_when_it_has_caught_up() {
-        let members = table(&[1, 2], &[]);
-        let no_members = TestPeers(&[], &[]);
-        let learning = Some(MembershipStep::ChangeVoters(raft(&[1], &[2])));
-        assert_eq!(step(&members, &raft(&[1], &[]), &no_members), learning);
-        assert_eq!(
-            step(&members, &raft(&[1], &[2]), &TestPeers(&[2], &[])),
-            None
-        );
-        let voting = Some(MembershipStep::ChangeVoters(raft(&[1, 2], &[])));
-        let ready = TestPeers(&[2], &[2]);
-        assert_eq!(step(&members, &raft(&[1], &[2]), &ready), voting);
+        let (members, learning) = (table(&[1, 2], &[]), raft(&[1], &[2]));
+        let (lagging, ready) = (TestPeers(&[2], &[]), TestPeers(&[2], &[2]));
+        let alone = raft(&[1], &[]);
+        assert_eq!(step(&members, &alone, &NO_PEERS), change(&[1], &[2]));
+        assert_eq!(step(&members, &learning, &lagging), None);
+        assert_eq!(step(&members, &learning, &ready), change(&[1, 2], &[]));
         assert_eq!(step(&members, &raft(&[1, 2], &[]), &ready), None);
-        let learner = table(&[1], &[2]);
-        assert_eq!(step(&learner, &raft(&[1], &[2]), &ready), None);
+        assert_eq!(step(&table(&[1], &[2]), &learning, &ready), None);
     }
 
     #[test]
     fn a_third_voter_is_added_immediately() {
         let members = table(&[1, 2, 3], &[]);
         let now = raft(&[1, 2], &[3]);
-        let voting = Some(MembershipStep::ChangeVoters(raft(&[1, 2, 3], &[])));
+        let voting = change(&[1, 2, 3], &[]);
         assert_eq!(step(&members, &now, &TestPeers(&[2], &[2])), None);
         assert_eq!(step(&members, &now, &TestPeers(&[2, 3], &[2])), voting);
     }
@@ -318,12 +313,12 @@ mod tests {
     fn unreachable_voters_are_removed_before_reachable_ones() {
         let members = table(&[1, 2, 4], &[]);
         let now = raft(&[1, 2, 3], &[4]);
-        let lost = Some(MembershipStep::ChangeVoters(raft(&[1, 2], &[4])));
+        let lost = change(&[1, 2], &[4]);
         assert_eq!(step(&members, &now, &TestPeers(&[2, 4], &[2, 4])), lost);
         let all = TestPeers(&[2, 3, 4], &[2, 3, 4]);
-        let grown = Some(MembershipStep::ChangeVoters(raft(&[1, 2, 3, 4], &[])));
+        let grown = change(&[1, 2, 3, 4], &[]);
         assert_eq!(step(&members, &now, &all), grown);
-        let shrunk = Some(MembershipStep::ChangeVoters(raft(&[1, 2, 4], &[])));
+        let shrunk = change(&[1, 2, 4], &[]);
         assert_eq!(step(&members, &raft(&[1, 2, 3, 4], &[]), &all), shrunk);
     }
 
@@ -333,7 +328,7 @@ mod tests {
         let lagging = TestPeers(&[2], &[]);
         assert_eq!(step(&members, &raft(&[1], &[2]), &lagging), None);
         let ready = TestPeers(&[2], &[2]);
-        let voting = Some(MembershipStep::ChangeVoters(raft(&[1, 2], &[])));
+        let voting = change(&[1, 2], &[]);
         assert_eq!(step(&members, &raft(&[1], &[2]), &ready), voting);
         let transfer = Some(MembershipStep::TransferLeadership);
         assert_eq!(step(&members, &raft(&[1, 2], &[]), &ready), transfer);
@@ -341,27 +336,17 @@ mod tests {
 
     #[test]
     fn changed_peer_urls_are_updated() {
-        let mut changed = table(&[1], &[]).iter().cloned().collect::<Vec<_>>();
-        changed[0].peer_urls = urls(9);
-        let node = PeerNode {
-            peer_urls: urls(9).into(),
-            ..PeerNode::default()
-        };
-        let expected = Some(MembershipStep::UpdateNodes([(1, node)].into()));
-        let members = changed.into_iter().collect();
-        assert_eq!(
-            step(&members, &raft(&[1], &[]), &TestPeers(&[], &[])),
-            expected
-        );
+        let mut member = table(&[1], &[]).get(1).expect("a member").clone();
+        member.peer_urls = urls(9);
+        let members = std::iter::once(member).collect();
+        let expected = Some(MembershipStep::UpdateNodes([(1, node(9))].into()));
+        assert_eq!(step(&members, &raft(&[1], &[]), &NO_PEERS), expected);
     }
 
     #[test]
     fn the_membership_of_a_continued_log_is_written_to_the_log_first() {
         let voters = BTreeSet::from([1, 2]);
-        let nodes = raft(&[1, 2], &[])
-            .nodes()
-            .map(|(id, node)| (*id, node.clone()))
-            .collect();
+        let nodes = BTreeMap::from([(1, node(1)), (2, node(2))]);
         let bytes = encode_continued_membership(INITIAL_LOG_POSITION, voters, nodes);
         let stored = decode_stored_membership(&bytes.expect("encoded")).expect("decoded");
         // Member 2 has been removed by an entry after the state.
@@ -386,11 +371,7 @@ mod tests {
                     continue;
                 }
                 in_sync += 1;
-                for peers in [
-                    TestPeers(&[], &[]),
-                    TestPeers(&[2, 3], &[]),
-                    TestPeers(&[2, 4], &[4]),
-                ] {
+                for peers in [NO_PEERS, TestPeers(&[2, 3], &[]), TestPeers(&[2, 4], &[4])] {
                     assert_eq!(step(members, now, &peers), None, "{members:?} {now:?}");
                 }
             }
@@ -400,10 +381,6 @@ mod tests {
 
     #[test]
     fn needs_no_step_without_members() {
-        let no_members = TestPeers(&[], &[]);
-        assert_eq!(
-            step(&Members::default(), &raft(&[1], &[]), &no_members),
-            None
-        );
+        assert_eq!(step(&Members::default(), &raft(&[1], &[]), &NO_PEERS), None);
     }
 }

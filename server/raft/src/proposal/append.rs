@@ -8,7 +8,6 @@ use openraft::impls::ProgressResponder;
 use crate::replica::OpenRaft;
 use crate::types::{LogId, Proposal};
 
-/// The result of appending an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AppendOutcome {
     Committed(LogId),

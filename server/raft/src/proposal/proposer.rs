@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use metastore_peer::{CallError, FutureSet, Kind, MAX_MESSAGE_BYTES};
 use metastore_proto::commandpb::{Command, Entry};
 use metastore_proto::peerpb::{ProposeRequest, ProposeResponse, propose_response};
+use metastore_state_machine::ENTRY_FORMAT;
 use tokio::sync::oneshot;
 
 use crate::error::ProposeError;
@@ -44,7 +45,6 @@ const OUTCOME_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Interval between two checks of whether commands have waited for too long.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Proposes the commands in the queue.
 pub(crate) struct Proposer {
     queue: Arc<Queue>,
     replica: Arc<Replica>,
@@ -126,7 +126,7 @@ impl Proposer {
     fn start_attempt(&mut self, batch: Batch, leadership: Leadership) -> Attempt {
         self.sequence += 1;
         let entry = Entry {
-            format: 1,
+            format: ENTRY_FORMAT,
             origin: self.replica.shared.member_id,
             sequence: self.sequence,
             commands: batch.commands,
@@ -194,18 +194,14 @@ enum AttemptResult {
     NotAppended,
     /// The entry may have been appended.
     Unknown,
+    /// The leader has not responded in time. The clients keep waiting until their own deadline.
+    TimedOut,
     Failed(ProposeError),
 }
 
 impl Attempt {
-    /// Proposes the entry and handles the result.
     async fn deliver(self) {
-        let Self {
-            ref replica,
-            sequence,
-            leadership,
-            ..
-        } = self;
+        let (replica, sequence, leadership) = (&self.replica, self.sequence, self.leadership);
         let waiters = &replica.shared.waiters;
         if replica.disk_space.rejects_proposal(&self.proposal) {
             return waiters.fail(sequence, ProposeError::NoSpace);
@@ -223,7 +219,7 @@ impl Attempt {
             self.forward().await
         };
         match result {
-            AttemptResult::Committed => {}
+            AttemptResult::Committed | AttemptResult::TimedOut => {}
             AttemptResult::Failed(error) => waiters.fail(sequence, error),
             AttemptResult::Unknown => waiters.fail(sequence, ProposeError::LeaderFailure),
             AttemptResult::NotAppended if self.decided_in.is_some() => {
@@ -286,8 +282,7 @@ impl Attempt {
         };
         let limit = timeouts.request_timeout + OUTCOME_GRACE_PERIOD;
         let forwarded = tokio::time::timeout(limit, forwarded).await;
-        // The deadline of the waiting clients applies.
-        forwarded.unwrap_or(AttemptResult::Committed)
+        forwarded.unwrap_or(AttemptResult::TimedOut)
     }
 
     /// Returns the result for an entry that this member has not applied, although it has applied one of a later term.
@@ -322,7 +317,6 @@ impl Attempt {
             Ok(Answer::OutcomeUnknown) => AttemptResult::Unknown,
             Ok(Answer::Full) => AttemptResult::Failed(ProposeError::NoSpace),
             Ok(Answer::Overloaded) => AttemptResult::Failed(ProposeError::TooManyRequests),
-            // The request was not sent.
             Err(CallError::NotSent(_)) => AttemptResult::NotAppended,
             // The request may have arrived.
             Err(_) => AttemptResult::Unknown,

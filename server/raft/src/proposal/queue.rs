@@ -37,7 +37,6 @@ impl QueuedCommands {
 
 struct QueuedCommand {
     command: Command,
-    /// Its encoded length.
     bytes: usize,
     sender: OutcomeSender,
     since: Instant,
@@ -186,22 +185,16 @@ impl Queue {
         limit: Duration,
         error: impl Fn(Instant) -> ProposeError,
     ) {
-        loop {
-            let expired = {
-                let mut queued = self.queued.lock();
-                match queued.commands.front() {
-                    Some(oldest) if now.saturating_duration_since(oldest.since) > limit => {
-                        queued.pop_front()
-                    }
-                    _ => None,
-                }
-            };
-            let Some(expired) = expired else { return };
+        let pop_expired = || {
+            let mut queued = self.queued.lock();
+            let waited = now.saturating_duration_since(queued.commands.front()?.since);
+            (waited > limit).then(|| queued.pop_front())?
+        };
+        while let Some(expired) = pop_expired() {
             let _ = expired.sender.send(Err(error(expired.since)));
         }
     }
 
-    /// Returns the number of waiting commands.
     pub(crate) fn len(&self) -> usize {
         self.queued.lock().commands.len()
     }
@@ -210,37 +203,22 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared_state::waiters::OutcomeReceiver;
     use metastore_proto::commandpb::command::Request;
-    use metastore_proto::etcdserverpb::PutRequest;
+    use metastore_proto::requests;
     use tokio::sync::oneshot;
 
     fn put(value: &bytes::Bytes) -> Command {
-        let put = PutRequest {
-            value: value.clone(),
-            ..Default::default()
-        };
-        Command {
-            caller: None,
-            request: Some(Request::Put(put)),
-        }
+        requests::command(Request::Put(requests::put("", value.clone())))
     }
 
     #[test]
     fn limits_the_bytes_of_a_batch_but_takes_at_least_one_command() {
         let queue = Queue::default();
-        let mut receivers = Vec::new();
-        for _ in 0..3 {
-            let (sender, receiver) = oneshot::channel();
-            receivers.push(receiver);
-            let command = put(&vec![0; 100].into());
-            queue
-                .push(command, sender, Instant::now(), None)
-                .expect("free capacity");
-        }
-        assert_eq!(queue.take_batch(10).expect("one").commands.len(), 1);
+        let _waiting = ["1", "2", "3"].map(|value| push(&queue, value, None));
+        assert_eq!(queue.take_batch(1).expect("one").commands.len(), 1);
         assert_eq!(queue.take_batch(1000).expect("two").commands.len(), 2);
         assert!(queue.take_batch(1000).is_none());
-        assert_eq!(receivers.len(), 3);
     }
 
     /// Adds commands until the queue is full, and returns their number.
@@ -253,7 +231,7 @@ mod tests {
                 Err(error) => panic!("{error:?}"),
             }
         }
-        unreachable!("it takes without end")
+        unreachable!("the queue is unbounded")
     }
 
     #[test]
@@ -269,11 +247,8 @@ mod tests {
         let expected = MAX_QUEUED_BYTES / put(&value).encoded_len();
         assert_eq!(fill(&queue, &value, since), expected);
         // However the queue is emptied, it accepts the same number again.
-        queue.expire(
-            since + Duration::from_secs(2),
-            Duration::from_secs(1),
-            |_| ProposeError::Timeout,
-        );
+        let limit = Duration::from_secs(1);
+        queue.expire(since + limit * 2, limit, |_| ProposeError::Timeout);
         assert_eq!(fill(&queue, &value, since), expected);
         assert!(
             queue.take_batch(1).is_none(),
@@ -291,18 +266,12 @@ mod tests {
     #[test]
     fn a_cancelled_command_is_removed_from_the_queue() {
         let queue = Queue::default();
-        let (sender, receiver) = oneshot::channel();
-        drop(receiver);
-        queue
-            .push(Command::default(), sender, Instant::now(), None)
-            .expect("free capacity");
+        drop(push(&queue, "cancelled", None));
         assert!(queue.take_batch(1000).is_none());
         assert_eq!(queue.len(), 0);
     }
 
-    type Outcome = Result<metastore_state_machine::Outcome, ProposeError>;
-
-    fn push(queue: &Queue, value: &'static str, term: Option<u64>) -> oneshot::Receiver<Outcome> {
+    fn push(queue: &Queue, value: &'static str, term: Option<u64>) -> OutcomeReceiver {
         let (sender, receiver) = oneshot::channel();
         let command = put(&value.into());
         let pushed = queue.push(command, sender, Instant::now(), term);
@@ -313,15 +282,13 @@ mod tests {
     #[test]
     fn decisions_of_a_leader_have_separate_entries() {
         let queue = Queue::default();
-        let cancelled = push(&queue, "gone", Some(6));
-        drop(cancelled);
-        let queued = [None, None, Some(7), Some(8), None].map(|term| push(&queue, "v", term));
+        drop(push(&queue, "cancelled", Some(6)));
+        let _waiting = [None, None, Some(7), Some(8), None].map(|term| push(&queue, "v", term));
         let batches = std::iter::from_fn(|| queue.take_batch(1000));
         let batches: Vec<_> = batches
             .map(|batch| (batch.term, batch.commands.len()))
             .collect();
         assert_eq!(batches, [(None, 2), (Some(7), 1), (Some(8), 1), (None, 1)]);
-        drop(queued);
     }
 
     #[test]
@@ -336,7 +303,7 @@ mod tests {
         queue.drop_other_terms(None);
         let results = queued.each_mut().map(|receiver| receiver.try_recv());
         let is_term_ended =
-            |result: &Result<Outcome, _>| matches!(result, Ok(Err(ProposeError::TermEnded)));
+            |result: &Result<Result<_, _>, _>| matches!(result, Ok(Err(ProposeError::TermEnded)));
         assert_eq!(results.each_ref().map(is_term_ended), [true, false, true]);
         let remaining = queue.take_batch(1000).expect("the command of a client");
         assert_eq!((remaining.term, remaining.commands.len()), (None, 1));

@@ -6,7 +6,6 @@
 //! waits briefly for those that have just been served. Otherwise the readers would split into two groups that
 //! alternate, and need twice as many rounds.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,6 @@ type Waiter = oneshot::Sender<Result<(), ReadError>>;
 
 /// With fewer readers in a round, the next one starts without waiting.
 const MIN_READERS_TO_WAIT: usize = 8;
-/// Maximum wait for more readers.
 const MAX_BATCH_WAIT: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
@@ -30,7 +28,6 @@ struct WaitingReaders {
     awaited: usize,
 }
 
-/// Batches reads into ReadIndex rounds.
 #[derive(Clone, Default)]
 pub(crate) struct ReadIndexBatcher {
     state: Arc<Mutex<WaitingReaders>>,

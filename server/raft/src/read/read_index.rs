@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use metastore_peer::Kind;
+use metastore_proto::peerpb::{ReadIndexRequest, ReadIndexResponse};
 use openraft::raft::ReadPolicy;
 
-use metastore_proto::peerpb::{ReadIndexRequest, ReadIndexResponse};
-
 use crate::error::ReadError;
+use crate::read::slow_entry::wait_readable;
 use crate::replica::Replica;
 
 /// A read index request that takes longer is logged (etcd: readIndexRetryTime).
@@ -16,85 +16,84 @@ const SLOW_READ_INDEX_TIME: Duration = Duration::from_millis(500);
 /// Pause after a read index request has failed.
 const READ_INDEX_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-impl Replica {
-    /// Runs one ReadIndex round: resolves when the state of this member includes everything that a client of any member
-    /// has seen before the round.
-    pub(crate) async fn run_read_index(&self) -> Result<(), ReadError> {
-        let deadline = Instant::now() + self.timeouts.request_timeout;
-        let index = self.find_read_index(deadline).await?;
-        wait_until(deadline, self.wait_readable(index)).await?;
-        if self.shared.applied() > index {
-            self.visible.set_caught_up();
+/// Runs one ReadIndex round: resolves when the state of this member includes everything that a client of any member
+/// has seen before the round.
+pub(crate) async fn run_read_index(replica: &Replica) -> Result<(), ReadError> {
+    let deadline = Instant::now() + replica.timeouts.request_timeout;
+    let index = find_read_index(replica, deadline).await?;
+    wait_until(deadline, wait_readable(replica, index)).await?;
+    if replica.shared.applied() > index {
+        replica.visible.set_caught_up();
+    }
+    Ok(())
+}
+
+/// Resolves when this member has applied everything that was committed before the call.
+pub(crate) async fn wait_all_applied(replica: &Replica) -> Result<(), ReadError> {
+    let deadline = Instant::now() + replica.timeouts.request_timeout;
+    let index = find_read_index(replica, deadline).await?;
+    wait_until(deadline, replica.shared.wait_applied(index)).await
+}
+
+/// Returns the index of the last entry that was committed before the call. A quorum has confirmed the leader since.
+async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, ReadError> {
+    let group_metrics = &replica.shared.group_metrics;
+    let mut has_failed = false;
+    loop {
+        let (leader, since) = (replica.shared.leadership().leader, Instant::now());
+        let index = match leader {
+            0 => None,
+            id if id == replica.shared.member_id => read_index_until(replica, deadline).await,
+            id => {
+                let request = read_index_from_leader(replica, id);
+                replica.ask_leader(id, deadline, request).await
+            }
+        };
+        if since.elapsed() > SLOW_READ_INDEX_TIME {
+            group_metrics.report_slow_read_index(since.elapsed(), SLOW_READ_INDEX_TIME);
         }
-        Ok(())
-    }
-
-    /// Resolves when this member has applied everything that was committed before the call.
-    pub(crate) async fn wait_all_applied(&self) -> Result<(), ReadError> {
-        let deadline = Instant::now() + self.timeouts.request_timeout;
-        let index = self.find_read_index(deadline).await?;
-        wait_until(deadline, self.shared.wait_applied(index)).await
-    }
-
-    /// Returns the index of the last entry that was committed before the call. A quorum has confirmed the leader since.
-    async fn find_read_index(&self, deadline: Instant) -> Result<u64, ReadError> {
-        let group_metrics = &self.shared.group_metrics;
-        let mut has_failed = false;
-        loop {
-            let (leader, since) = (self.shared.leadership().leader, Instant::now());
-            let index = match leader {
-                0 => None,
-                id if id == self.shared.member_id => self.read_index_until(deadline).await,
-                id => {
-                    let request = self.read_index_from_leader(id);
-                    self.ask_leader(id, deadline, request).await
-                }
-            };
-            if since.elapsed() > SLOW_READ_INDEX_TIME {
-                group_metrics.report_slow_read_index(since.elapsed(), SLOW_READ_INDEX_TIME);
-            }
-            if let Some(index) = index {
-                return Ok(index);
-            }
-            if self.shared.is_stopped() {
-                return Err(ReadError::Stopped);
-            }
-            if Instant::now() >= deadline {
-                group_metrics.report_read_index_timeout(self.timeouts.request_timeout);
-                return Err(match self.shared.leadership().leader {
-                    0 => ReadError::NoLeader,
-                    _ => ReadError::Timeout,
-                });
-            }
-            // As in etcd, a round counts as failed only once.
-            if leader != 0 && !std::mem::replace(&mut has_failed, true) {
-                let failed = &group_metrics.failed_read_indexes;
-                failed.fetch_add(1, Ordering::Relaxed);
-            }
-            tokio::time::sleep(READ_INDEX_RETRY_INTERVAL).await;
+        if let Some(index) = index {
+            return Ok(index);
         }
+        if replica.shared.is_stopped() {
+            return Err(ReadError::Stopped);
+        }
+        if Instant::now() >= deadline {
+            group_metrics.report_read_index_timeout(replica.timeouts.request_timeout);
+            return Err(match replica.shared.leadership().leader {
+                0 => ReadError::NoLeader,
+                _ => ReadError::Timeout,
+            });
+        }
+        // As in etcd, a round counts as failed only once.
+        if leader != 0 && !std::mem::replace(&mut has_failed, true) {
+            let failed = &group_metrics.failed_read_indexes;
+            failed.fetch_add(1, Ordering::Relaxed);
+        }
+        tokio::time::sleep(READ_INDEX_RETRY_INTERVAL).await;
     }
+}
 
-    /// Returns the log index that a read must wait for; none if this member does not lead.
-    pub(crate) async fn read_index(&self) -> Option<u64> {
-        let deadline = Instant::now() + self.timeouts.request_timeout;
-        self.read_index_until(deadline).await
-    }
+/// Returns the log index that a read must wait for; none if this member does not lead.
+pub(crate) async fn read_index(replica: &Replica) -> Option<u64> {
+    let deadline = Instant::now() + replica.timeouts.request_timeout;
+    read_index_until(replica, deadline).await
+}
 
-    async fn read_index_until(&self, deadline: Instant) -> Option<u64> {
-        let _pending = self.shared.pending_reads.clone();
-        let request = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
-        let request = async { Some(request.await.ok()?.0.log_id().index) };
-        self.ask_leader(self.shared.member_id, deadline, request)
-            .await
-    }
+async fn read_index_until(replica: &Replica, deadline: Instant) -> Option<u64> {
+    let _pending = replica.shared.pending_reads.clone();
+    let request = replica.raft.get_read_log_id(ReadPolicy::ReadIndex);
+    let request = async { Some(request.await.ok()?.0.log_id().index) };
+    replica
+        .ask_leader(replica.shared.member_id, deadline, request)
+        .await
+}
 
-    async fn read_index_from_leader(&self, leader: u64) -> Option<u64> {
-        let control = self.links(leader)?.control;
-        let request = ReadIndexRequest::default();
-        let response: ReadIndexResponse = control.call(Kind::ReadIndex, &request).await.ok()?;
-        response.leader.then_some(response.id?.index)
-    }
+async fn read_index_from_leader(replica: &Replica, leader: u64) -> Option<u64> {
+    let control = replica.links(leader)?.control;
+    let request = ReadIndexRequest::default();
+    let response: ReadIndexResponse = control.call(Kind::ReadIndex, &request).await.ok()?;
+    response.leader.then_some(response.id?.index)
 }
 
 /// Waits for an event, but not after `deadline`.

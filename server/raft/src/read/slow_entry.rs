@@ -24,88 +24,86 @@ use crate::types::StoredMembership;
 /// Time after which a read asks the other members. Most entries are applied earlier.
 const ASK_DELAY: Duration = Duration::from_millis(10);
 
-impl Replica {
-    /// Resolves when the state of this member includes everything that a client of any member has seen before the call.
-    /// `index` is the last entry that was committed then.
-    pub(crate) async fn wait_readable(&self, index: u64) {
-        let since = Instant::now();
-        let mut wait = ASK_DELAY;
-        loop {
-            let applied = self.shared.wait_applied(index);
-            if tokio::time::timeout(wait, applied).await.is_ok() {
-                return;
-            }
-            // This is rare, and each stream of renewals has memory for this future.
-            let is_readable = Box::pin(async {
-                tokio::select! {
-                    () = self.shared.wait_applied(index) => true,
-                    is_newest = self.has_newest_visible_state(index, since) => is_newest,
-                }
-            });
-            if is_readable.await {
-                return;
-            }
-            wait = ASK_INTERVAL;
+/// Resolves when the state of this member includes everything that a client of any member has seen before the call.
+/// `index` is the last entry that was committed then.
+pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
+    let since = Instant::now();
+    let mut wait = ASK_DELAY;
+    loop {
+        let applied = replica.shared.wait_applied(index);
+        if tokio::time::timeout(wait, applied).await.is_ok() {
+            return;
         }
-    }
-
-    /// Returns whether no client of another member can see more than those of this one, as of some time after `since`.
-    async fn has_newest_visible_state(&self, index: u64, since: Instant) -> bool {
-        let mut comparison = self.visible.comparison.lock().await;
-        if let Some(last) = comparison.filter(|last| last.is_valid_for(index, since)) {
-            return last.is_newest;
-        }
-        let started = Instant::now();
-        let (last_log, membership) = self.last_log_and_membership();
-        // Without the whole log up to `index`, this member may not know of all members.
-        let is_newest = last_log >= Some(index) && self.compare_visible_states(&membership).await;
-        *comparison = Some(Comparison {
-            started,
-            last_log,
-            is_newest,
+        // This is rare, and each stream of renewals has memory for this future.
+        let is_readable = Box::pin(async {
+            tokio::select! {
+                () = replica.shared.wait_applied(index) => true,
+                is_newest = has_newest_visible_state(replica, index, since) => is_newest,
+            }
         });
-        is_newest
-    }
-
-    /// Returns the index of the last entry in the log, and the membership as of that entry.
-    fn last_log_and_membership(&self) -> (Option<u64>, Arc<StoredMembership>) {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        (metrics.last_log_index, metrics.membership_config.clone())
-    }
-
-    /// Returns whether this member is applying a slow entry, and no client of another member can see more than its own.
-    async fn compare_visible_states(&self, membership: &StoredMembership) -> bool {
-        // Before its last start this member may have shown more to its clients.
-        let (Some(slow_entry), Some(_)) = (self.visible.slow_entry(), self.visible.describe())
-        else {
-            return false;
-        };
-        // Members that were removed later may have applied the entry.
-        if membership
-            .log_id()
-            .is_some_and(|changed| changed.index >= slow_entry)
-        {
-            return false;
+        if is_readable.await {
+            return;
         }
-        let mut peers: BTreeSet<u64> = membership.membership().nodes().map(|(id, _)| *id).collect();
-        peers.extend(self.shared.members().iter().map(|member| member.id));
-        peers.remove(&self.shared.member_id);
-        let visible = join_all(peers.into_iter().map(|id| self.visible_state_of(id))).await;
-        let revision = self.visible.store.revision();
-        visible.into_iter().all(|state| {
-            state.is_some_and(|state| state.index <= slow_entry && state.revision <= revision)
-        })
+        wait = ASK_INTERVAL;
     }
+}
 
-    /// Returns what the clients of another member can see; none if it does not report it.
-    async fn visible_state_of(&self, id: u64) -> Option<peerpb::VisibleState> {
-        let control = self.links(id)?.control;
-        let request = ReadIndexRequest { visible: true };
-        let response = control.call(Kind::ReadIndex, &request);
-        let limit = ASK_INTERVAL + self.peers.longest_round_trip() * 2;
-        let response = tokio::time::timeout(limit, response).await.ok()?;
-        let response: ReadIndexResponse = response.ok()?;
-        response.visible
+/// Returns whether no client of another member can see more than those of this one, as of some time after `since`.
+async fn has_newest_visible_state(replica: &Replica, index: u64, since: Instant) -> bool {
+    let mut comparison = replica.visible.comparison.lock().await;
+    if let Some(last) = comparison.filter(|last| last.is_valid_for(index, since)) {
+        return last.is_newest;
     }
+    let started = Instant::now();
+    let (last_log, membership) = last_log_and_membership(replica);
+    // Without the whole log up to `index`, this member may not know of all members.
+    let is_newest = last_log >= Some(index) && compare_visible_states(replica, &membership).await;
+    *comparison = Some(Comparison {
+        started,
+        last_log,
+        is_newest,
+    });
+    is_newest
+}
+
+/// Returns the index of the last entry in the log, and the membership as of that entry.
+fn last_log_and_membership(replica: &Replica) -> (Option<u64>, Arc<StoredMembership>) {
+    let metrics = replica.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    (metrics.last_log_index, metrics.membership_config.clone())
+}
+
+/// Returns whether this member is applying a slow entry, and no client of another member can see more than its own.
+async fn compare_visible_states(replica: &Replica, membership: &StoredMembership) -> bool {
+    // Before its last start this member may have shown more to its clients.
+    let (Some(slow_entry), Some(_)) = (replica.visible.slow_entry(), replica.visible.describe())
+    else {
+        return false;
+    };
+    // Members that were removed later may have applied the entry.
+    if membership
+        .log_id()
+        .is_some_and(|changed| changed.index >= slow_entry)
+    {
+        return false;
+    }
+    let mut peers: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
+    peers.extend(replica.shared.members().iter().map(|member| member.id));
+    peers.remove(&replica.shared.member_id);
+    let visible = join_all(peers.into_iter().map(|id| visible_state_of(replica, id))).await;
+    let revision = replica.visible.store.revision();
+    visible.into_iter().all(|state| {
+        state.is_some_and(|state| state.index <= slow_entry && state.revision <= revision)
+    })
+}
+
+/// Returns what the clients of another member can see; none if it does not report it.
+async fn visible_state_of(replica: &Replica, id: u64) -> Option<peerpb::VisibleState> {
+    let control = replica.links(id)?.control;
+    let request = ReadIndexRequest { visible: true };
+    let response = control.call(Kind::ReadIndex, &request);
+    let limit = ASK_INTERVAL + replica.peers.longest_round_trip() * 2;
+    let response = tokio::time::timeout(limit, response).await.ok()?;
+    let response: ReadIndexResponse = response.ok()?;
+    response.visible
 }

@@ -21,9 +21,8 @@ use crate::types::Proposal;
 
 /// Bytes that are left free on the engine's file system for its flushes and merges.
 const RESERVED_BYTES: u64 = 64 << 20;
-/// Interval between two checks of the engine's disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The same while at least [`AMPLE_BYTES`] are free, which hardly any disk can write in that time.
+/// Used while at least [`AMPLE_BYTES`] are free, which hardly any disk can write in that time.
 const AMPLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const AMPLE_BYTES: u64 = 4 << 30;
 
@@ -57,13 +56,11 @@ impl DiskSpace {
         })
     }
 
-    /// Returns the callback for changes of the log's disk space.
     pub(crate) fn log_space_callback(self: &Arc<Self>) -> SpaceCallback {
         let this = self.clone();
         Arc::new(move |space| this.set_full(&this.log_full, space == LogSpace::Full))
     }
 
-    /// Subscribes to the store's health.
     pub(crate) fn follow_store_health(self: &Arc<Self>, store: &Store) {
         let this = self.clone();
         store.on_health(Arc::new(move |health| this.update_engine_health(health)));
@@ -110,7 +107,6 @@ impl DiskSpace {
             || self.disk_full.load(Relaxed)
     }
 
-    /// Returns whether a command must be rejected.
     pub(crate) fn rejects_command(&self, command: &Command) -> bool {
         self.is_full() && (self.needs_space)(command)
     }
@@ -178,14 +174,11 @@ mod tests {
     use futures::FutureExt;
     use metastore_proto::commandpb::command::Request;
     use metastore_proto::etcdserverpb::{CompactionRequest, PutRequest};
+    use metastore_proto::requests::command;
 
     use super::*;
 
     fn proposal(requests: Vec<Request>) -> Proposal {
-        let command = |request| Command {
-            caller: None,
-            request: Some(request),
-        };
         Proposal::from_entry(Entry {
             format: 1,
             origin: 1,
@@ -241,7 +234,7 @@ mod tests {
         disk_space.update_engine_health(&Health::Failed("on fire".into()));
         let failure = disk_space.wait_failed().await;
         assert!(failure.reason.ends_with("on fire") && !failure.is_corruption);
-        disk_space.update_engine_health(&Health::Corrupt("not what it was".into()));
+        disk_space.update_engine_health(&Health::Corrupt("wrong checksum".into()));
         assert!(disk_space.wait_failed().await.is_corruption);
     }
 }

@@ -31,7 +31,7 @@ impl Replica {
     /// not lead. A timeout proves nothing.
     async fn has_process_exited(&self, leader: u64) -> bool {
         let membership = self.membership();
-        let Some(node) = membership.membership().get_node(&leader) else {
+        let Some(node) = membership.get_node(&leader) else {
             return false;
         };
         let limit = self.timeouts.election_timeout / 2;

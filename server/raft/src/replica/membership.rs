@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Replica;
@@ -22,7 +23,7 @@ impl Replica {
         let is_published = self.raft.metrics().borrow_watched().state.is_leader();
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let mut nodes = metrics.membership_config.membership().nodes();
+        let mut nodes = metrics.membership_config.nodes();
         is_published
             && metrics.state.is_leader()
             && nodes.all(|(id, _)| *id == self.shared.member_id)
@@ -31,30 +32,30 @@ impl Replica {
     /// Returns the index after the entry with raft's membership, if it contains no other member.
     pub(crate) fn sole_membership_end(&self) -> Option<u64> {
         let membership = self.membership();
-        let mut nodes = membership.membership().nodes();
+        let mut nodes = membership.nodes();
         let is_sole = nodes.all(|(id, _)| *id == self.shared.member_id);
-        is_sole.then(|| membership.log_id().map_or(0, |changed| changed.index + 1))
+        is_sole.then(|| membership.log_id().next_index())
     }
 
     /// Returns whether a former member no longer takes part in raft. A removed leader still does until it has
     /// transferred its leadership.
     pub(crate) fn is_removed(&self, id: u64) -> bool {
         let is_removed = self.shared.members().is_removed(id);
-        is_removed && self.membership().membership().get_node(&id).is_none()
+        is_removed && self.membership().get_node(&id).is_none()
     }
 
     /// Returns whether a member's vote counts, or may count again: an uncommitted change may be undone.
     pub(crate) fn may_vote(&self, id: u64) -> bool {
         let now = self.membership();
         let changed_at = now.log_id().map(|changed| changed.index);
-        changed_at > self.committed() || now.membership().voter_ids().any(|voter| voter == id)
+        changed_at > self.committed() || now.voter_ids().any(|voter| voter == id)
     }
 
     /// Returns whether no other member has a vote, so that none can be elected. Unlike `SharedState::voters`, this does not
     /// lag behind raft.
     pub(crate) fn is_sole_voter(&self) -> bool {
         let membership = self.membership();
-        let mut configs = membership.membership().get_joint_config().iter();
+        let mut configs = membership.get_joint_config().iter();
         configs.all(|voters| voters.iter().all(|id| *id == self.shared.member_id))
     }
 
@@ -62,15 +63,20 @@ impl Replica {
     /// in progress.
     pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
         let membership = self.membership();
-        let mut configs = membership.membership().get_joint_config().iter();
+        let mut configs = membership.get_joint_config().iter();
         configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)
     }
 
-    /// Returns all voters except for this member.
+    /// Returns all other members that take part in raft, including learners.
+    pub(crate) fn other_members(&self) -> Vec<u64> {
+        let membership = self.membership();
+        let ids = membership.nodes().map(|(id, _)| *id);
+        ids.filter(|id| *id != self.shared.member_id).collect()
+    }
+
     pub(crate) fn other_voters(&self) -> Vec<u64> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let voters = metrics.membership_config.membership().voter_ids();
+        let membership = self.membership();
+        let voters = membership.voter_ids();
         voters.filter(|id| *id != self.shared.member_id).collect()
     }
 
@@ -80,7 +86,7 @@ impl Replica {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref()?;
-        let voters = metrics.membership_config.membership().voter_ids();
+        let voters = metrics.membership_config.voter_ids();
         voters
             .filter(|id| *id != self.shared.member_id && is_candidate(*id))
             .max_by_key(|id| replication.get(id).and_then(|matched| *matched))

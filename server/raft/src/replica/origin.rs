@@ -61,7 +61,7 @@ impl OriginCheck {
         self.failure.send_replace(Some(Failure {
             reason: format!(
                 "{fact}. To restore the cluster, stop all members, and restore each from the same snapshot with the same \
-                 program. To repair only this member, remove it from the cluster, delete its data, and add it again"
+                 tool. To repair only this member, remove it from the cluster, delete its data, and add it again"
             ),
             is_corruption: false,
         }));
@@ -85,7 +85,7 @@ impl Replica {
         (self.shared.applied() > 0).then(|| self.shared.origin())
     }
 
-    /// Returns whether another member's origin fits. Earlier versions report none.
+    /// Returns whether another member has this origin, too. Earlier versions report none.
     pub(crate) fn has_same_origin(&self, other: Option<u64>) -> bool {
         other
             .zip(self.origin())

@@ -1,19 +1,14 @@
-//! Reports how much of the log a member has. The leader knows it; other members ask the leader.
+//! How much of the log each member has, as the leader sees it.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
-use metastore_proto::peerpb::LogProgressRequest;
+use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::Instant;
 
-use crate::error::ReadError;
 use crate::replica::Replica;
 
 /// A learner has caught up when it lacks no more entries than this.
 const MAX_LEARNER_LAG: u64 = 128;
-/// Time after which a request to the leader is retried.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The progress of one member, as a number of log entries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -32,60 +27,19 @@ impl Replica {
         }
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let entries = |last: Option<u64>| last.map_or(0, |last| last + 1);
-        let progress = metrics.replication.as_ref()?.get(&member);
-        Some(
-            progress.map_or(LogProgress::default(), |matched| LogProgress {
-                replicated: entries(matched.map(|log_id| log_id.index)),
-                total: entries(metrics.last_log_index),
-            }),
-        )
-    }
-
-    /// As [`Self::local_progress`], but a quorum has confirmed that this member still leads. A replaced leader may have
-    /// entries that no other member has.
-    pub(crate) async fn confirmed_progress(&self, member: u64) -> Option<LogProgress> {
-        let progress = self.local_progress(member)?;
-        self.read_index().await?;
-        Some(progress)
+        let Some(matched) = metrics.replication.as_ref()?.get(&member) else {
+            return Some(LogProgress::default());
+        };
+        Some(LogProgress {
+            replicated: matched.next_index(),
+            total: metrics.last_log_index.map_or(0, |last| last + 1),
+        })
     }
 
     /// Returns the length of the log; none if this member does not lead.
     pub(crate) fn log_length(&self) -> Option<u64> {
-        let metrics = self.raft.data_metrics();
-        let last = metrics.borrow_watched().last_log;
-        self.is_leader()
-            .then(|| last.map_or(0, |last| last.index + 1))
-    }
-
-    /// Returns a member's progress from the current leader.
-    pub(crate) async fn progress_from_leader(&self, member: u64) -> Result<LogProgress, ReadError> {
-        let deadline = Instant::now() + self.timeouts.request_timeout;
-        while Instant::now() < deadline {
-            if self.shared.is_stopped() {
-                return Err(ReadError::Stopped);
-            }
-            if let Some(progress) = self.confirmed_progress(member).await {
-                return Ok(progress);
-            }
-            if let Some(progress) = self.request_progress(member).await {
-                return Ok(progress);
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
-        Err(ReadError::Timeout)
-    }
-
-    async fn request_progress(&self, member_id: u64) -> Option<LogProgress> {
-        let mut links = self.links(self.shared.leadership().leader)?;
-        let request = links.calls.log_progress(LogProgressRequest { member_id });
-        let limit = self.timeouts.request_timeout;
-        let response = tokio::time::timeout(limit, request).await.ok()?.ok()?;
-        let response = response.into_inner();
-        response.leader.then_some(LogProgress {
-            replicated: response.has,
-            total: response.all,
-        })
+        let length = self.last_log_id().next_index();
+        self.is_leader().then_some(length)
     }
 }
 

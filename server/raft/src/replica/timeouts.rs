@@ -5,7 +5,6 @@ use std::time::Duration;
 /// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
-    /// Interval between heartbeats.
     pub(crate) heartbeat: Duration,
     /// How long a request may wait for the log (etcd: 5 s plus two election timeouts).
     pub(crate) request_timeout: Duration,

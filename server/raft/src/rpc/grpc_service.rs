@@ -10,6 +10,9 @@ use metastore_proto::peerpb::peer_server::Peer;
 use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::leadership::transfer::wait_for_log;
+use crate::membership::progress::confirmed_progress;
+use crate::read::read_index::run_read_index;
 use crate::replica::Replica;
 use crate::replica::origin::OTHER_HISTORY_MESSAGE;
 use crate::rpc::prober::PeerProber;
@@ -31,19 +34,12 @@ pub trait LocalMemberInfo: Send + Sync + 'static {
     fn has_published(&self, member_id: u64) -> bool;
 }
 
-/// The service on the peer port.
 pub(crate) struct PeerService {
     pub(crate) replica: Arc<Replica>,
     pub(crate) identity: Arc<dyn LocalMemberInfo>,
     pub(crate) receiver: Arc<SnapshotReceiver>,
     pub(crate) store: Store,
     pub(crate) prober: Arc<PeerProber>,
-}
-
-impl PeerService {
-    fn is_removed(&self, member: u64) -> bool {
-        self.replica.shared.members().is_removed(member)
-    }
 }
 
 #[tonic::async_trait]
@@ -67,7 +63,7 @@ impl Peer for PeerService {
             asker_known: self.identity.has_published(peer_id),
             knows_leader: !self.replica.is_without_leader(),
             has_room: !self.replica.disk_space.is_full(),
-            asker_removed: self.is_removed(peer_id),
+            asker_removed: self.replica.shared.members().is_removed(peer_id),
             asker_votes: self.replica.may_vote(peer_id),
             last: last.map(wire::log_id),
             origin: self.replica.origin(),
@@ -124,19 +120,14 @@ impl Peer for PeerService {
         let from = wire::from_vote(request.from)?;
         if request.to == self.replica.shared.member_id {
             let limit = self.replica.timeouts.max_election_time;
-            let _ = tokio::time::timeout(limit, self.replica.wait_for_log(last)).await;
+            let _ = tokio::time::timeout(limit, wait_for_log(&self.replica.raft, last)).await;
         }
         let message = TransferLeaderRequest::new(from, request.to, last);
         let result = self.replica.raft.handle_transfer_leader(message).await;
         let result = result.map_err(|error| Status::unavailable(error.to_string()))?;
-        let reason = result
-            .as_ref()
-            .err()
-            .map(ToString::to_string)
-            .unwrap_or_default();
         Ok(Response::new(peerpb::TransferLeaderResponse {
             accepted: result.is_ok(),
-            reason,
+            reason: result.map_or_else(|error| error.to_string(), |()| String::new()),
         }))
     }
 
@@ -145,7 +136,7 @@ impl Peer for PeerService {
         request: Request<Streaming<peerpb::SnapshotChunk>>,
     ) -> Result<Response<peerpb::SnapshotResponse>, Status> {
         if self.replica.disk_space.is_full() {
-            return Err(no_space_status());
+            return Err(Status::resource_exhausted(NO_SPACE_MESSAGE));
         }
         let sender = request
             .metadata()
@@ -189,7 +180,7 @@ impl Peer for PeerService {
         let replica = &self.replica;
         let limit = replica.timeouts.call_timeout / 2 + replica.peers.longest_round_trip() * 4;
         let caught_up =
-            tokio::time::timeout(limit.min(MAX_CATCH_UP_TIME), replica.run_read_index()).await;
+            tokio::time::timeout(limit.min(MAX_CATCH_UP_TIME), run_read_index(replica)).await;
         let members = self.replica.shared.members();
         Ok(Response::new(peerpb::MembersResponse {
             cluster_id: replica.peers.cluster_id(),
@@ -204,15 +195,11 @@ impl Peer for PeerService {
         request: Request<peerpb::LogProgressRequest>,
     ) -> Result<Response<peerpb::LogProgressResponse>, Status> {
         let member = request.into_inner().member_id;
-        let progress = self.replica.confirmed_progress(member).await;
+        let progress = confirmed_progress(&self.replica, member).await;
         Ok(Response::new(peerpb::LogProgressResponse {
             leader: progress.is_some(),
             has: progress.map_or(0, |progress| progress.replicated),
             all: progress.map_or(0, |progress| progress.total),
         }))
     }
-}
-
-fn no_space_status() -> Status {
-    Status::resource_exhausted(NO_SPACE_MESSAGE)
 }

@@ -38,13 +38,12 @@ impl IndexAgreement {
         self.is_agreed.load(Relaxed)
     }
 
-    /// Records whether a member can count revisions.
     pub(crate) fn record(&self, member: u64, can_count: bool) {
         self.announced.lock().insert(member, can_count);
     }
 
-    /// Decides again. `others` are all other members. `is_agreed_elsewhere`: one of them has the result true, so it
-    /// speaks for those that are down.
+    /// Recomputes the result. `others` are all other members. `is_agreed_elsewhere`: one of them already reports the
+    /// agreement, which also covers those that are down.
     pub(crate) fn update(&self, others: &[u64], is_agreed_elsewhere: bool) {
         let mut announced = self.announced.lock();
         announced.retain(|id, _| others.contains(id));

@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt, stream};
 use metastore_peer::{FrameClient, Kind};
 use metastore_proto::peerpb::{AppendRequest, AppendResponse, append_response};
 
-/// Fewer bytes are sent without a question, which costs a round trip.
+/// Below this size the entries are sent without asking the follower first, which would cost a round trip.
 const MIN_SAVED_BYTES: usize = 16 << 10;
 
 /// Removes the entries of earlier terms from the first request of a session, if the follower has them.
@@ -33,16 +33,16 @@ async fn shorten(request: &mut AppendRequest, control: &FrameClient) {
     if bytes < MIN_SAVED_BYTES {
         return;
     }
-    let question = AppendRequest {
+    let probe = AppendRequest {
         prev: entries[count - 1].id,
         entries: Vec::new(),
         is_question: true,
         ..*request
     };
-    let response: Result<AppendResponse, _> = control.call(Kind::Heartbeat, &question).await;
+    let response: Result<AppendResponse, _> = control.call(Kind::Heartbeat, &probe).await;
     if let Ok(Some(append_response::Result::Matched(_))) = response.map(|response| response.result)
     {
-        request.prev = question.prev;
+        request.prev = probe.prev;
         request.entries.drain(..count);
     }
 }

@@ -3,7 +3,7 @@
 //! The log has its own connection, on which many requests are in flight and responses arrive in order. Heartbeats must
 //! not wait behind a long append, so they use the connection for short requests.
 
-use std::future::{Future, ready};
+use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use openraft::{OptionalSend, RaftNetworkFactory};
+use openraft::{LogIdOptionExt, OptionalSend, RaftNetworkFactory};
 use parking_lot::Mutex;
 
 use crate::leadership::heartbeat::HeartbeatSender;
@@ -41,7 +41,6 @@ type C = TypeConfig;
 /// connection.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Creates the networks that openraft requests.
 pub(crate) struct NetworkFactory {
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
@@ -110,16 +109,15 @@ impl PeerNetwork {
 
     fn call_error(&self, error: &CallError) -> RPCError<C> {
         let source = AnyError::error(format!("member {:x}: {error}", self.target));
-        match error {
-            CallError::NotSent(_) | CallError::Lost => {
-                RPCError::Unreachable(Unreachable::new(&source))
-            }
-            CallError::Rejected(refusal) if refusal.reason() != Reason::Malformed => {
-                RPCError::Unreachable(Unreachable::new(&source))
-            }
-            CallError::Rejected(_) | CallError::Malformed(_) => {
-                RPCError::Network(NetworkError::new(&source))
-            }
+        let is_unreachable = match error {
+            CallError::NotSent(_) | CallError::Lost => true,
+            CallError::Rejected(refusal) => refusal.reason() != Reason::Malformed,
+            CallError::Malformed(_) => false,
+        };
+        if is_unreachable {
+            RPCError::Unreachable(Unreachable::new(&source))
+        } else {
+            RPCError::Network(NetworkError::new(&source))
         }
     }
 
@@ -237,7 +235,7 @@ impl NetSnapshot<C> for PeerNetwork {
             .map(|peer_metrics| peer_metrics.states_sent.begin());
         let since = Instant::now();
         let remote_peer_id = format!("{:x}", self.target);
-        let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index + 1);
+        let snapshot_index = snapshot.meta.last_log_id.next_index();
         let sending = snapshot::send(self.links.bulk.clone(), self.target, vote, snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use metastore_peer::hello_request;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -25,7 +24,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const INITIAL_INTERVAL: Duration = Duration::from_millis(500);
 const INITIAL_CALLS: u32 = 10;
 
-/// Calls the other members.
 pub(crate) struct PeerProber {
     replica: Arc<Replica>,
     identity: Arc<dyn LocalMemberInfo>,
@@ -61,7 +59,7 @@ impl PeerProber {
     /// both members become active at the same time.
     pub(crate) fn peer_contacted(&self, request: &HelloRequest) {
         let id = request.member_id;
-        let is_member = self.other_members().any(|other| other == id);
+        let is_member = self.replica.other_members().contains(&id);
         // A removed member continues to call for a while.
         if !is_member || request.cluster_id != self.replica.peers.cluster_id() {
             return;
@@ -73,18 +71,18 @@ impl PeerProber {
         }
     }
 
-    /// Decides again whether all members can count revisions; see [`IndexAgreement::update`].
+    /// Recomputes whether all members can count revisions; see [`IndexAgreement::update`].
     pub(crate) fn update_index_agreement(&self, is_agreed_elsewhere: bool) {
         // An empty member does not know the others yet.
         if self.replica.membership().log_id().is_some() {
-            let others: Vec<u64> = self.other_members().collect();
+            let others = self.replica.other_members();
             self.index_agreement.update(&others, is_agreed_elsewhere);
         }
     }
 
-    /// Calls every other member once.
     pub(crate) async fn call_all(&self) {
-        join_all(self.other_members().map(|id| self.call(id))).await;
+        let others = self.replica.other_members();
+        join_all(others.into_iter().map(|id| self.call(id))).await;
         self.update_index_agreement(false);
     }
 
@@ -105,15 +103,6 @@ impl PeerProber {
                 () = self.replica.peers.on_lost.notified() => {}
             }
         }
-    }
-
-    fn other_members(&self) -> impl Iterator<Item = u64> + use<> {
-        let metrics = self.replica.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership().nodes();
-        let local_id = self.replica.shared.member_id;
-        let ids: Vec<u64> = members.map(|(id, _)| *id).collect();
-        ids.into_iter().filter(move |id| *id != local_id)
     }
 
     async fn call(&self, id: u64) {
@@ -137,7 +126,7 @@ impl PeerProber {
                     self.replica.shared.set_removed();
                 }
                 self.replica.check_restore(id, &response);
-                self.check_fit(id, &response);
+                self.check_compatibility(id, &response);
                 self.index_agreement
                     .record(id, response.can_count_revisions);
                 self.update_index_agreement(response.counts_revisions);
@@ -146,13 +135,13 @@ impl PeerProber {
             Ok(Err(status)) => match links.control.rejection_reason().await {
                 Some(reason) => self.log_once(
                     id,
-                    format!("what answers at its peer URLs is not it: {reason}"),
+                    format!("another server responds at its peer URLs: {reason}"),
                 ),
                 None => self.log_inactive(id, &root_cause(&status)),
             },
             Err(_) => {
                 peer_metrics.mark_inactive();
-                self.log_inactive(id, "no answer");
+                self.log_inactive(id, "no response in time");
             }
         }
     }
@@ -181,7 +170,7 @@ impl PeerProber {
     }
 
     /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
-    fn check_fit(&self, id: u64, response: &HelloResponse) {
+    fn check_compatibility(&self, id: u64, response: &HelloResponse) {
         let (local_engine, peer_engine) = (self.identity.engine(), &response.engine);
         if peer_engine != local_engine {
             let reason = format!(
@@ -190,7 +179,7 @@ impl PeerProber {
             );
             self.log_once(id, reason);
         } else if !self.replica.has_same_origin(response.origin) {
-            let reason = "it has other data than this member: restore all members from the same snapshot with the same program";
+            let reason = "its data differs from this member's: restore all members from the same snapshot with the same tool";
             self.log_once(id, reason.to_owned());
         } else {
             self.logged_errors.lock().remove(&id);

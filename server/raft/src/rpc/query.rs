@@ -19,12 +19,9 @@ use tonic::{Code, Status};
 
 type Client = PeerClient<InterceptedService<Channel, PeerHeaders>>;
 
-/// Sends requests to other members.
 #[derive(Clone)]
 pub struct PeerQuery {
-    /// Opens connections to them.
     pub connect: Connect,
-    /// The cluster of both members.
     pub cluster_id: u64,
     /// The requesting member.
     pub member_id: u64,
@@ -38,10 +35,8 @@ pub struct PeerQuery {
 /// Why another member has returned no hash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HashError {
-    /// The member has compacted the revision.
     #[error("required revision has been compacted")]
     Compacted,
-    /// The member has not reached the revision yet.
     #[error("required revision is a future revision")]
     FutureRevision,
     /// The member has not responded, or the request failed.
@@ -72,12 +67,12 @@ impl PeerQuery {
             let mut client = self.client(member);
             // Hashing takes long, so unreachable members are detected first.
             if self.hello(&mut client).await.is_none() {
-                return (member.id, Err(HashError::Unknown("no answer".to_owned())));
+                return (member.id, Err(HashError::Unknown("no response".to_owned())));
             }
             let request = client.hash_kv(HashKvRequest { revision });
             let response = match tokio::time::timeout(self.hash_timeout, request).await {
                 Ok(response) => response.map(|response| hash(&response.into_inner())),
-                Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+                Err(_) => Err(Status::deadline_exceeded("no response in time")),
             };
             (member.id, response.map_err(HashError::from))
         }))

@@ -10,8 +10,10 @@ use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use prost::Message;
 
+use crate::leadership::heartbeat::accept_heartbeat;
 use crate::lease_requests::{Leases, PrimaryLessor};
 use crate::proposal::append::{AppendOutcome, append};
+use crate::read::read_index::read_index;
 use crate::replica::Replica;
 use crate::replica::origin::OTHER_HISTORY_MESSAGE;
 use crate::types::{Entry, Proposal, TypeConfig};
@@ -48,7 +50,7 @@ impl PeerRequestHandler {
                 .encode_to_vec(),
             Kind::Ping => Vec::new(),
             Kind::Append | Kind::Response | Kind::Error => {
-                return Err(rejection(Reason::Malformed, "this is not a question"));
+                return Err(rejection(Reason::Malformed, "this frame is not a request"));
             }
         })
     }
@@ -102,7 +104,7 @@ impl PeerRequestHandler {
             }
             let prev = request.prev_log_id;
             let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-            let response = if is_heartbeat && replica.accept_heartbeat(&request) {
+            let response = if is_heartbeat && accept_heartbeat(&replica, &request) {
                 Ok(AppendEntriesResponse::Success)
             } else {
                 replica.raft.append_entries(request).await
@@ -155,7 +157,7 @@ impl PeerRequestHandler {
                 ..Default::default()
             };
         }
-        let index = self.replica.read_index().await;
+        let index = read_index(&self.replica).await;
         let id = index.map(|index| peerpb::LogId { term: 0, index });
         peerpb::ReadIndexResponse {
             leader: id.is_some(),
@@ -165,14 +167,14 @@ impl PeerRequestHandler {
     }
 
     async fn renew_lease(&self, request: peerpb::LeaseRenewRequest) -> peerpb::LeaseRenewResponse {
-        match self.leases.renew_locally(&self.replica, request.id).await {
-            None => peerpb::LeaseRenewResponse::default(),
-            Some(renewal) => peerpb::LeaseRenewResponse {
-                leader: true,
-                found: renewal.is_some(),
-                ttl: renewal.map_or(0, |renewal| renewal.ttl),
-                checkpointed: renewal.is_some_and(|renewal| renewal.checkpointed),
-            },
+        let Some(renewal) = self.leases.renew_locally(&self.replica, request.id).await else {
+            return peerpb::LeaseRenewResponse::default();
+        };
+        peerpb::LeaseRenewResponse {
+            leader: true,
+            found: renewal.is_some(),
+            ttl: renewal.map_or(0, |renewal| renewal.ttl),
+            checkpointed: renewal.is_some_and(|renewal| renewal.checkpointed),
         }
     }
 
@@ -180,17 +182,13 @@ impl PeerRequestHandler {
         &self,
         request: peerpb::LeaseRemainingRequest,
     ) -> peerpb::LeaseRemainingResponse {
-        match self
-            .leases
-            .remaining_locally(&self.replica, request.id)
-            .await
-        {
-            None => peerpb::LeaseRemainingResponse::default(),
-            Some(remaining) => peerpb::LeaseRemainingResponse {
-                leader: true,
-                found: remaining.is_some(),
-                remaining: remaining.unwrap_or(0),
-            },
+        let (replica, id) = (&self.replica, request.id);
+        let answer = self.leases.remaining_locally(replica, id).await;
+        let remaining = answer.flatten();
+        peerpb::LeaseRemainingResponse {
+            leader: answer.is_some(),
+            found: remaining.is_some(),
+            remaining: remaining.unwrap_or(0),
         }
     }
 }

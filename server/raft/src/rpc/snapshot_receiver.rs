@@ -25,7 +25,6 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a partially received snapshot is kept so that the transfer can resume.
 const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_secs(600);
 
-/// A partially received snapshot.
 struct PartialSnapshot {
     snapshot_id: u64,
     staged: StagedEngine,
@@ -33,7 +32,6 @@ struct PartialSnapshot {
     last_chunk_at: Instant,
 }
 
-/// Receives snapshots from other members, one at a time.
 pub(crate) struct SnapshotReceiver {
     directory: Arc<StateDirectory>,
     partial: Mutex<Option<PartialSnapshot>>,
@@ -174,10 +172,7 @@ impl SnapshotReceiver {
             *self.partial.lock() = Some(same);
             return Ok(());
         }
-        let staged = self
-            .directory
-            .stage()
-            .map_err(|error| Status::internal(error.to_string()))?;
+        let staged = self.directory.stage().map_err(internal)?;
         *self.partial.lock() = Some(PartialSnapshot {
             snapshot_id: header.snapshot_id,
             staged,
@@ -191,7 +186,7 @@ impl SnapshotReceiver {
         let mut partial = self.partial.lock();
         let partial = partial
             .as_mut()
-            .ok_or_else(|| Status::aborted("no snapshot is arriving"))?;
+            .ok_or_else(|| Status::aborted("no snapshot transfer is in progress"))?;
         partial.last_chunk_at = Instant::now();
         if chunk.number < partial.chunks {
             return Ok(());
@@ -209,11 +204,7 @@ impl SnapshotReceiver {
             )));
         }
         let batch = rows_to_batch(&chunk.rows)?;
-        partial
-            .staged
-            .engine
-            .write(&batch)
-            .map_err(|error| not_written(&error))?;
+        partial.staged.engine.write(&batch).map_err(write_error)?;
         partial.chunks += 1;
         Ok(())
     }
@@ -229,11 +220,7 @@ impl SnapshotReceiver {
             partial.ok_or_else(|| Status::aborted("no snapshot has arrived"))?;
         let engine = staged.engine.clone();
         let flush_start = Instant::now();
-        blocking(move || {
-            let flushed = engine.flush();
-            flushed.map_err(|error| not_written(&error))
-        })
-        .await?;
+        blocking(move || engine.flush().map_err(write_error)).await?;
         let group_metrics = &replica.shared.group_metrics;
         group_metrics
             .state_sync
@@ -290,6 +277,10 @@ async fn commit_through(
     })
 }
 
+fn internal(error: impl ToString) -> Status {
+    Status::internal(error.to_string())
+}
+
 fn unavailable(error: impl ToString) -> Status {
     Status::unavailable(error.to_string())
 }
@@ -302,12 +293,12 @@ async fn next_chunk(
     tokio::select! {
         chunk = chunks.next() => chunk.transpose(),
         _ = newest.changed() => Err(superseded_status()),
-        () = tokio::time::sleep(CHUNK_TIMEOUT) => Err(Status::aborted("the next chunk did not come")),
+        () = tokio::time::sleep(CHUNK_TIMEOUT) => Err(Status::aborted("timed out waiting for the next chunk")),
     }
 }
 
 /// In both cases the leader sends the snapshot again later.
-fn not_written(error: &metastore_engine::Error) -> Status {
+fn write_error(error: metastore_engine::Error) -> Status {
     if error.is_out_of_space() {
         Status::resource_exhausted(error.to_string())
     } else {
@@ -316,7 +307,7 @@ fn not_written(error: &metastore_engine::Error) -> Status {
 }
 
 fn superseded_status() -> Status {
-    Status::aborted("another transfer has begun")
+    Status::aborted("superseded by another transfer")
 }
 
 /// Runs `work` on a thread that may block.
@@ -325,14 +316,14 @@ async fn blocking(
 ) -> Result<(), Status> {
     metastore_blocking::spawn_blocking(work)
         .await
-        .map_err(|error| Status::internal(error.to_string()))?
+        .map_err(internal)?
 }
 
 pub(crate) fn rows_to_batch(mut rows: &[u8]) -> Result<Batch, Status> {
     let mut batch = Batch::with_capacity(rows.len() + rows.len() / 8);
     while !rows.is_empty() {
         let (space, key, value, rest) =
-            first_row(rows).ok_or_else(|| Status::data_loss("a row is cut short"))?;
+            first_row(rows).ok_or_else(|| Status::data_loss("a row is truncated"))?;
         batch.put(space, key, value);
         rows = rest;
     }

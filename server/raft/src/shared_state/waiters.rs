@@ -14,9 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::error::ProposeError;
 
-/// Sends the outcome of one command.
 pub(crate) type OutcomeSender = oneshot::Sender<Result<Outcome, ProposeError>>;
-/// Receives the outcome of one command.
 pub(crate) type OutcomeReceiver = oneshot::Receiver<Result<Outcome, ProposeError>>;
 
 struct Batch {
@@ -62,12 +60,8 @@ impl ProposalWaiters {
         }
     }
 
-    /// Fails every command of a batch with the same error.
     pub(crate) fn fail(&self, sequence: u64, error: ProposeError) {
-        let Some(senders) = self.withdraw(sequence) else {
-            return;
-        };
-        for sender in senders {
+        for sender in self.withdraw(sequence).into_iter().flatten() {
             let _ = sender.send(Err(error));
         }
     }
@@ -84,15 +78,10 @@ impl ProposalWaiters {
         Some(batch.senders)
     }
 
-    /// Fails every command of every batch with the same error.
     pub(crate) fn fail_all(&self, error: ProposeError) {
         let batches = std::mem::take(&mut *self.batches.lock());
         for batch in batches {
-            self.waiting
-                .fetch_sub(batch.senders.len(), Ordering::Relaxed);
-            for sender in batch.senders {
-                let _ = sender.send(Err(error));
-            }
+            self.fail_removed(batch, error);
         }
     }
 
@@ -103,23 +92,19 @@ impl ProposalWaiters {
         limit: Duration,
         error: impl Fn(Instant) -> ProposeError,
     ) {
-        loop {
-            let expired = {
-                let mut batches = self.batches.lock();
-                match batches.front() {
-                    Some(oldest) if now.saturating_duration_since(oldest.since) > limit => {
-                        batches.pop_front()
-                    }
-                    _ => None,
-                }
-            };
-            let Some(batch) = expired else { return };
-            self.waiting
-                .fetch_sub(batch.senders.len(), Ordering::Relaxed);
+        let is_expired = |oldest: &mut Batch| now.saturating_duration_since(oldest.since) > limit;
+        let pop_expired = || self.batches.lock().pop_front_if(is_expired);
+        while let Some(batch) = pop_expired() {
             let error = error(batch.since);
-            for sender in batch.senders {
-                let _ = sender.send(Err(error));
-            }
+            self.fail_removed(batch, error);
+        }
+    }
+
+    fn fail_removed(&self, batch: Batch, error: ProposeError) {
+        self.waiting
+            .fetch_sub(batch.senders.len(), Ordering::Relaxed);
+        for sender in batch.senders {
+            let _ = sender.send(Err(error));
         }
     }
 
@@ -133,11 +118,7 @@ impl ProposalWaiters {
 mod tests {
     use super::*;
 
-    fn batch(
-        waiters: &ProposalWaiters,
-        sequence: u64,
-        since: Instant,
-    ) -> oneshot::Receiver<Result<Outcome, ProposeError>> {
+    fn batch(waiters: &ProposalWaiters, sequence: u64, since: Instant) -> OutcomeReceiver {
         let (sender, receiver) = oneshot::channel();
         waiters.register(sequence, since, vec![sender]);
         receiver

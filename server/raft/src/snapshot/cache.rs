@@ -19,7 +19,6 @@ const MAX_REUSE_AGE: Duration = Duration::from_secs(10);
 /// progress.
 const LOG_RETENTION_AFTER_TRANSFER: Duration = Duration::from_secs(30);
 
-/// The position at which a chunk starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ChunkStart {
     pub(super) space: Keyspace,
@@ -98,7 +97,6 @@ impl Drop for TransferGuard {
 /// Returns the index of the last purged log entry.
 type PurgedIndex = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
-/// Contains the pinned state, if there is one.
 pub(crate) struct SnapshotCache {
     current: Mutex<Option<Arc<PinnedSnapshot>>>,
     purged: PurgedIndex,
@@ -127,7 +125,6 @@ impl SnapshotCache {
         *self.current.lock() = Some(pinned);
     }
 
-    /// Releases the state.
     pub(crate) fn clear(&self) {
         *self.current.lock() = None;
     }
@@ -150,16 +147,21 @@ impl SnapshotCache {
 }
 
 #[cfg(test)]
-mod tests {
-    use metastore_engine::{Kind, Options};
+pub(super) mod tests {
+    use metastore_engine::{Batch, Kind, Options};
 
     use super::*;
     use crate::types::log_id;
 
-    fn pinned() -> Arc<PinnedSnapshot> {
+    /// Pins a state at index 7 that contains these rows.
+    pub(crate) fn pinned(rows: &Batch) -> Arc<PinnedSnapshot> {
         let directory = tempfile::tempdir().expect("a directory");
         let engine = metastore_engine::open(Kind::Memory, directory.path(), Options::default());
-        let view = engine.expect("an engine").snapshot().expect("a view");
+        let engine = engine.expect("an engine");
+        if !rows.is_empty() {
+            engine.write(rows).expect("written");
+        }
+        let view = engine.snapshot().expect("a view");
         let meta = SnapshotMeta {
             last_log_id: Some(log_id(1, 7)),
             ..SnapshotMeta::default()
@@ -171,7 +173,7 @@ mod tests {
     fn retains_no_log_without_a_transfer() {
         let snapshot_cache = SnapshotCache::new(|| None);
         assert!(snapshot_cache.reusable().is_none());
-        snapshot_cache.set(pinned());
+        snapshot_cache.set(pinned(&Batch::new()));
         assert!(snapshot_cache.reusable().is_some());
         assert_eq!(snapshot_cache.first_needed_index(), None);
     }
@@ -179,7 +181,7 @@ mod tests {
     #[test]
     fn keeps_the_snapshot_during_and_after_a_transfer() {
         let snapshot_cache = SnapshotCache::new(|| Some(7));
-        let state = pinned();
+        let state = pinned(&Batch::new());
         snapshot_cache.set(state.clone());
         let transfer = TransferGuard::begin(state);
         assert_eq!(snapshot_cache.first_needed_index(), Some(8));
@@ -192,7 +194,7 @@ mod tests {
     #[test]
     fn a_snapshot_without_its_following_log_is_not_reused() {
         let snapshot_cache = SnapshotCache::new(|| Some(8));
-        let state = pinned();
+        let state = pinned(&Batch::new());
         snapshot_cache.set(state.clone());
         let _transfer = TransferGuard::begin(state);
         assert!(snapshot_cache.reusable().is_none());

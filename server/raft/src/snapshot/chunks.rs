@@ -59,16 +59,12 @@ impl PinnedSnapshot {
         let count = usize::try_from(number)
             .unwrap_or(usize::MAX)
             .min(starts.len());
-        match count.checked_sub(1) {
-            Some(index) => (count as u64, starts[index].clone()),
-            None => (
-                0,
-                ChunkStart {
-                    space: Keyspace::ALL[0],
-                    key: Vec::new(),
-                },
-            ),
-        }
+        let first = ChunkStart {
+            space: Keyspace::ALL[0],
+            key: Vec::new(),
+        };
+        let start = starts[..count].last().cloned();
+        (count as u64, start.unwrap_or(first))
     }
 
     /// Records where chunk `number` starts. The first chunk starts at the first key.
@@ -140,31 +136,20 @@ pub(crate) fn first_row(rows: &[u8]) -> Option<Row<'_>> {
 mod tests {
     use std::sync::Arc;
 
-    use metastore_engine::{Batch, Kind, Options};
+    use metastore_engine::Batch;
 
     use super::*;
-    use crate::types::SnapshotMeta;
+    use crate::snapshot::cache::tests::pinned;
 
     /// Creates a state of a few MiB.
-    fn pinned() -> Arc<PinnedSnapshot> {
-        let directory = tempfile::tempdir().expect("a directory");
-        let engine = metastore_engine::open(Kind::Memory, directory.path(), Options::default());
-        let engine = engine.expect("an engine");
+    fn large_state() -> Arc<PinnedSnapshot> {
         let mut batch = Batch::new();
         for number in 0..40_u32 {
-            batch.put(
-                Keyspace::Record,
-                &number.to_be_bytes(),
-                &[number as u8; 100_000],
-            );
-            batch.put(Keyspace::System, &number.to_be_bytes(), b"row");
+            let key = number.to_be_bytes();
+            batch.put(Keyspace::Record, &key, &[number as u8; 100_000]);
+            batch.put(Keyspace::System, &key, b"row");
         }
-        engine.write(&batch).expect("written");
-        PinnedSnapshot::new(
-            SnapshotMeta::default(),
-            "memory",
-            engine.snapshot().expect("a view"),
-        )
+        pinned(&batch)
     }
 
     fn chunks(pinned: &PinnedSnapshot, skip: u64) -> Vec<SnapshotChunk> {
@@ -176,10 +161,10 @@ mod tests {
 
     #[test]
     fn resumes_an_interrupted_transfer_at_any_chunk() {
-        let all = chunks(&pinned(), 0);
+        let all = chunks(&large_state(), 0);
         assert_eq!(all.len(), 4);
         for skip in 0..=all.len() {
-            let snapshot = pinned();
+            let snapshot = large_state();
             for pass in 0..2 {
                 let rest = chunks(&snapshot, skip as u64);
                 // The last chunk ends the transfer, so it is sent even if the receiver has it.
@@ -198,13 +183,7 @@ mod tests {
 
     #[test]
     fn an_empty_state_is_one_last_chunk() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let engine = metastore_engine::open(Kind::Memory, directory.path(), Options::default());
-        let view = engine.expect("an engine").snapshot().expect("a view");
-        let all = chunks(
-            &PinnedSnapshot::new(SnapshotMeta::default(), "memory", view),
-            0,
-        );
+        let all = chunks(&pinned(&Batch::new()), 0);
         assert!(all.len() == 1 && all[0].last && all[0].rows.is_empty());
     }
 }

@@ -18,7 +18,6 @@ use super::{DecodeError, LogId, Membership, StoredMembership, log_id};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerNode {
     pub name: Arc<str>,
-    /// The URLs at which other members reach it.
     pub peer_urls: Arc<[String]>,
 }
 
@@ -89,40 +88,25 @@ impl MembershipBytes {
         }
     }
 
-    fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Self::decode(bytes).map_err(|error| malformed(error.to_string()))
-    }
-
     fn membership(self) -> Result<Membership, DecodeError> {
         if self.configs.is_empty() && self.nodes.is_empty() {
             return Ok(Membership::default());
         }
-        let configs: Vec<BTreeSet<u64>> = self
-            .configs
-            .into_iter()
-            .map(|voters| voters.ids.into_iter().collect())
-            .collect();
-        let nodes: BTreeMap<u64, PeerNode> = self
-            .nodes
-            .into_iter()
-            .map(|node| {
-                (
-                    node.id,
-                    PeerNode {
-                        name: node.name.into(),
-                        peer_urls: node.peer_urls.into(),
-                    },
-                )
-            })
-            .collect();
-        Membership::new(configs, nodes).map_err(|error| malformed(error.to_string()))
+        let voters = |voters: Voters| BTreeSet::from_iter(voters.ids);
+        let node = |node: NodeBytes| {
+            let (name, peer_urls) = (node.name.into(), node.peer_urls.into());
+            (node.id, PeerNode { name, peer_urls })
+        };
+        let configs = self.configs.into_iter().map(voters).collect();
+        let nodes: BTreeMap<u64, PeerNode> = self.nodes.into_iter().map(node).collect();
+        Membership::new(configs, nodes).map_err(malformed)
     }
 }
 
-fn malformed(reason: String) -> DecodeError {
+fn malformed(error: impl ToString) -> DecodeError {
     DecodeError::Malformed {
         what: "membership",
-        reason,
+        reason: error.to_string(),
     }
 }
 
@@ -130,17 +114,11 @@ pub(super) fn encode_into(membership: &Membership, bytes: &mut Vec<u8>) {
     MembershipBytes::of(membership, None).encode_raw(bytes);
 }
 
-#[must_use]
-pub fn encode_membership(membership: &Membership) -> Vec<u8> {
-    MembershipBytes::of(membership, None).encode_to_vec()
-}
-
-/// Decodes the result of [`encode_membership`].
-///
-/// # Errors
-/// The bytes are malformed, or name a voter that is not a member.
-pub fn decode_membership(bytes: &[u8]) -> Result<Membership, DecodeError> {
-    MembershipBytes::read(bytes)?.membership()
+/// Decodes what [`encode_into`] has written.
+pub(super) fn decode(bytes: &[u8]) -> Result<Membership, DecodeError> {
+    MembershipBytes::decode(bytes)
+        .map_err(malformed)?
+        .membership()
 }
 
 /// Encodes a membership with its log id, for snapshots and the applied state.
@@ -152,9 +130,9 @@ pub fn encode_stored_membership(stored: &StoredMembership) -> Vec<u8> {
 /// Decodes the result of [`encode_stored_membership`]. Without bytes, returns the empty membership.
 ///
 /// # Errors
-/// As for [`decode_membership`].
+/// The bytes are malformed, or name a voter that is not a member.
 pub fn decode_stored_membership(bytes: &[u8]) -> Result<StoredMembership, DecodeError> {
-    let read = MembershipBytes::read(bytes)?;
+    let read = MembershipBytes::decode(bytes).map_err(malformed)?;
     let set_at = read.set_at.as_ref().map(|id| log_id(id.term, id.index));
     Ok(StoredMembership::new(set_at, read.membership()?))
 }
@@ -165,13 +143,11 @@ mod tests {
 
     #[test]
     fn a_stored_membership_contains_its_log_id() {
-        let nodes = BTreeMap::from([(
-            5,
-            PeerNode {
-                name: "five".into(),
-                peer_urls: ["http://h:1".to_owned()].into(),
-            },
-        )]);
+        let node = PeerNode {
+            name: "five".into(),
+            peer_urls: ["http://h:1".to_owned()].into(),
+        };
+        let nodes = BTreeMap::from([(5, node)]);
         let membership = Membership::new(vec![BTreeSet::from([5])], nodes).unwrap();
         for stored in [
             StoredMembership::new(Some(log_id(0, 0)), membership.clone()),
@@ -196,6 +172,6 @@ mod tests {
             nodes: vec![],
             set_at: None,
         };
-        assert!(decode_membership(&bytes.encode_to_vec()).is_err());
+        assert!(decode(&bytes.encode_to_vec()).is_err());
     }
 }

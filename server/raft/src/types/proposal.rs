@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use metastore_proto::commandpb;
+use metastore_state_machine::ENTRY_FORMAT;
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -55,6 +56,16 @@ impl Proposal {
             tagged: tagged.into(),
             entry: Mutex::new(Some(entry)),
         }))
+    }
+
+    /// Creates a proposal for which no client waits: origin 0 is not a member.
+    pub(crate) fn without_client(command: commandpb::Command) -> Self {
+        Self::from_entry(commandpb::Entry {
+            format: ENTRY_FORMAT,
+            origin: 0,
+            sequence: 0,
+            commands: vec![command],
+        })
     }
 
     pub(super) fn from_tagged(tagged: Bytes) -> Self {

@@ -4,64 +4,56 @@
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use metastore_proto::commandpb::{Command, MemberAdd, command::Request};
-use tempfile::TempDir;
+use metastore_proto::commandpb::{MemberAdd, command::Request};
 
-use crate::load::{Load, check_no_lost_writes, put};
-use crate::member::{LEASE, Member, until, url, within};
-use crate::network::Network;
+use crate::load::{Load, check_no_lost_writes};
+use crate::member::{
+    Group, LEASE, Member, put_request, start_all, until, url, wait_until_led_by, within,
+};
 
 /// More entries than a member may lack that counts as caught up.
 const ENTRIES: usize = 200;
 /// Entries within the last election timeout, which is one second here, may also be missing.
 const AGE: Duration = Duration::from_millis(1_500);
 /// Maximum duration of a put while the new member catches up and becomes a voter.
-const PUT_MAX: Duration = Duration::from_secs(2);
+const MAX_PUT_TIME: Duration = Duration::from_secs(2);
+
+async fn start_alone() -> (Group, Member) {
+    let (group, mut members) = start_all(&[1], None).await;
+    (group, members.remove(0))
+}
 
 /// Starts a member that leads alone, and one that was added and cannot catch up before the first one's connection is
 /// fast again.
-async fn start() -> (TempDir, Vec<Member>) {
-    let directory = tempfile::tempdir().expect("a directory");
-    let network = Network::new();
-    let first = Member::start(&network, (1, &[1]), &directory.path().join("1"), None).await;
-    until("the first one leads", || first.leader() == 1).await;
+async fn start() -> (Group, Vec<Member>) {
+    let (group, first) = start_alone().await;
     // The first entry blocks the connection.
-    write(&first, "large", 1 << 20).await;
+    first.propose(put_request("large", 1 << 20)).await;
     let (since, mut entries) = (Instant::now(), 0);
     while entries < ENTRIES || since.elapsed() < AGE {
-        write(&first, "small", 8).await;
+        first.put("small").await;
         entries += 1;
     }
     first.network_link.set_slow(true);
-    let second = add_second(&first, &network, &directory).await;
-    (directory, vec![first, second])
+    let second = add_second(&first, &group).await;
+    (group, vec![first, second])
 }
 
 /// Adds a member to one that leads alone, and starts it.
-async fn add_second(first: &Member, network: &Network, directory: &TempDir) -> Member {
+async fn add_second(first: &Member, group: &Group) -> Member {
     let addition = MemberAdd {
         member_id: 2,
         peer_urls: vec![url(2)],
         is_learner: false,
         learners_max: 1,
     };
-    let command = Command {
-        caller: None,
-        request: Some(Request::MemberAdd(addition)),
-    };
-    let added = within("the addition", first.raft.propose(command)).await;
-    added.expect("committed").expect("added");
-    let second = Member::join(network, (2, &[1, 2]), &directory.path().join("2")).await;
-    until("the new member answers", || {
+    first.propose(Request::MemberAdd(addition)).await;
+    let second = group.join(2, &[1, 2]).await;
+    until("the new member responds", || {
         first.raft.active_for(2).is_some()
     })
     .await;
     second
-}
-
-async fn write(member: &Member, key: &str, bytes: usize) {
-    let write = put(member.raft.clone(), key.to_owned(), bytes);
-    within("a put", write).await.expect("acknowledged");
 }
 
 async fn both_vote(members: &[Member]) {
@@ -81,12 +73,12 @@ async fn no_put_is_lost_while_a_slow_member_joins() {
 #[ignore = "limits real time: make soak"]
 async fn soak_puts_are_fast_while_a_slow_new_member_joins() {
     let slowest = write_while_a_slow_member_joins().await;
-    assert!(slowest < PUT_MAX, "a put took {slowest:?}");
+    assert!(slowest < MAX_PUT_TIME, "a put took {slowest:?}");
 }
 
 /// Returns the longest duration of a put.
 async fn write_while_a_slow_member_joins() -> Duration {
-    let (_directory, members) = start().await;
+    let (_group, members) = start().await;
     let first = &members[0];
     let load = Load::start(&[first; 4]);
     load.progress(500).await;
@@ -102,18 +94,12 @@ async fn write_while_a_slow_member_joins() -> Duration {
 /// Without other members there are no heartbeats. They start when a member joins, although nothing is written.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sole_leader_sends_heartbeats_to_a_new_member() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let network = Network::new();
-    let first = Member::start(&network, (1, &[1]), &directory.path().join("1"), None).await;
-    until("the first one leads", || first.leader() == 1).await;
+    let (group, first) = start_alone().await;
     tokio::time::sleep(AGE).await;
-    let second = add_second(&first, &network, &directory).await;
+    let second = add_second(&first, &group).await;
     let members = [first, second];
     both_vote(&members).await;
-    until("the new member knows the leader", || {
-        members[1].leader() == 1
-    })
-    .await;
+    wait_until_led_by(&members[1..], 1).await;
     // On a host that stalls, a heartbeat may be late.
     let (since, mut known, mut unknown) = (Instant::now(), 0, 0);
     while since.elapsed() < AGE * 2 {
@@ -128,18 +114,14 @@ async fn a_sole_leader_sends_heartbeats_to_a_new_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_only_to_voters() {
-    let (_directory, members) = start().await;
+    let (_group, members) = start().await;
     let (first, second) = (&members[0], &members[1]);
     // A stopping leader does not wait for a member that is far behind.
     let far = Duration::from_secs(3600);
-    within(
-        "the leader reaches no other member",
-        first.raft.transfer_leadership(far),
-    )
-    .await;
+    within("the transfer ends", first.raft.transfer_leadership(far)).await;
     let raft = first.raft.clone();
     let transfer = tokio::spawn(async move { raft.transfer_leadership_to(2).await });
-    write(first, "meanwhile", 8).await;
+    first.put("meanwhile").await;
     assert_eq!(first.leader(), 1, "no other member can lead");
     assert!(!transfer.is_finished(), "it waits for the vote");
 
@@ -147,18 +129,11 @@ async fn leadership_is_transferred_only_to_voters() {
     within("leadership moves", transfer)
         .await
         .expect("no panic");
-    until("both know who leads", || {
-        members.iter().all(|member| member.leader() == 2)
-    })
-    .await;
+    wait_until_led_by(&members, 2).await;
     both_vote(&members).await;
     // The connection works again.
-    write(second, "afterwards", 8).await;
-    within(
-        "leadership moves back",
-        second.raft.transfer_leadership_to(1),
-    )
-    .await;
+    second.put("afterwards").await;
+    second.transfer_leadership_to(1).await;
     let keys = ["meanwhile", "afterwards"].map(str::to_owned);
     check_no_lost_writes(&keys, &members).await;
 }
@@ -167,16 +142,14 @@ async fn leadership_is_transferred_only_to_voters() {
 /// during a renewal.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_renewals_wait_only_if_there_are_other_members() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let network = Network::new();
-    let first = Member::start(&network, (1, &[1]), &directory.path().join("1"), None).await;
+    let (group, first) = start_alone().await;
     until("no round is needed", || first.raft.has_newest_state()).await;
-    write(&first, "alone", 8).await;
+    first.put("alone").await;
     assert!(first.raft.has_newest_state());
     let renewed = first.raft.renew_lease(LEASE).now_or_never();
     let renewed = renewed.expect("it does not wait").expect("a leader");
     assert_eq!(renewed.map(|renewal| renewal.ttl), Some(60));
-    let second = add_second(&first, &network, &directory).await;
+    let second = add_second(&first, &group).await;
     let members = [first, second];
     both_vote(&members).await;
     assert!(members.iter().all(|one| !one.raft.has_newest_state()));

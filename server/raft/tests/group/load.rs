@@ -5,36 +5,27 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use metastore_mvcc::Query;
-use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::PutRequest;
+use metastore_proto::requests::command;
 use metastore_raft::{ProposeError, RaftHandle};
 use tokio::task::JoinSet;
 
-use crate::member::{Member, until, within};
+use crate::member::{Member, put_request, until, within};
 
 /// Puts a value of `bytes` bytes.
 pub(crate) async fn put(raft: RaftHandle, key: String, bytes: usize) -> Result<(), ProposeError> {
-    let request = PutRequest {
-        key: key.into(),
-        value: vec![7_u8; bytes].into(),
-        ..PutRequest::default()
-    };
-    let command = Command {
-        caller: None,
-        request: Some(Request::Put(request)),
-    };
-    let outcome = raft.propose(command).await?;
-    outcome.expect("nothing refuses a put here");
+    let outcome = raft.propose(command(put_request(&key, bytes))).await?;
+    outcome.expect("nothing rejects a put here");
     Ok(())
 }
 
-/// The results of a load.
 #[derive(Default)]
 pub(crate) struct Written {
     /// The acknowledged keys.
     pub(crate) keys: Vec<String>,
     /// The longest time until a put was acknowledged.
     pub(crate) slowest: Duration,
+    /// A put that has failed, and its error.
+    pub(crate) failure: Option<(String, ProposeError)>,
 }
 
 /// Clients that write different keys. Each waits for a response before its next put.
@@ -71,12 +62,12 @@ impl Load {
         .await;
     }
 
-    /// Stops the clients and returns their results.
     pub(crate) async fn finish(self) -> Written {
         self.stop.store(true, SeqCst);
         let mut total = Written::default();
         for written in within("the writers end", self.writers.join_all()).await {
             total.keys.extend(written.keys);
+            total.failure = total.failure.or(written.failure);
             total.slowest = total.slowest.max(written.slowest);
         }
         total
@@ -90,17 +81,16 @@ async fn write(
     acknowledged: Arc<AtomicUsize>,
 ) -> Written {
     let mut written = Written::default();
-    for number in 0.. {
-        if stop.load(SeqCst) {
-            break;
-        }
+    for number in (0..).take_while(|_| !stop.load(SeqCst)) {
         let (key, since) = (format!("{name}/{number}"), Instant::now());
-        // After any other response the key may exist or not.
-        if put(raft.clone(), key.clone(), 8).await.is_ok() {
-            written.slowest = written.slowest.max(since.elapsed());
-            written.keys.push(key);
-            acknowledged.fetch_add(1, SeqCst);
+        if let Err(error) = put(raft.clone(), key.clone(), 8).await {
+            // The key may exist or not.
+            written.failure = Some((key, error));
+            continue;
         }
+        written.slowest = written.slowest.max(since.elapsed());
+        written.keys.push(key);
+        acknowledged.fetch_add(1, SeqCst);
     }
     written
 }
@@ -109,9 +99,7 @@ async fn write(
 pub(crate) async fn check_no_lost_writes(keys: &[String], members: &[Member]) {
     for member in members {
         let id = member.id();
-        within("a read", member.raft.read_barrier())
-            .await
-            .unwrap_or_else(|error| panic!("member {id}: {error}"));
+        member.read().await;
         let is_lost = |key: &&String| {
             let page = member.store.range(&Query::for_key((*key).clone()));
             page.expect("a page").count == 0

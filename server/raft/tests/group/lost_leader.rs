@@ -3,32 +3,23 @@
 use std::time::Duration;
 
 use crate::load::{Load, check_no_lost_writes};
-use crate::member::{Member, start_all, until};
+use crate::member::{start_all, take_leader, until, wait_until_led_by};
 
 const ALL: [u64; 3] = [1, 2, 3];
-
-fn take_leader(members: &mut Vec<Member>) -> Member {
-    let id = members[0].leader();
-    let index = members.iter().position(|member| member.id() == id);
-    members.remove(index.expect("the leader is a member"))
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_leader_is_replaced_without_an_election_timeout() {
     // The timeout cannot expire during the test. Members campaign a heartbeat interval apart, so no vote is split.
     let times = (Duration::from_secs(1), Duration::from_secs(3_600));
-    let (_directory, mut members) = start_all(&ALL, Some(times)).await;
+    let (_group, mut members) = start_all(&ALL, Some(times)).await;
     let leader = take_leader(&mut members);
-    let (id, term) = (leader.id(), leader.raft.leadership().term);
+    let (id, term) = (leader.id(), leader.term());
     let load = Load::start(&[&members[0], &members[1]]);
     load.progress(50).await;
     drop(leader);
-    until("another member leads", || {
-        members
-            .iter()
-            .all(|member| ![0, id].contains(&member.leader()))
-    })
-    .await;
+    for member in &members {
+        member.wait_for_successor(id).await;
+    }
     let now = members[0].raft.leadership();
     assert_eq!(now.term, term + 1, "the first election was won: {now:?}");
     let written = load.finish().await;
@@ -40,25 +31,17 @@ async fn a_failed_leader_is_replaced_without_an_election_timeout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disconnected_follower_does_not_replace_a_working_leader() {
     let times = (Duration::from_millis(50), Duration::from_secs(5));
-    let (_directory, mut members) = start_all(&ALL, Some(times)).await;
+    let (_group, mut members) = start_all(&ALL, Some(times)).await;
     let leader = take_leader(&mut members);
     let previous = leader.raft.leadership();
-    leader
-        .network_link
-        .disconnect_from(&members[0].network_link);
-    until("the follower has lost its leader", || {
-        members[0].leader() == 0
-    })
-    .await;
+    leader.disconnect_from(&members[0]);
+    until("the leader is lost", || members[0].leader() == 0).await;
     let load = Load::start(&[&leader, &members[1]]);
     load.progress(100).await;
-    assert_eq!(members[1].raft.leadership().leader, previous.leader);
+    assert_eq!(members[1].leader(), previous.leader);
     leader.network_link.reconnect();
-    until("the follower hears its leader", || {
-        members[0].leader() == previous.leader
-    })
-    .await;
-    assert_eq!(members[0].raft.leadership().term, previous.term);
+    wait_until_led_by(&members[..1], previous.leader).await;
+    assert_eq!(members[0].term(), previous.term);
     members.push(leader);
     let written = load.finish().await;
     check_no_lost_writes(&written.keys, &members).await;

@@ -1,13 +1,13 @@
 //! Members that run raft on an engine in memory, and are connected within this process.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_engine::Kind;
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::command::Request;
+use metastore_proto::requests::{command, put};
 use metastore_raft::types::PeerNode;
 use metastore_raft::{
     Connect, LocalMemberInfo, NotPrimaryLessor, Options, PrimaryLessor, RaftHandle, Renewal,
@@ -22,8 +22,13 @@ use crate::network::{Network, NetworkLink};
 pub(crate) const CLUSTER: u64 = 7;
 /// The only lease that every member can renew.
 pub(crate) const LEASE: i64 = 3;
-/// Timeout for any condition.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The network and the directory of some members.
+pub(crate) struct Group {
+    pub(crate) network: Network,
+    directory: TempDir,
+}
 
 /// A member that stops when it is dropped.
 pub(crate) struct Member {
@@ -34,40 +39,43 @@ pub(crate) struct Member {
     runtime: Option<Runtime>,
 }
 
-impl Member {
-    /// Starts a member of the cluster of `ids` with the data in `directory`. `observer` is notified of what it applies.
+impl Group {
+    pub(crate) fn new(network: Network) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        Self { network, directory }
+    }
+
+    pub(crate) fn directory_of(&self, id: u64) -> PathBuf {
+        self.directory.path().join(id.to_string())
+    }
+
+    /// Starts a member of the cluster of `ids`. `observer` is notified of what it applies.
     pub(crate) async fn start(
-        network: &Network,
-        (id, ids): (u64, &[u64]),
-        directory: &Path,
+        &self,
+        id: u64,
+        ids: &[u64],
         observer: Option<Box<dyn Observer>>,
-    ) -> Self {
-        let network_link = NetworkLink::new(id);
-        let options = options((id, ids), directory, network.connect(network_link.clone()));
-        Self::run(network, network_link, directory, options, observer).await
+    ) -> Member {
+        self.run(id, ids, observer, |_| {}).await
     }
 
     /// Starts an empty member that was added to a running cluster, whose members are now `ids`.
-    pub(crate) async fn join(
-        network: &Network,
-        (id, ids): (u64, &[u64]),
-        directory: &Path,
-    ) -> Self {
-        let network_link = NetworkLink::new(id);
-        let options = Options {
-            joins: true,
-            ..options((id, ids), directory, network.connect(network_link.clone()))
-        };
-        Self::run(network, network_link, directory, options, None).await
+    pub(crate) async fn join(&self, id: u64, ids: &[u64]) -> Member {
+        self.run(id, ids, None, |options| options.joins = true)
+            .await
     }
 
     async fn run(
-        network: &Network,
-        network_link: NetworkLink,
-        directory: &Path,
-        options: Options,
+        &self,
+        id: u64,
+        ids: &[u64],
         observer: Option<Box<dyn Observer>>,
-    ) -> Self {
+        configure: impl FnOnce(&mut Options),
+    ) -> Member {
+        let (network, directory) = (&self.network, self.directory_of(id));
+        let network_link = NetworkLink::new(id);
+        let mut options = options(id, ids, &directory, network.connect(network_link.clone()));
+        configure(&mut options);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -79,7 +87,7 @@ impl Member {
         let store = Store::open(engine, metastore_mvcc::Options::default());
         let (store, writer) = store.expect("a store");
         let identity = metastore_state_machine::Options {
-            member_id: network_link.id(),
+            member_id: id,
             cluster_id: CLUSTER,
         };
         let machine = StateMachine::open(store.clone(), writer, identity);
@@ -92,7 +100,7 @@ impl Member {
         let raft = RaftHandle::start(options, machine, store.clone(), state, handle.clone()).await;
         let raft = raft.expect("started");
         network.serve(network_link.clone(), raft.peer_routes(), handle);
-        Self {
+        Member {
             raft,
             view,
             store,
@@ -100,7 +108,9 @@ impl Member {
             runtime: Some(runtime),
         }
     }
+}
 
+impl Member {
     pub(crate) fn id(&self) -> u64 {
         self.network_link.id()
     }
@@ -108,6 +118,40 @@ impl Member {
     /// Returns the leader as far as this member knows it; 0 for none.
     pub(crate) fn leader(&self) -> u64 {
         self.raft.leadership().leader
+    }
+
+    pub(crate) fn term(&self) -> u64 {
+        self.raft.leadership().term
+    }
+
+    pub(crate) fn disconnect_from(&self, other: &Self) {
+        self.network_link.disconnect_from(other.id());
+    }
+
+    /// Proposes a request that must succeed.
+    pub(crate) async fn propose(&self, request: Request) {
+        let outcome = within("a proposal", self.raft.propose(command(request))).await;
+        outcome.expect("committed").expect("applied");
+    }
+
+    /// Puts a short value, which must succeed.
+    pub(crate) async fn put(&self, key: &str) {
+        self.propose(put_request(key, 8)).await;
+    }
+
+    /// Waits until the member can serve a linearizable read.
+    pub(crate) async fn read(&self) {
+        let read = within("a read", self.raft.read_barrier()).await;
+        read.unwrap_or_else(|error| panic!("member {}: {error}", self.id()));
+    }
+
+    pub(crate) async fn transfer_leadership_to(&self, id: u64) {
+        within("leadership moves", self.raft.transfer_leadership_to(id)).await;
+    }
+
+    /// Waits until the member follows another leader than `old`, or leads.
+    pub(crate) async fn wait_for_successor(&self, old: u64) {
+        until("a new leader", || ![0, old].contains(&self.leader())).await;
     }
 }
 
@@ -125,26 +169,42 @@ impl Drop for Member {
 pub(crate) async fn start_all(
     ids: &[u64],
     times: Option<(Duration, Duration)>,
-) -> (TempDir, Vec<Member>) {
-    let temp_dir = tempfile::tempdir().expect("a directory");
-    let (network, mut members) = (Network::new(), Vec::new());
-    // The first member campaigns when it starts, so the others must be reachable by then.
-    for &id in ids.iter().rev() {
-        let directory = temp_dir.path().join(id.to_string());
-        let network_link = NetworkLink::new(id);
-        let mut options = options((id, ids), &directory, network.connect(network_link.clone()));
+) -> (Group, Vec<Member>) {
+    let (group, mut members) = (Group::new(Network::new()), Vec::new());
+    let configure = |options: &mut Options| {
         if let Some(times) = times {
             (options.settings.heartbeat, options.settings.election) = times;
         }
-        members.push(Member::run(&network, network_link, &directory, options, None).await);
+    };
+    // The first member campaigns when it starts, so the others must be reachable by then.
+    for &id in ids.iter().rev() {
+        members.push(group.run(id, ids, None, configure).await);
     }
     members.reverse();
-    until("all members know the leader", || {
-        let leader = members[0].leader();
-        leader != 0 && members.iter().all(|member| member.leader() == leader)
-    })
-    .await;
-    (temp_dir, members)
+    wait_for_leader(&members).await;
+    (group, members)
+}
+
+/// Waits until all members know the same leader.
+pub(crate) async fn wait_for_leader(members: &[Member]) {
+    let is_known = |id| id != 0 && members.iter().all(|member| member.leader() == id);
+    until("a common leader", || is_known(members[0].leader())).await;
+}
+
+/// Waits until all members know `id` as their leader.
+pub(crate) async fn wait_until_led_by(members: &[Member], id: u64) {
+    let is_known = || members.iter().all(|member| member.leader() == id);
+    until(&format!("member {id} leads"), is_known).await;
+}
+
+pub(crate) fn take_leader(members: &mut Vec<Member>) -> Member {
+    let id = members[0].leader();
+    let index = members.iter().position(|member| member.id() == id);
+    members.remove(index.expect("the leader is a member"))
+}
+
+pub(crate) fn put_request(key: &str, bytes: usize) -> Request {
+    Request::Put(put(key.to_owned(), vec![7; bytes]))
 }
 
 /// Returns the leader and the other members.
@@ -155,12 +215,11 @@ pub(crate) fn leader_of(members: &[Member]) -> (&Member, Vec<&Member>) {
     (leaders[0], followers)
 }
 
-/// Returns the URL of a member.
 pub(crate) fn url(id: u64) -> String {
     format!("http://member/{id}")
 }
 
-fn options((id, ids): (u64, &[u64]), directory: &Path, connect: Connect) -> Options {
+fn options(id: u64, ids: &[u64], directory: &Path, connect: Connect) -> Options {
     let node = |id: &u64| {
         let node = PeerNode {
             name: format!("m{id}").into(),
@@ -171,7 +230,7 @@ fn options((id, ids): (u64, &[u64]), directory: &Path, connect: Connect) -> Opti
     Options {
         cluster_id: CLUSTER,
         member_id: id,
-        initial_members: ids.iter().map(node).collect::<BTreeMap<_, _>>(),
+        initial_members: ids.iter().map(node).collect(),
         joins: false,
         force_new: false,
         peer_urls: vec![url(id)],
@@ -183,7 +242,7 @@ fn options((id, ids): (u64, &[u64]), directory: &Path, connect: Connect) -> Opti
             log_retention_bytes: 1 << 30,
             fsync: true,
             peer_idle_timeout: Duration::from_secs(5),
-            slow_apply: PATIENCE,
+            slow_apply: WAIT_TIMEOUT,
         },
         log_directory: directory.join("log"),
         connect,
@@ -194,7 +253,7 @@ fn options((id, ids): (u64, &[u64]), directory: &Path, connect: Connect) -> Opti
     }
 }
 
-/// A member information without any member, and a lessor with only one lease.
+/// Knows no published member, and only one lease.
 struct EmptyMember;
 
 impl LocalMemberInfo for EmptyMember {
@@ -228,7 +287,6 @@ impl PrimaryLessor for EmptyMember {
     }
 }
 
-/// Waits until a condition is true.
 pub(crate) async fn until(description: &str, mut condition: impl FnMut() -> bool) {
     let waiting = async {
         while !condition() {
@@ -240,6 +298,6 @@ pub(crate) async fn until(description: &str, mut condition: impl FnMut() -> bool
 
 /// Waits for an event that must occur.
 pub(crate) async fn within<T>(description: &str, future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(PATIENCE, future).await;
-    result.unwrap_or_else(|_| panic!("{description}: not within {PATIENCE:?}"))
+    let result = tokio::time::timeout(WAIT_TIMEOUT, future).await;
+    result.unwrap_or_else(|_| panic!("{description}: not within {WAIT_TIMEOUT:?}"))
 }

@@ -5,10 +5,11 @@ use std::sync::mpsc;
 use std::{fs, io};
 
 use metastore_proto::commandpb::{Command, MemberRemove, command::Request};
+use metastore_proto::requests::command;
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::Mutex;
 
-use crate::member::{Member, until, within};
+use crate::member::{Group, Member, start_all, until, within};
 use crate::network::Network;
 
 const REMOVED: u64 = 2;
@@ -26,19 +27,18 @@ impl Observer for Hold {
     }
 }
 
-fn removal() -> Command {
-    let removal = MemberRemove { member_id: REMOVED };
-    Command {
-        caller: None,
-        request: Some(Request::MemberRemove(removal)),
-    }
+const REMOVAL: Request = Request::MemberRemove(MemberRemove { member_id: REMOVED });
+
+async fn wait_for_removal(member: &Member) {
+    let is_removed = || member.view.members().is_removed(REMOVED);
+    until("the removal is known", is_removed).await;
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
-        let (from, to) = (entry?.path(), to.to_owned());
-        let to = to.join(from.file_name().unwrap_or_default());
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
         if from.is_dir() {
             copy(&from, &to)?;
         } else {
@@ -52,72 +52,43 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// the removed member's vote, there could never be a leader again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_runs_until_its_vote_is_removed() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (network, ids) = (Network::new(), [1, REMOVED]);
+    let (group, ids) = (Group::new(Network::new()), [1, REMOVED]);
     let (hold, held) = mpsc::channel();
-    let before = directory.path().join("before");
     let observer = Box::new(Hold(Mutex::new(held)));
-    let leader = Member::start(&network, (1, &ids), &before, Some(observer)).await;
-    let removed = directory.path().join("removed");
-    let removed = Member::start(&network, (REMOVED, &ids), &removed, None).await;
-    until("a leader", || removed.raft.leadership().leader != 0).await;
-    within(
-        "the right one leads",
-        removed.raft.transfer_leadership_to(1),
-    )
-    .await;
+    let leader = group.start(1, &ids, Some(observer)).await;
+    let removed = group.start(REMOVED, &ids, None).await;
+    until("a leader", || removed.leader() != 0).await;
+    removed.transfer_leadership_to(1).await;
 
     let (proposing, exiting) = (leader.raft.clone(), removed.raft.clone());
     // There is no response, because the leader fails.
-    tokio::spawn(async move { proposing.propose(removal()).await });
-    let view = &removed.view;
-    until("the removal is known", || {
-        view.members().is_removed(REMOVED)
-    })
-    .await;
+    tokio::spawn(async move { proposing.propose(command(REMOVAL)).await });
+    wait_for_removal(&removed).await;
     let exiting = tokio::spawn(async move {
         exiting.wait_removed().await;
         exiting.stop().await;
     });
     leader.network_link.disconnect();
-    let after = directory.path().join("after");
-    copy(&before, &after).expect("the files of the failed leader");
+    let restarted = Group::new(group.network.clone());
+    copy(&group.directory_of(1), &restarted.directory_of(1)).expect("copied");
 
-    let leader = Member::start(&network, (1, &ids), &after, None).await;
-    within("the removed member goes", exiting)
+    let leader = restarted.start(1, &ids, None).await;
+    within("the removed member exits", exiting)
         .await
         .expect("no panic");
     until("one vote is left", || leader.raft.voters() == [1]).await;
-    within("a read", leader.raft.read_barrier())
-        .await
-        .expect("a leader");
+    leader.read().await;
     drop(hold);
 }
 
 /// No member is left that could confirm the removal, and none of the others needs its vote to restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_exits_if_no_other_member_responds() {
-    let temp_dir = tempfile::tempdir().expect("a directory");
-    let (network, ids) = (Network::new(), [1, REMOVED, 3]);
-    let mut members = Vec::new();
-    for id in ids {
-        let directory = temp_dir.path().join(id.to_string());
-        members.push(Member::start(&network, (id, &ids), &directory, None).await);
-    }
-    until("a leader", || {
-        members
-            .iter()
-            .all(|member| member.raft.leadership().leader != 0)
-    })
-    .await;
+    let (_group, mut members) = start_all(&[1, REMOVED, 3], None).await;
     let removed = members.remove(1);
-    let proposed = within("the removal", members[0].raft.propose(removal())).await;
-    proposed.expect("committed").expect("removed");
-    until("the removal is known", || {
-        removed.view.members().is_removed(REMOVED)
-    })
-    .await;
+    members[0].propose(REMOVAL).await;
+    wait_for_removal(&removed).await;
     drop(members);
-    within("the removed member goes", removed.raft.wait_removed()).await;
+    within("the removed member exits", removed.raft.wait_removed()).await;
     removed.raft.stop().await;
 }

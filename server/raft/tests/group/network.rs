@@ -38,7 +38,6 @@ pub(crate) struct NetworkLink {
     faults: Arc<watch::Sender<Faults>>,
 }
 
-/// The faults of a member's connections.
 #[derive(Default)]
 struct Faults {
     is_disconnected: bool,
@@ -63,15 +62,13 @@ impl NetworkLink {
         self.id
     }
 
-    /// Interrupts all connections.
     pub(crate) fn disconnect(&self) {
         self.faults
             .send_modify(|faults| faults.is_disconnected = true);
     }
 
-    /// Interrupts the connections between these two members, in both directions.
-    pub(crate) fn disconnect_from(&self, other: &Self) {
-        let other = other.id;
+    /// Interrupts the connections to another member, in both directions.
+    pub(crate) fn disconnect_from(&self, other: u64) {
         self.faults.send_modify(|faults| {
             faults.disconnected.insert(other);
         });

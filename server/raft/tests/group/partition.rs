@@ -11,13 +11,11 @@ const ELECTIONS: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disconnected_follower_does_not_cause_elections() {
-    let (_directory, members) = start_all(&ALL, None).await;
+    let (_group, members) = start_all(&ALL, None).await;
     let (leader, followers) = leader_of(&members);
     let (disconnected, rest) = followers.split_first().expect("four others");
     let previous = leader.raft.leadership();
-    leader
-        .network_link
-        .disconnect_from(&disconnected.network_link);
+    leader.disconnect_from(disconnected);
     let load = Load::start(&[&[leader][..], rest].concat());
     until("the leader is missed", || disconnected.leader() == 0).await;
     let since = Instant::now();
@@ -53,11 +51,11 @@ async fn soak_writes_reach_the_new_leader_without_a_timeout() {
 
 /// Returns the duration of the first put after the election.
 async fn write_with_a_connection_to_the_old_leader() -> Duration {
-    let (_directory, members) = start_all(&ALL, None).await;
+    let (_group, members) = start_all(&ALL, None).await;
     let (old, followers) = leader_of(&members);
     let (connected, rest) = followers.split_first().expect("four others");
     for other in rest {
-        old.network_link.disconnect_from(&other.network_link);
+        old.disconnect_from(other);
     }
     // Each proposal needs a separate entry, because two exceed the maximum size. So no other entry is in flight with
     // them.
@@ -66,28 +64,21 @@ async fn write_with_a_connection_to_the_old_leader() -> Duration {
         let put = put(connected.raft.clone(), key.clone(), 700 << 10);
         (key, tokio::spawn(put))
     });
-    until("another one leads", || {
-        ![0, old.id()].contains(&connected.leader())
-    })
-    .await;
+    connected.wait_for_successor(old.id()).await;
     let (elected, since) = (connected.raft.leadership(), Instant::now());
-    let written = put(connected.raft.clone(), "after".to_owned(), 8);
-    within("a put", written).await.expect("acknowledged");
+    connected.put("after").await;
     let took = since.elapsed();
 
     let mut keys = vec!["after".to_owned()];
     for (key, put) in forwarded {
-        if within("an answer", put).await.expect("no panic").is_ok() {
+        if within("a response", put).await.expect("no panic").is_ok() {
             keys.push(key);
         }
     }
     let now = connected.raft.leadership();
     assert!(now.term <= elected.term + 1, "{elected:?} became {now:?}");
     old.network_link.reconnect();
-    until("the old leader follows", || {
-        ![0, old.id()].contains(&old.leader())
-    })
-    .await;
+    old.wait_for_successor(old.id()).await;
     check_no_lost_writes(&keys, &members).await;
     took
 }

@@ -4,18 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::DeleteRangeRequest;
-use metastore_raft::{ProposeError, RaftHandle};
+use metastore_proto::requests::{command, delete_range};
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::{Condvar, Mutex};
-use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-use crate::load::put;
-use crate::member::{Member, until, within};
+use crate::member::{Group, Member, until, within};
 use crate::network::Network;
 
-/// How long a read is observed that must wait.
+/// How long a test checks that a read stays blocked.
 pub(crate) const WAIT: Duration = Duration::from_millis(300);
 
 /// Keeps a member from finishing a deletion.
@@ -58,61 +55,45 @@ impl Observer for GatedDeletions {
     }
 }
 
-async fn delete_all(raft: RaftHandle) -> Result<(), ProposeError> {
-    let request = DeleteRangeRequest {
-        key: "a".into(),
-        range_end: "z".into(),
-        prev_kv: false,
-    };
-    let command = Command {
-        caller: None,
-        request: Some(Request::DeleteRange(request)),
-    };
-    raft.propose(command).await?.expect("nothing refuses it");
-    Ok(())
-}
-
 /// Members that are applying a deletion.
 pub(crate) struct DeletingMembers {
-    pub(crate) network: Network,
     pub(crate) members: Vec<(Member, Arc<Gate>)>,
     /// The response to the client of the first member.
-    response: JoinHandle<Result<(), ProposeError>>,
-    _directory: TempDir,
+    response: JoinHandle<()>,
+    pub(crate) group: Group,
 }
 
 /// Starts members of which each has caught up, and lets the first one delete all keys. Returns when all members are
 /// applying the deletion.
 pub(crate) async fn start_deletion(ids: &[u64]) -> DeletingMembers {
-    let temp_dir = tempfile::tempdir().expect("a directory");
-    let (network, mut members) = (Network::new(), Vec::new());
+    let (group, mut members) = (Group::new(Network::new()), Vec::new());
     for &id in ids {
-        let (directory, gate) = (temp_dir.path().join(id.to_string()), Arc::<Gate>::default());
+        let gate = Arc::<Gate>::default();
         let observer = Box::new(GatedDeletions(gate.clone()));
-        let member = Member::start(&network, (id, ids), &directory, Some(observer)).await;
-        members.push((member, gate));
+        members.push((group.start(id, ids, Some(observer)).await, gate));
     }
     until("all members know the leader", || {
         members.iter().all(|(member, _)| member.leader() != 0)
     })
     .await;
-    let first = members[0].0.raft.clone();
-    let written = within("a put", put(first.clone(), "key".to_owned(), 8)).await;
-    written.expect("acknowledged");
+    members[0].0.put("key").await;
     for (member, _) in &members {
-        let read = within("a read", member.raft.read_barrier()).await;
-        read.expect("a leader");
+        member.read().await;
     }
-    let response = tokio::spawn(delete_all(first));
+    let first = members[0].0.raft.clone();
+    let response = tokio::spawn(async move {
+        let deletion = command(Request::DeleteRange(delete_range("a", "z")));
+        let outcome = first.propose(deletion).await;
+        outcome.expect("acknowledged").expect("applied");
+    });
     until("all members apply the deletion", || {
         members.iter().all(|(_, gate)| gate.is_reached())
     })
     .await;
     DeletingMembers {
-        network,
         members,
         response,
-        _directory: temp_dir,
+        group,
     }
 }
 
@@ -120,14 +101,13 @@ pub(crate) async fn start_deletion(ids: &[u64]) -> DeletingMembers {
 async fn reads_of_a_single_member_do_not_wait_for_a_slow_entry() {
     let deletion = start_deletion(&[1]).await;
     let (member, gate) = &deletion.members[0];
-    let read = within("a read meanwhile", member.raft.read_barrier()).await;
-    read.expect("the member leads");
+    member.read().await;
     let result = tokio::time::timeout(WAIT, member.raft.wait_all_applied()).await;
     assert!(result.is_err(), "the deletion is not applied yet");
     assert!(!deletion.response.is_finished());
     gate.open();
     let deleted = within("the deletion", deletion.response).await;
-    deleted.expect("no panic").expect("acknowledged");
+    deleted.expect("no panic");
     let applied = within("all entries", member.raft.wait_all_applied()).await;
     applied.expect("the member leads");
 }
@@ -137,18 +117,16 @@ async fn reads_wait_for_a_slow_entry_that_another_member_has_applied() {
     let deletion = start_deletion(&[1, 2, 3]).await;
     let members = &deletion.members;
     for (member, _) in members {
-        let read = within("a read meanwhile", member.raft.read_barrier()).await;
-        read.expect("a leader");
+        member.read().await;
     }
     assert!(!deletion.response.is_finished());
     members[0].1.open();
     let deleted = within("the deletion", deletion.response).await;
-    deleted.expect("no panic").expect("acknowledged");
+    deleted.expect("no panic");
     for (member, gate) in &members[1..] {
         let result = tokio::time::timeout(WAIT, member.raft.read_barrier()).await;
         assert!(result.is_err(), "member {} lacks the deletion", member.id());
         gate.open();
-        let read = within("a read afterwards", member.raft.read_barrier()).await;
-        read.expect("a leader");
+        member.read().await;
     }
 }

@@ -10,10 +10,11 @@ use metastore_proto::peerpb::{
     AppendRequest, AppendResponse, LogEntry, LogId, SnapshotChunk, SnapshotHeader,
     SnapshotProgressRequest, Vote,
 };
+use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::member::{CLUSTER, Member, until, url, within};
+use crate::member::{CLUSTER, Group, until, url, within};
 use crate::network::{Network, NetworkLink};
 use crate::slow_entry::{WAIT, start_deletion};
 
@@ -68,17 +69,14 @@ async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     // The member cannot install a snapshot while it applies the deletion.
     let deletion = start_deletion(&[1]).await;
     let (member, gate) = &deletion.members[0];
-    let connect = deletion.network.connect(NetworkLink::new(SENDER));
+    let connect = deletion.group.network.connect(NetworkLink::new(SENDER));
     let client = client_without_identity(connect, url(1), Duration::from_secs(60));
     let send = |snapshot_id, last| {
         let mut client = client.clone();
         tokio::spawn(async move { client.snapshot(chunks(snapshot_id, last)).await })
     };
     let first = send(1, true);
-    until("the installation begins", || {
-        member.raft.leadership().term >= TERM
-    })
-    .await;
+    until("the installation begins", || member.term() >= TERM).await;
     first.abort();
     first.await.expect_err("cancelled");
 
@@ -92,17 +90,11 @@ async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
 /// If it installed the snapshot, openraft would forget the later entries and never apply them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_within_the_log_commits_the_log() {
-    let (directory, network) = (tempfile::tempdir().expect("a directory"), Network::new());
-    let member = Member::join(&network, (1, &[1, SENDER]), directory.path()).await;
-    let connect = network.connect(NetworkLink::new(SENDER));
+    let group = Group::new(Network::new());
+    let member = group.join(1, &[1, SENDER]).await;
+    let connect = group.network.connect(NetworkLink::new(SENDER));
     let times = (Duration::from_secs(60), Duration::from_secs(60));
-    let peers = Peers::new(
-        CLUSTER,
-        SENDER,
-        connect,
-        times,
-        tokio::runtime::Handle::current(),
-    );
+    let peers = Peers::new(CLUSTER, SENDER, connect, times, Handle::current());
     let mut links = peers.links(1, &[url(1)]);
     let append = async |request: AppendRequest| {
         let request = AppendRequest {
@@ -128,10 +120,8 @@ async fn a_snapshot_within_the_log_commits_the_log() {
     within("the transfer", links.bulk.snapshot(chunks(1, true)))
         .await
         .expect("accepted");
-    until("the log is applied up to the snapshot", || {
-        member.raft.log_indexes().applied == SNAPSHOT_INDEX + 1
-    })
-    .await;
+    let has_applied = |index| member.raft.log_indexes().applied == index + 1;
+    until("the snapshot is applied", || has_applied(SNAPSHOT_INDEX)).await;
     let end = Some(log_id(last));
     append(AppendRequest {
         prev: end,
@@ -139,8 +129,5 @@ async fn a_snapshot_within_the_log_commits_the_log() {
         ..AppendRequest::default()
     })
     .await;
-    until("the whole log is applied", || {
-        member.raft.log_indexes().applied == last + 1
-    })
-    .await;
+    until("the whole log is applied", || has_applied(last)).await;
 }

@@ -1,34 +1,27 @@
 //! At the end of a term, the decisions of its leader are void, and the writes of clients are in the log exactly once.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use metastore_mvcc::Query;
-use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::{PutRequest, RangeResponse};
+use metastore_proto::commandpb::Command;
+use metastore_proto::etcdserverpb::RangeResponse;
+use metastore_proto::requests::command;
 use metastore_raft::ProposeError;
 use prost::Message;
-use tokio::task::JoinSet;
 
-use crate::load::{check_no_lost_writes, put};
-use crate::member::{Member, leader_of, start_all, until, within};
+use crate::load::{Load, check_no_lost_writes, put};
+use crate::member::{
+    Member, leader_of, put_request, start_all, take_leader, until, wait_until_led_by, within,
+};
 
 const ALL: [u64; 3] = [1, 2, 3];
 /// Clients at each remaining member.
 const WRITERS: usize = 10;
 /// Maximum time that a write may wait for the next leader: two election timeouts, and a margin for a slow host.
-const SUCCESSION: Duration = Duration::from_secs(4);
+const MAX_FAILOVER_TIME: Duration = Duration::from_secs(4);
 
 fn decision(key: &str) -> Command {
-    let request = PutRequest {
-        key: key.to_owned().into(),
-        ..PutRequest::default()
-    };
-    Command {
-        caller: None,
-        request: Some(Request::Put(request)),
-    }
+    command(put_request(key, 0))
 }
 
 /// Returns how often a key was written since it was created; 0 if it does not exist.
@@ -41,28 +34,23 @@ fn times_written(member: &Member, key: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_client_writes_survive_a_replaced_leader() {
-    let (_directory, members) = start_all(&ALL, None).await;
+    let (_group, members) = start_all(&ALL, None).await;
     let (old, followers) = leader_of(&members);
-    let term = old.raft.leadership().term;
+    let term = old.term();
     for other in &followers {
-        old.network_link.disconnect_from(&other.network_link);
+        old.disconnect_from(other);
     }
     // The old leader appends both to its log before it detects that it has no quorum.
     let (deciding, writing) = (old.raft.clone(), old.raft.clone());
-    let decision_result =
+    let decided =
         tokio::spawn(async move { deciding.propose_as_leader(term, decision("decided")).await });
     let written = tokio::spawn(put(writing, "written".to_owned(), 8));
-    until("another one leads", || {
-        ![0, old.id()].contains(&followers[0].leader())
-    })
-    .await;
+    followers[0].wait_for_successor(old.id()).await;
     old.network_link.reconnect();
 
-    let decision_result = within("an answer", decision_result)
-        .await
-        .expect("no panic");
-    assert_eq!(decision_result.expect_err("void"), ProposeError::TermEnded);
-    let written = within("an answer", written).await.expect("no panic");
+    let decided = within("a response", decided).await.expect("no panic");
+    assert_eq!(decided.expect_err("void"), ProposeError::TermEnded);
+    let written = within("a response", written).await.expect("no panic");
     written.expect("the next leader takes it");
     check_no_lost_writes(&["written".to_owned()], &members).await;
     for member in &members {
@@ -73,28 +61,21 @@ async fn only_client_writes_survive_a_replaced_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decisions_of_an_earlier_term_are_rejected() {
-    let (_directory, members) = start_all(&ALL, None).await;
+    let (_group, members) = start_all(&ALL, None).await;
     let (first, followers) = leader_of(&members);
-    let term = first.raft.leadership().term;
+    let term = first.term();
     let decide = |term, key: &str| first.raft.propose_as_leader(term, decision(key));
     let result = within("a decision", decide(term, "valid")).await;
     result.expect("committed").expect("applied");
 
     for next in [followers[0], first] {
         let leader = leader_of(&members).0;
-        within(
-            "leadership moves",
-            leader.raft.transfer_leadership_to(next.id()),
-        )
-        .await;
-        until("all members know it", || {
-            members.iter().all(|member| member.leader() == next.id())
-        })
-        .await;
-        let late = within("an answer", decide(term, "late")).await;
+        leader.transfer_leadership_to(next.id()).await;
+        wait_until_led_by(&members, next.id()).await;
+        let late = within("a response", decide(term, "late")).await;
         assert_eq!(late.expect_err("void"), ProposeError::TermEnded);
     }
-    let now = first.raft.leadership().term;
+    let now = first.term();
     assert!(now > term, "{now} follows {term}");
     let result = within("a decision", decide(now, "new")).await;
     result.expect("committed").expect("applied");
@@ -111,61 +92,26 @@ async fn writes_in_progress_survive_a_failed_leader() {
 #[ignore = "limits real time: make soak"]
 async fn soak_writes_in_progress_wait_only_for_the_next_leader() {
     let slowest = write_while_the_leader_fails().await;
-    assert!(slowest < SUCCESSION, "a write took {slowest:?}");
+    assert!(slowest < MAX_FAILOVER_TIME, "a write took {slowest:?}");
 }
 
 /// Returns the longest duration of a write.
 async fn write_while_the_leader_fails() -> Duration {
-    let (_directory, mut members) = start_all(&ALL, None).await;
-    let leader = members[0].leader();
-    let (stop, mut writers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
-    for member in members.iter().filter(|member| member.id() != leader) {
-        for writer in 0..WRITERS {
-            let name = format!("{}/{writer}", member.id());
-            writers.spawn(write(member.raft.clone(), name, stop.clone()));
-        }
+    let (_group, mut members) = start_all(&ALL, None).await;
+    let leader = take_leader(&mut members);
+    let load = Load::start(&[&members[0], &members[1]].repeat(WRITERS));
+    until("writes are under way", || leader.store.revision() > 500).await;
+    let id = leader.id();
+    drop(leader);
+    members[0].wait_for_successor(id).await;
+    let revision = || members[0].store.revision();
+    let elected_at = revision();
+    until("writes continue", || revision() > elected_at + 200).await;
+    let written = load.finish().await;
+    assert_eq!(written.failure, None);
+    check_no_lost_writes(&written.keys, &members).await;
+    for key in &written.keys {
+        assert_eq!(times_written(&members[0], key), 1, "{key}");
     }
-    let index = members.iter().position(|member| member.id() == leader);
-    let leader_member = members.remove(index.expect("one leads"));
-    until("writes are under way", || {
-        leader_member.store.revision() > 500
-    })
-    .await;
-    drop(leader_member);
-    until("another one leads", || {
-        ![0, leader].contains(&members[0].leader())
-    })
-    .await;
-    let revision = members[0].store.revision();
-    until("writes go on", || {
-        members[0].store.revision() > revision + 200
-    })
-    .await;
-    stop.store(true, SeqCst);
-    let mut slowest = Duration::ZERO;
-    for (keys, took) in within("the writers end", writers.join_all()).await {
-        slowest = slowest.max(took);
-        check_no_lost_writes(&keys, &members).await;
-        for key in &keys {
-            assert_eq!(times_written(&members[0], key), 1, "{key}");
-        }
-    }
-    slowest
-}
-
-/// Writes keys below `name` until it is stopped. Returns the keys and the longest duration of a write.
-async fn write(
-    raft: metastore_raft::RaftHandle,
-    name: String,
-    stop: Arc<AtomicBool>,
-) -> (Vec<String>, Duration) {
-    let (mut keys, mut slowest) = (Vec::new(), Duration::ZERO);
-    while !stop.load(SeqCst) {
-        let (key, since) = (format!("{name}/{}", keys.len()), Instant::now());
-        let written = put(raft.clone(), key.clone(), 8).await;
-        written.unwrap_or_else(|error| panic!("{key} after {:?}: {error}", since.elapsed()));
-        slowest = slowest.max(since.elapsed());
-        keys.push(key);
-    }
-    (keys, slowest)
+    written.slowest
 }

@@ -8,11 +8,10 @@
 
 mod machine;
 
-use std::io;
-
 use futures::StreamExt;
-use metastore_proto::commandpb;
-use metastore_raft::log_store::LogStore;
+use metastore_proto::commandpb::{self, command::Request};
+use metastore_proto::requests::{command, put};
+use metastore_raft::log_store::{LogReader, LogStore};
 use metastore_raft::types::{Entry, LogId, Proposal, TypeConfig, Vote, log_id};
 use metastore_wal::Options;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -49,20 +48,12 @@ fn uncached(directory: &TempDir) -> Options {
 }
 
 fn entry(term: u64, index: u64, size: usize) -> Entry {
-    let attributes = commandpb::MemberAttributes {
-        name: "x".repeat(size),
-        ..Default::default()
-    };
-    let request = Some(commandpb::command::Request::MemberAttributes(attributes));
-    let commands = vec![commandpb::Command {
-        caller: None,
-        request,
-    }];
+    let write = command(Request::Put(put("key", vec![7; size])));
     let proposal = Proposal::from_entry(commandpb::Entry {
         format: 1,
         origin: 1,
         sequence: index,
-        commands,
+        commands: vec![write],
     });
     Entry {
         log_id: log_id(term, index),
@@ -70,24 +61,24 @@ fn entry(term: u64, index: u64, size: usize) -> Entry {
     }
 }
 
-async fn append(log: &mut LogStore, entries: Vec<Entry>) -> io::Result<()> {
+async fn append(log: &mut LogStore, entries: impl IntoIterator<Item = Entry>) {
     let (sender, receiver) = TypeConfig::oneshot();
-    log.append(entries, IOFlushed::signal(sender)).await?;
-    receiver.await.map_err(io::Error::other)?
+    let entries = Vec::from_iter(entries);
+    log.append(entries, IOFlushed::signal(sender))
+        .await
+        .unwrap();
+    receiver.await.unwrap().unwrap();
 }
 
-fn ids(entries: &[Entry]) -> Vec<LogId> {
+/// Returns the ids of the entries in one message to a follower.
+async fn message(reader: &mut LogReader, start: u64, end: u64) -> Vec<LogId> {
+    let entries = reader.limited_get_log_entries(start, end).await.unwrap();
     entries.iter().map(|entry| entry.log_id).collect()
 }
 
-#[test]
-fn passes_the_test_suite_of_openraft() {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
-    runtime.block_on(Suite::test_all(Builder)).unwrap();
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn passes_the_test_suite_of_openraft() {
+    Suite::test_all(Builder).await.unwrap();
 }
 
 #[tokio::test]
@@ -98,7 +89,7 @@ async fn restores_the_log_after_a_restart() {
         .map(|index| entry(1 + index / 200, index, 300))
         .collect();
     for part in entries.chunks(37) {
-        append(&mut log, part.to_vec()).await.unwrap();
+        append(&mut log, part.to_vec()).await;
     }
     log.save_vote(&Vote::new_committed(3, 7)).await.unwrap();
     log.save_committed(Some(log_id(3, 480))).await.unwrap();
@@ -117,16 +108,11 @@ async fn restores_the_log_after_a_restart() {
     );
     let read = reader.try_get_log_entries(..).await.unwrap();
     assert_eq!(read, entries[100..]);
-    let keys = reader
-        .get_key_log_ids(log_id(1, 100)..=log_id(3, 499))
-        .await
-        .unwrap();
-    assert_eq!(keys, [log_id(1, 199), log_id(2, 399), log_id(3, 499)]);
-    let keys = reader
-        .get_key_log_ids(log_id(1, 150)..=log_id(2, 300))
-        .await
-        .unwrap();
-    assert_eq!(keys, [log_id(1, 199), log_id(2, 300)]);
+    let mut keys = async |range| reader.get_key_log_ids(range).await.unwrap();
+    let all = keys(log_id(1, 100)..=log_id(3, 499)).await;
+    assert_eq!(all, [log_id(1, 199), log_id(2, 399), log_id(3, 499)]);
+    let part = keys(log_id(1, 150)..=log_id(2, 300)).await;
+    assert_eq!(part, [log_id(1, 199), log_id(2, 300)]);
 }
 
 #[tokio::test]
@@ -137,29 +123,14 @@ async fn limits_the_bytes_of_a_message_but_returns_at_least_one_entry() {
         if log.get_log_state().await.unwrap().last_log_id.is_none() {
             let entries =
                 (0..20).map(|index| entry(1, index, if index == 0 { 3 << 20 } else { 200_000 }));
-            append(&mut log, entries.collect()).await.unwrap();
+            append(&mut log, entries).await;
         }
         let mut reader = log.get_log_reader().await;
-        assert_eq!(
-            ids(&reader.limited_get_log_entries(0, 20).await.unwrap()),
-            [log_id(1, 0)]
-        );
-        let page = reader.limited_get_log_entries(1, 20).await.unwrap();
-        assert_eq!(
-            ids(&page),
-            (1..6).map(|index| log_id(1, index)).collect::<Vec<_>>()
-        );
-        assert_eq!(
-            reader.limited_get_log_entries(18, 99).await.unwrap().len(),
-            2
-        );
-        assert!(
-            reader
-                .limited_get_log_entries(20, 99)
-                .await
-                .unwrap()
-                .is_empty()
-        );
+        assert_eq!(message(&mut reader, 0, 20).await, [log_id(1, 0)]);
+        let expected = [1, 2, 3, 4, 5].map(|index| log_id(1, index));
+        assert_eq!(message(&mut reader, 1, 20).await, expected);
+        assert_eq!(message(&mut reader, 18, 99).await.len(), 2);
+        assert!(message(&mut reader, 20, 99).await.is_empty());
     }
 }
 
@@ -167,22 +138,11 @@ async fn limits_the_bytes_of_a_message_but_returns_at_least_one_entry() {
 async fn messages_start_at_the_requested_index() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = LogStore::open(options(&directory)).unwrap();
-    append(&mut log, (0..20).map(|index| entry(1, index, 10)).collect())
-        .await
-        .unwrap();
+    append(&mut log, (0..20).map(|index| entry(1, index, 10))).await;
     log.purge(log_id(1, 9)).await.unwrap();
     let mut reader = log.get_log_reader().await;
-    assert!(
-        reader
-            .limited_get_log_entries(9, 20)
-            .await
-            .unwrap()
-            .is_empty()
-    );
-    assert_eq!(
-        reader.limited_get_log_entries(10, 20).await.unwrap().len(),
-        10
-    );
+    assert!(message(&mut reader, 9, 20).await.is_empty());
+    assert_eq!(message(&mut reader, 10, 20).await.len(), 10);
     assert_eq!(reader.try_get_log_entries(0..20).await.unwrap().len(), 10);
     assert_eq!(reader.entries_stream(0..20).await.count().await, 10);
 }
@@ -194,7 +154,7 @@ async fn streams_read_from_files_and_then_from_memory() {
     options.cache_bytes = 50_000;
     let mut log = LogStore::open(options).unwrap();
     let entries: Vec<Entry> = (0..3000).map(|index| entry(1, index, 900)).collect();
-    append(&mut log, entries.clone()).await.unwrap();
+    append(&mut log, entries.clone()).await;
     let mut reader = log.get_log_reader().await;
     let read: Vec<Entry> = reader
         .entries_stream(10..2990)
@@ -209,9 +169,7 @@ async fn streams_read_from_files_and_then_from_memory() {
 async fn a_bounded_stream_ends_when_the_vote_changes() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = LogStore::open(options(&directory)).unwrap();
-    append(&mut log, (0..20).map(|index| entry(1, index, 10)).collect())
-        .await
-        .unwrap();
+    append(&mut log, (0..20).map(|index| entry(1, index, 10))).await;
     let vote = Vote::new_committed(1, 5);
     log.save_vote(&vote).await.unwrap();
     let mut reader = log.get_log_reader().await;

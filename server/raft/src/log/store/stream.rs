@@ -24,18 +24,18 @@ const MAX_ENTRIES_PER_LOCK: u64 = 256;
 pub(super) struct EntryStream {
     wal: Wal<LogEntry>,
     remaining: Range<u64>,
-    portion: vec::IntoIter<LogEntry>,
+    chunk: vec::IntoIter<LogEntry>,
     reading: Option<JoinHandle<Result<Vec<LogEntry>, wal::Error>>>,
 }
 
 impl EntryStream {
     pub(super) fn new(wal: Wal<LogEntry>, range: Range<u64>) -> Self {
-        let first = wal.first_index().unwrap_or(u64::MAX);
-        let remaining = range.start.max(first)..range.end;
+        let first = wal.with_summary(wal::LogSummary::first_index);
+        let remaining = range.start.max(first.unwrap_or(u64::MAX))..range.end;
         Self {
             wal,
             remaining,
-            portion: Vec::new().into_iter(),
+            chunk: Vec::new().into_iter(),
             reading: None,
         }
     }
@@ -52,8 +52,8 @@ impl EntryStream {
     fn read_chunk(&mut self, read: Result<Vec<LogEntry>, wal::Error>) -> io::Result<bool> {
         let entries = read.inspect_err(|_| self.remaining = 0..0)?;
         self.remaining.start += entries.len() as u64;
-        self.portion = entries.into_iter();
-        Ok(self.portion.len() > 0)
+        self.chunk = entries.into_iter();
+        Ok(self.chunk.len() > 0)
     }
 }
 
@@ -63,7 +63,7 @@ impl Stream for EntryStream {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         loop {
-            if let Some(LogEntry(entry)) = this.portion.next() {
+            if let Some(LogEntry(entry)) = this.chunk.next() {
                 return Poll::Ready(Some(Ok(entry)));
             }
             if this.remaining.is_empty() {
@@ -80,12 +80,9 @@ impl Stream for EntryStream {
                     }
                 }
             } else if this.remaining.start >= this.wal.cached_from() {
-                let next = this.remaining.start
-                    ..this
-                        .remaining
-                        .end
-                        .min(this.remaining.start.saturating_add(MAX_ENTRIES_PER_LOCK));
-                this.wal.read_limited(next, MAX_READ_BYTES)
+                let Range { start, end } = this.remaining;
+                let end = end.min(start.saturating_add(MAX_ENTRIES_PER_LOCK));
+                this.wal.read_limited(start..end, MAX_READ_BYTES)
             } else {
                 let (wal, remaining) = (this.wal.clone(), this.remaining.clone());
                 this.reading = Some(spawn_blocking(move || {
