@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::FallocateFlags;
 
-use super::Error;
+use super::error::{Error, IoContext};
 
 const SUFFIX: &str = ".wal";
 const UNFINISHED_SUFFIX: &str = ".tmp";
@@ -55,16 +55,16 @@ impl Directory {
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         if !path.is_dir() {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
-            created.map_err(|error| Error::io("create", path, error))?;
+            created.context("create", path)?;
             if let Some(parent) = path
                 .parent()
                 .filter(|parent| !parent.as_os_str().is_empty())
             {
                 let synced = File::open(parent).and_then(|parent| parent.sync_all());
-                synced.map_err(|error| Error::io("sync", parent, error))?;
+                synced.context("sync", parent)?;
             }
         }
-        let handle = File::open(path).map_err(|error| Error::io("open", path, error))?;
+        let handle = File::open(path).context("open", path)?;
         match handle.try_lock() {
             Ok(()) => Ok(Self {
                 path: path.to_owned(),
@@ -78,18 +78,14 @@ impl Directory {
     /// Lists the segments and the unfinished ones. Files with other names are ignored.
     pub(super) fn list(&self) -> Result<Listing, Error> {
         let mut listing = Listing::default();
-        let list_error = |error: io::Error| Error::io("list", &self.path, error);
-        for item in fs::read_dir(&self.path).map_err(list_error)? {
-            let item = item.map_err(list_error)?;
+        for item in fs::read_dir(&self.path).context("list", &self.path)? {
+            let item = item.context("list", &self.path)?;
             let name = item.file_name();
             let Some(name) = name.to_str() else { continue };
-            if let Some(id) = name.strip_suffix(SUFFIX).and_then(parse_id) {
+            let id = |suffix| name.strip_suffix(suffix).and_then(parse_id);
+            if let Some(id) = id(SUFFIX) {
                 listing.segments.push(id);
-            } else if name
-                .strip_suffix(UNFINISHED_SUFFIX)
-                .and_then(parse_id)
-                .is_some()
-            {
+            } else if id(UNFINISHED_SUFFIX).is_some() {
                 listing.unfinished.push(item.path());
             }
         }
@@ -97,16 +93,13 @@ impl Directory {
         Ok(listing)
     }
 
-    /// Returns the path of a segment.
     pub(super) fn path_of(&self, id: u64) -> PathBuf {
         self.path.join(format!("{id:016x}{SUFFIX}"))
     }
 
     /// Makes creations and removals durable.
     pub(super) fn sync(&self) -> Result<(), Error> {
-        self.handle
-            .sync_all()
-            .map_err(|error| Error::io("sync", &self.path, error))
+        self.handle.sync_all().context("sync", &self.path)
     }
 
     /// Deletes a segment durably.
@@ -127,19 +120,15 @@ impl Directory {
 
     /// Returns the free bytes of the directory's file system.
     pub(super) fn free_bytes(&self) -> Result<u64, Error> {
-        let stat = rustix::fs::fstatvfs(&self.handle)
-            .map_err(|error| Error::io("stat", &self.path, error))?;
+        let stat = rustix::fs::fstatvfs(&self.handle).context("stat", &self.path)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
     pub(super) fn open_segment(&self, id: u64) -> Result<SegmentFile, Error> {
         let path = self.path_of(id);
         let file = OpenOptions::new().read(true).write(true).open(&path);
-        let file = file.map_err(|error| Error::io("open", &path, error))?;
-        let bytes = file
-            .metadata()
-            .map_err(|error| Error::io("stat", &path, error))?
-            .len();
+        let file = file.context("open", &path)?;
+        let bytes = file.metadata().context("stat", &path)?.len();
         Ok(SegmentFile {
             id,
             path,
@@ -165,7 +154,7 @@ impl Directory {
         }
         let Some(file) = result? else { return Ok(None) };
         let path = self.path_of(id);
-        fs::rename(&unfinished, &path).map_err(|error| Error::io("rename", &unfinished, error))?;
+        fs::rename(&unfinished, &path).context("rename", &unfinished)?;
         self.sync()?;
         Ok(Some(SegmentFile {
             id,
@@ -189,9 +178,7 @@ impl Directory {
             .create(true)
             .truncate(true)
             .mode(0o600);
-        let file = options
-            .open(path)
-            .map_err(|error| Error::io("create", path, error))?;
+        let file = options.open(path).context("create", path)?;
         let is_allocated = match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
             Ok(()) => true,
             // Some file systems cannot preallocate. Writing the zeros then allocates the space.
@@ -208,17 +195,13 @@ impl Directory {
             }
             let len = (bytes - offset).min(ZERO_FILL_SYNC_BYTES as u64);
             let chunk = &zeros[..usize::try_from(len).expect("a step fits memory")];
-            file.write_all_at(chunk, offset)
-                .map_err(|error| Error::io("allocate", path, error))?;
-            // Small portions keep the delay of the log's own syncs short.
-            file.sync_data()
-                .map_err(|error| Error::io("sync", path, error))?;
+            file.write_all_at(chunk, offset).context("allocate", path)?;
+            // Small writes keep the delay of the log's own syncs short.
+            file.sync_data().context("sync", path)?;
             offset += len;
         }
-        file.write_all_at(header, 0)
-            .map_err(|error| Error::io("write", path, error))?;
-        file.sync_all()
-            .map_err(|error| Error::io("sync", path, error))?;
+        file.write_all_at(header, 0).context("write", path)?;
+        file.sync_all().context("sync", path)?;
         Ok(Some(file))
     }
 }
@@ -240,25 +223,25 @@ pub(super) struct SegmentFile {
 }
 
 impl SegmentFile {
-    /// Fills `out` with the bytes from `offset` on.
+    pub(super) fn corrupt(&self, offset: u64, what: impl Into<String>) -> Error {
+        Error::corrupt(&self.path, offset, what)
+    }
+
     pub(super) fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
         self.file
             .read_exact_at(out, offset)
-            .map_err(|error| Error::io("read", &self.path, error))
+            .context("read", &self.path)
     }
 
     /// Writes `bytes` at `offset`; durable only after [`Self::sync`].
     pub(super) fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         self.file
             .write_all_at(bytes, offset)
-            .map_err(|error| Error::io("write", &self.path, error))
+            .context("write", &self.path)
     }
 
-    /// Makes all previous writes durable.
     pub(super) fn sync(&self) -> Result<(), Error> {
-        self.file
-            .sync_data()
-            .map_err(|error| Error::io("sync", &self.path, error))
+        self.file.sync_data().context("sync", &self.path)
     }
 }
 
@@ -267,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deletion_can_be_repeated() {
+    fn deletion_is_idempotent() {
         let path = tempfile::tempdir().expect("a directory");
         let directory = Directory::open(path.path()).expect("opened");
         fs::write(directory.path_of(1), "").expect("written");

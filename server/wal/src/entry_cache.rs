@@ -25,7 +25,6 @@ impl<E: Entry> EntryCache<E> {
         }
     }
 
-    /// Returns the index of the first cached entry.
     pub(super) fn first(&self) -> u64 {
         self.first
     }
@@ -34,7 +33,6 @@ impl<E: Entry> EntryCache<E> {
         self.first + self.entries.len() as u64
     }
 
-    /// Adds the next entry.
     pub(super) fn push(&mut self, entry: E) {
         if self.entries.is_empty() {
             self.first = entry.position().index;

@@ -12,16 +12,13 @@ pub enum Error {
     Corrupt {
         file: PathBuf,
         offset: u64,
-        /// What is wrong there.
         what: String,
     },
     /// A later version wrote the log. Nothing was changed.
     #[error("raft log {} has format {found}, this version reads up to {known}", file.display())]
     NewerFormat {
         file: PathBuf,
-        /// Its format.
         found: u32,
-        /// The newest format that this version reads.
         known: u32,
     },
     /// Another process has the log open.
@@ -31,19 +28,12 @@ pub enum Error {
     #[error("{what} {}: {source}", path.display())]
     Io {
         what: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The operating system's error.
         source: Arc<io::Error>,
     },
     /// An appended entry does not follow the last one.
-    #[error("entry {found} appended to a log that goes on at {expected}")]
-    Gap {
-        /// The expected index.
-        expected: u64,
-        /// The index of the entry.
-        found: u64,
-    },
+    #[error("entry {found} appended to a log whose next index is {expected}")]
+    Gap { expected: u64, found: u64 },
     /// An entry is too long for a record.
     #[error("entry of {0} bytes is too large for the log")]
     TooLarge(usize),
@@ -86,6 +76,17 @@ impl Error {
         use rustix::io::Errno;
         let missing = [Errno::MFILE, Errno::NFILE].map(|errno| Some(errno.raw_os_error()));
         matches!(self, Self::Io { source, .. } if missing.contains(&source.raw_os_error()))
+    }
+}
+
+pub(super) trait IoContext<T> {
+    /// Adds the failed operation and its file to an error.
+    fn context(self, what: &'static str, path: &Path) -> Result<T, Error>;
+}
+
+impl<T, E: Into<io::Error>> IoContext<T> for Result<T, E> {
+    fn context(self, what: &'static str, path: &Path) -> Result<T, Error> {
+        self.map_err(|error| Error::io(what, path, error))
     }
 }
 

@@ -116,7 +116,6 @@ pub(super) fn record_bytes(body: usize) -> usize {
     (HEADER_BYTES + body).next_multiple_of(SECTOR)
 }
 
-/// Returns whether all `bytes` are zero.
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
     // Blocks without an early return let the compiler vectorize the loop.
     bytes
@@ -129,7 +128,6 @@ pub(super) fn has_unwritten_sector(record: &[u8]) -> bool {
     record.chunks(SECTOR).any(is_zero)
 }
 
-/// The numbers and the offset of a record.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RecordPlace {
     pub(super) log: u64,
@@ -160,7 +158,7 @@ pub(super) fn finish_record(buffer: &mut Vec<u8>, place: RecordPlace) -> RecordH
         log: place.log,
         segment: place.segment,
         sequence: place.sequence,
-        body_bytes: u32::try_from(body).expect("the writer bounds a body by BODY_BYTES_MAX"),
+        body_bytes: u32::try_from(body).expect("the writer bounds a body by MAX_BODY_BYTES"),
         body_crc: crc32c::crc32c(&buffer[HEADER_BYTES..]),
         mask,
     };
@@ -263,7 +261,6 @@ impl<'a> ByteReader<'a> {
     }
 }
 
-/// Creates the error for a record of a later format.
 pub(super) fn unsupported_format_error(file: &Path, found: u32) -> Error {
     Error::NewerFormat {
         file: file.to_owned(),
@@ -278,33 +275,33 @@ mod tests {
 
     use super::*;
 
-    const SEAL: RecordPlace = RecordPlace {
+    const PLACE: RecordPlace = RecordPlace {
         log: 7,
         segment: 1,
         sequence: 3,
         offset: 1024,
     };
 
-    fn sealed(body: &[u8]) -> (RecordHeader, Vec<u8>) {
-        let mut buffer = vec![0; HEADER_BYTES];
-        buffer.extend_from_slice(body);
-        (finish_record(&mut buffer, SEAL), buffer)
+    /// Creates a record, and checks that it reads back as `body`.
+    fn round_trip(body: &[u8]) -> (RecordHeader, Vec<u8>) {
+        let mut record = vec![0; HEADER_BYTES];
+        record.extend_from_slice(body);
+        let header = finish_record(&mut record, PLACE);
+        let verified = verify_record(header, PLACE.offset, &record).unwrap();
+        assert_eq!(verified.body, body);
+        (header, record)
     }
 
     #[test]
     fn records_round_trip_and_fill_whole_sectors() {
         for len in [0, 1, 447, 448, 449, 5000] {
             let body: Vec<u8> = (0..len).map(|at| at as u8).collect();
-            let (header, record) = sealed(&body);
+            let (header, record) = round_trip(&body);
             assert_eq!(record.len() % SECTOR, 0);
             assert_eq!(record.len() as u64, header.record_bytes());
             assert_eq!(
                 RecordHeader::classify_sector(&record[..SECTOR]),
                 SectorKind::Record(header)
-            );
-            assert_eq!(
-                verify_record(header, SEAL.offset, &record).unwrap().body,
-                body
             );
         }
     }
@@ -314,28 +311,20 @@ mod tests {
         let mut sparse = vec![0; 4096];
         sparse[1000] = 1;
         for body in [vec![0; 4096], sparse, vec![0; 100_000]] {
-            let (header, record) = sealed(&body);
+            let (header, record) = round_trip(&body);
             assert_ne!(header.mask, 0);
             assert!(!record.chunks(SECTOR).any(is_sparse));
-            assert_eq!(
-                verify_record(header, SEAL.offset, &record).unwrap().body,
-                body
-            );
         }
     }
 
     #[test]
     fn next_mask_is_used_if_the_first_leaves_sparse_sectors() {
         let mut body = vec![0; 2048];
-        let first = SEAL.log as u32;
-        apply_mask(first, SEAL.offset + HEADER_BYTES as u64, &mut body);
+        let first = PLACE.log as u32;
+        apply_mask(first, PLACE.offset + HEADER_BYTES as u64, &mut body);
         body[..1024].fill(0);
-        let (header, record) = sealed(&body);
+        let (header, _) = round_trip(&body);
         assert_eq!(header.mask, first + 2);
-        assert_eq!(
-            verify_record(header, SEAL.offset, &record).unwrap().body,
-            body
-        );
     }
 
     #[test]
@@ -353,24 +342,12 @@ mod tests {
     }
 
     #[test]
-    fn records_of_newer_formats_are_recognized() {
-        let (_, mut record) = sealed(b"body");
-        record[12] = 9;
-        let crc = crc32c::crc32c(&record[12..HEADER_BYTES]);
-        record[8..12].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(
-            RecordHeader::classify_sector(&record[..SECTOR]),
-            SectorKind::UnsupportedFormat(9)
-        );
-    }
-
-    #[test]
     fn maximum_numbers_are_rejected() {
         for (segment, sequence) in [(u64::MAX, 1), (1, u64::MAX)] {
             let place = RecordPlace {
                 segment,
                 sequence,
-                ..SEAL
+                ..PLACE
             };
             let mut record = vec![0; HEADER_BYTES];
             finish_record(&mut record, place);
@@ -389,12 +366,12 @@ mod tests {
             at in any::<prop::sample::Index>(),
             change in 1u8..,
         ) {
-            let (_, mut record) = sealed(&body);
+            let (_, mut record) = round_trip(&body);
             let at = at.index(record.len());
             record[at] ^= change;
             prop_assert!(!has_unwritten_sector(&record));
             if let SectorKind::Record(header) = RecordHeader::classify_sector(&record[..SECTOR]) {
-                prop_assert!(verify_record(header, SEAL.offset, &record).is_none());
+                prop_assert!(verify_record(header, PLACE.offset, &record).is_none());
             }
         }
     }

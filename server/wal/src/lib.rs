@@ -9,8 +9,8 @@
 //! - A disk that is almost full is reported ([`LogSpace::Full`]) while there is still space for some entries. After a
 //!   failed write or sync the log stops and does not retry.
 //!
-//! The log consists of segment files, which contain only zeros before use and are never reused. Does not depend on
-//! openraft, nor on the content of an entry.
+//! The log consists of segment files, which contain only zeros before use and are never reused. The crate does not depend
+//! on openraft, and entries are opaque to it.
 
 mod disk;
 mod entry_cache;
@@ -46,12 +46,12 @@ pub use metrics::{DurationHistograms, Metrics};
 pub use recovery::{is_blank, log_id};
 pub use segment_manager::LogSpace;
 
-use disk::{Directory, FillStep, SegmentFile};
+use disk::{Directory, FillStep};
 use entry_cache::EntryCache;
 use metrics::Counters;
 use reader::DiskRead;
 use recovery::DirectoryState;
-use segment_manager::{SegmentManager, SegmentOptions};
+use segment_manager::SegmentManager;
 use shared::{LogView, Op, Queue, Segment, WalInner};
 use sparse_index::SparseIndex;
 use writer::{Cursor, Writer};
@@ -65,7 +65,6 @@ pub type SpaceCallback = Arc<dyn Fn(LogSpace) + Send + Sync>;
 
 /// An entry of the log. Cloning must be cheap, because the newest entries are kept in memory.
 pub trait Entry: Clone + Send + Sync + 'static {
-    /// Returns the term and the index.
     fn position(&self) -> Position;
     /// Returns the exact number of bytes that [`Self::encode`] appends.
     fn byte_len(&self) -> usize;
@@ -105,14 +104,11 @@ pub struct Options {
     /// Whether the disk is synced before anything counts as durable. Without it a power failure loses acknowledged
     /// writes.
     pub fsync: bool,
-    /// See [`SyncCallback`].
     pub on_sync: Option<SyncCallback>,
-    /// See [`SpaceCallback`].
     pub on_space: Option<SpaceCallback>,
 }
 
 impl Options {
-    /// Returns the default settings.
     #[must_use]
     pub fn new(directory: PathBuf) -> Self {
         Self {
@@ -130,27 +126,13 @@ impl Options {
     }
 }
 
-impl fmt::Debug for Options {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Options")
-            .field("directory", &self.directory)
-            .finish_non_exhaustive()
-    }
-}
-
 /// A handle of an open log. Clones refer to the same log, which is closed when the last one is dropped.
+///
+/// After a failed write or sync the log has stopped, and every method that changes it returns an error.
+#[derive(Clone)]
 pub struct Wal<E: Entry> {
     shared: Arc<WalInner<E>>,
-    threads: Arc<WalThreads<E>>,
-}
-
-impl<E: Entry> Clone for Wal<E> {
-    fn clone(&self) -> Self {
-        Self {
-            shared: self.shared.clone(),
-            threads: self.threads.clone(),
-        }
-    }
+    _threads: Arc<WalThreads<E>>,
 }
 
 impl<E: Entry> fmt::Debug for Wal<E> {
@@ -197,12 +179,7 @@ impl<E: Entry> Wal<E> {
         cursor: Cursor,
         view: LogView<E>,
     ) -> Result<Self, Error> {
-        let segment_options = SegmentOptions {
-            max_segment_bytes: options.segment_bytes,
-            reserve_bytes: options.reserve_bytes,
-            on_space: options.on_space.clone(),
-        };
-        let segment_manager = SegmentManager::new(segment_options, &cursor.segment);
+        let segment_manager = SegmentManager::new(options.clone(), &cursor.segment);
         let path = options.directory.clone();
         let shared = Arc::new(WalInner {
             options,
@@ -227,7 +204,7 @@ impl<E: Entry> Wal<E> {
         };
         Ok(Self {
             shared,
-            threads: Arc::new(threads),
+            _threads: Arc::new(threads),
         })
     }
 
@@ -263,9 +240,6 @@ impl<E: Entry> Wal<E> {
     }
 
     /// Saves a vote; `on_durable` is called when it is durable.
-    ///
-    /// # Errors
-    /// The log has stopped.
     pub fn save_vote(&self, vote: Vote, on_durable: DurableCallback) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -275,9 +249,6 @@ impl<E: Entry> Wal<E> {
 
     /// Records that a quorum has granted the vote that is already durable. This is written with the next record, or alone
     /// after [`Options::lazy_delay`].
-    ///
-    /// # Errors
-    /// The log has stopped.
     pub fn save_granted_vote(&self, vote: Vote) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -287,9 +258,6 @@ impl<E: Entry> Wal<E> {
 
     /// Records how far the log is committed. This is written with the next record, or alone after
     /// [`Options::lazy_delay`].
-    ///
-    /// # Errors
-    /// The log has stopped.
     pub fn save_committed(&self, at: Position) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         if view.log_summary.committed == Some(at) {
@@ -301,9 +269,6 @@ impl<E: Entry> Wal<E> {
     }
 
     /// Removes the entries after `after`, or all. Durable at the latest when the next appended entry is.
-    ///
-    /// # Errors
-    /// The log has stopped.
     pub fn truncate_after(&self, after: Option<Position>) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
@@ -320,17 +285,10 @@ impl<E: Entry> Wal<E> {
 
     /// Removes the entries up to `at`, which may lie beyond the last. Segments without any other entry are deleted in
     /// the background.
-    ///
-    /// # Errors
-    /// The log has stopped.
     pub fn purge(&self, at: Position) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
-        if view
-            .log_summary
-            .purged
-            .is_some_and(|purged| purged.index >= at.index)
-        {
+        if view.log_summary.is_purged(at.index) {
             return Ok(());
         }
         view.log_summary.purge(at);
@@ -342,9 +300,6 @@ impl<E: Entry> Wal<E> {
     }
 
     /// Calls `on_durable` when everything that was queued before this call is durable.
-    ///
-    /// # Errors
-    /// The log has stopped.
     pub fn on_all_durable(&self, on_durable: DurableCallback) -> Result<(), Error> {
         self.shared.queue_urgent(Op::Barrier, 0, on_durable)
     }
@@ -410,13 +365,9 @@ impl<E: Entry> Wal<E> {
         end: u64,
         max_regions: usize,
     ) -> Result<DiskRead, Error> {
-        DiskRead::plan(view, start, end, max_regions).ok_or_else(|| {
-            Error::corrupt(
-                &self.shared.options.directory,
-                0,
-                format!("entry {start} is in no segment"),
-            )
-        })
+        let directory = &self.shared.options.directory;
+        let missing = || Error::corrupt(directory, 0, format!("entry {start} is in no segment"));
+        DiskRead::plan(view, start, end, max_regions).ok_or_else(missing)
     }
 
     /// Returns the vote, the purged, committed and last positions, and the terms between them.
@@ -435,18 +386,6 @@ impl<E: Entry> Wal<E> {
         self.shared.view.read().log_summary.vote
     }
 
-    /// Returns the index of the first entry, if there is one.
-    #[must_use]
-    pub fn first_index(&self) -> Option<u64> {
-        self.shared.view.read().log_summary.first_index()
-    }
-
-    /// Returns the term of the entry at `index`, if there is one.
-    #[must_use]
-    pub fn term_at(&self, index: u64) -> Option<u64> {
-        self.shared.view.read().log_summary.term_at(index)
-    }
-
     /// Returns whether there is disk space for more entries.
     #[must_use]
     pub fn space(&self) -> LogSpace {
@@ -462,13 +401,8 @@ impl<E: Entry> Wal<E> {
     /// Returns the size of the records in the retained segments.
     #[must_use]
     pub fn retained_bytes(&self) -> u64 {
-        self.shared
-            .view
-            .read()
-            .segments
-            .iter()
-            .map(|segment| segment.end)
-            .sum()
+        let view = self.shared.view.read();
+        view.segments.iter().map(|segment| segment.end).sum()
     }
 
     /// Returns the index up to which the log can be purged so that about `bytes` of it are retained, counted in whole
@@ -494,12 +428,6 @@ impl<E: Entry> Wal<E> {
     #[must_use]
     pub fn times(&self) -> DurationHistograms {
         self.shared.counters.times()
-    }
-}
-
-impl<E> WalInner<E> {
-    fn check_not_failed(&self) -> Result<(), Error> {
-        self.queue.lock().check_not_failed()
     }
 }
 
@@ -544,7 +472,7 @@ fn create_log<E: Entry>(
     let file = directory
         .create_segment(1, bytes, &record, &mut || FillStep::Continue)?
         .ok_or(Error::Closed)?;
-    let file: Arc<SegmentFile> = Arc::new(file);
+    let file = Arc::new(file);
     let cursor = Cursor {
         log,
         segment: file.clone(),

@@ -36,13 +36,11 @@ pub struct LogSummary {
 /// Consecutive entries of one term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TermRun {
-    /// Index of the first one.
     pub(super) first: u64,
     pub(super) term: u64,
 }
 
 impl LogSummary {
-    /// Returns the index of the first entry; none if there is no entry.
     #[must_use]
     pub fn first_index(&self) -> Option<u64> {
         self.runs.first().map(|run| run.first)
@@ -110,9 +108,13 @@ impl LogSummary {
         };
     }
 
+    pub(super) fn is_purged(&self, index: u64) -> bool {
+        self.purged.is_some_and(|purged| purged.index >= index)
+    }
+
     /// Removes the entries up to `at`. The purged position never decreases.
     pub(super) fn purge(&mut self, at: Position) {
-        if self.purged.is_some_and(|purged| purged.index >= at.index) {
+        if self.is_purged(at.index) {
             return;
         }
         self.purged = Some(at);
@@ -152,12 +154,8 @@ mod tests {
     fn finds_terms_by_index_and_last_positions_by_term() {
         let log_summary = history(&[(1, 5), (1, 6), (3, 7), (4, 8), (4, 9)]);
         assert_eq!(log_summary.term_at(4), None);
-        assert_eq!(
-            (5..10)
-                .map(|index| log_summary.term_at(index).unwrap())
-                .collect::<Vec<_>>(),
-            [1, 1, 3, 4, 4]
-        );
+        let terms = [5, 6, 7, 8, 9].map(|index| log_summary.term_at(index));
+        assert_eq!(terms, [1, 1, 3, 4, 4].map(Some));
         assert_eq!(log_summary.term_at(10), None);
         assert_eq!(
             log_summary.last_position_per_term().collect::<Vec<_>>(),
@@ -195,26 +193,17 @@ mod tests {
     fn purging_keeps_the_term_of_what_remains_and_may_go_past_the_end() {
         let mut log_summary = history(&[(1, 0), (2, 1), (2, 2), (2, 3), (3, 4)]);
         log_summary.purge(at(2, 2));
-        assert_eq!(
-            (
-                log_summary.first_index(),
-                log_summary.term_at(3),
-                log_summary.term_at(2)
-            ),
-            (Some(3), Some(2), None)
-        );
+        assert_eq!(log_summary.first_index(), Some(3));
+        assert_eq!(log_summary.term_at(3), Some(2));
+        assert_eq!(log_summary.term_at(2), None);
         log_summary.purge(at(1, 0));
         assert_eq!(log_summary.purged, Some(at(2, 2)));
         log_summary.truncate_after(Some(2));
-        assert_eq!(
-            (log_summary.last, log_summary.first_index()),
-            (Some(at(2, 2)), None)
-        );
+        assert_eq!(log_summary.last, Some(at(2, 2)));
+        assert_eq!(log_summary.first_index(), None);
         log_summary.purge(at(9, 20));
-        assert_eq!(
-            (log_summary.last, log_summary.purged),
-            (Some(at(9, 20)), Some(at(9, 20)))
-        );
+        assert_eq!(log_summary.last, Some(at(9, 20)));
+        assert_eq!(log_summary.purged, Some(at(9, 20)));
         log_summary.append(at(9, 21)).unwrap();
         assert_eq!(log_summary.term_at(20), None);
     }

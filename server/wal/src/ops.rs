@@ -56,7 +56,7 @@ pub(super) enum Op<'a> {
 fn put_header(out: &mut Vec<u8>, kind: u8, len: usize) {
     out.put_u8(kind);
     out.put_bytes(0, 3);
-    out.put_u32_le(u32::try_from(len).expect("the writer bounds an op by BODY_BYTES_MAX"));
+    out.put_u32_le(u32::try_from(len).expect("the writer bounds an op by MAX_BODY_BYTES"));
 }
 
 fn put_position(out: &mut Vec<u8>, at: Position) {
@@ -79,7 +79,7 @@ pub(super) fn put_entry(out: &mut Vec<u8>, at: Position, payload: impl FnOnce(&m
     put_position(out, at);
     payload(out);
     let len = u32::try_from(out.len() - start - OP_HEADER_BYTES)
-        .expect("the writer bounds an op by BODY_BYTES_MAX");
+        .expect("the writer bounds an op by MAX_BODY_BYTES");
     out[start + 4..start + 8].copy_from_slice(&len.to_le_bytes());
     let crc = crc32c::crc32c(&out[start + 12..]);
     out[start + 8..start + 12].copy_from_slice(&crc.to_le_bytes());
@@ -137,7 +137,7 @@ pub(super) fn put_state(out: &mut Vec<u8>, state: &SegmentState) {
         }
     });
     let len = u32::try_from(out.len() - start - OP_HEADER_BYTES)
-        .expect("a state is far below BODY_BYTES_MAX");
+        .expect("a state is far below MAX_BODY_BYTES");
     out[start + 4..start + 8].copy_from_slice(&len.to_le_bytes());
 }
 

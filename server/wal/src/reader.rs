@@ -81,11 +81,9 @@ impl SegmentRegion {
         (bytes, max_bytes): (&mut usize, usize),
         out: &mut Vec<E>,
     ) -> Result<bool, Error> {
-        let (mut at, mut end, mut mask) = (
-            u64::from(self.location.offset),
-            u64::from(self.location.body_end),
-            self.location.mask,
-        );
+        let mut at = u64::from(self.location.offset);
+        let mut end = u64::from(self.location.body_end);
+        let mut mask = self.location.mask;
         let mut next = self.location.index;
         while next < self.stop {
             if at >= end {
@@ -96,10 +94,8 @@ impl SegmentRegion {
                 mask = header.mask;
                 continue;
             }
-            let corrupt = |what: &str| Error::corrupt(&self.file.path, at, what);
-            let len = usize::try_from(end - at)
-                .unwrap_or(usize::MAX)
-                .min(ENTRY_HEADER_BYTES);
+            let corrupt = |what: &str| self.file.corrupt(at, what);
+            let len = (end - at).min(ENTRY_HEADER_BYTES as u64) as usize;
             let header = reader.read_unmasked(at, len, mask)?;
             let (is_entry, len, index) =
                 ops::peek(&header).ok_or_else(|| corrupt("the record ends within an op"))?;
@@ -132,7 +128,7 @@ impl SegmentRegion {
             SectorKind::UnsupportedFormat(version) => {
                 Err(format::unsupported_format_error(&self.file.path, version))
             }
-            _ => Err(Error::corrupt(&self.file.path, at, "not a record")),
+            _ => Err(self.file.corrupt(at, "not a record")),
         }
     }
 }
@@ -140,7 +136,7 @@ impl SegmentRegion {
 fn decode<E: Entry>(op: Vec<u8>) -> Result<E, String> {
     let at = match ops::decode_op(&mut ByteReader::new(&op))? {
         Op::Entry(at, _) => at,
-        _ => return Err("an op of another kind than expected".into()),
+        _ => return Err("an op of an unexpected kind".into()),
     };
     E::decode(at, Bytes::from(op).slice(ENTRY_HEADER_BYTES..))
 }

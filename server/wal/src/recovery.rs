@@ -40,7 +40,6 @@ struct Repair {
     last_record: (u64, Vec<u8>),
 }
 
-/// The content of a log's directory.
 pub(super) enum DirectoryState {
     Nothing,
     Log(Box<RecoveredLog>),
@@ -140,7 +139,7 @@ impl SegmentScan {
     }
 
     fn corrupt(&self, what: impl Into<String>) -> Error {
-        Error::corrupt(&self.reader.file().path, self.offset, what)
+        self.reader.file().corrupt(self.offset, what)
     }
 
     /// Reads all records; returns none if there is no first one.
@@ -155,14 +154,7 @@ impl SegmentScan {
         }
         let file = self.reader.file();
         match &self.first {
-            Some(first) if first.capacity == file.bytes => Ok(Some(self)),
-            Some(first) => {
-                let message = format!(
-                    "the file has {} bytes instead of {}",
-                    file.bytes, first.capacity
-                );
-                Err(Error::corrupt(&file.path, file.bytes, message))
-            }
+            Some(first) => check_length(file, first).map(|()| Some(self)),
             None if file.bytes == 0 => Err(self.corrupt("the file is empty")),
             None => Ok(None),
         }
@@ -171,14 +163,11 @@ impl SegmentScan {
     /// Returns the record at `offset`; none at the end of the log, which may be a partially written record.
     fn next_record(&mut self) -> Result<Option<VerifiedRecord>, Error> {
         let remaining = self.reader.bytes_after(self.offset);
-        let sector = usize::try_from(remaining).unwrap_or(usize::MAX).min(SECTOR);
-        let header = match RecordHeader::classify_sector(self.reader.bytes(self.offset, sector)?) {
+        let header = match self.reader.classify_sector(self.offset)? {
             SectorKind::Record(header) => header,
             SectorKind::UnsupportedFormat(version) => {
-                return Err(format::unsupported_format_error(
-                    &self.reader.file().path,
-                    version,
-                ));
+                let path = &self.reader.file().path;
+                return Err(format::unsupported_format_error(path, version));
             }
             SectorKind::Garbage => return Err(self.corrupt("not a record")),
             SectorKind::Unwritten => return self.confirm_end_of_log(),
@@ -187,10 +176,8 @@ impl SegmentScan {
         if header.record_bytes() > remaining {
             return Err(self.corrupt("the record is longer than what is left of the file"));
         }
-        let record = self.reader.bytes(
-            self.offset,
-            format::record_bytes(header.body_bytes as usize),
-        )?;
+        let len = format::record_bytes(header.body_bytes as usize);
+        let record = self.reader.bytes(self.offset, len)?;
         match format::verify_record(header, self.offset, record) {
             Some(verified) => Ok(Some(verified)),
             None if format::has_unwritten_sector(record) => self.confirm_end_of_log(),
@@ -219,10 +206,7 @@ impl SegmentScan {
     fn confirm_end_of_log(&mut self) -> Result<Option<VerifiedRecord>, Error> {
         let mut at = self.offset;
         while self.reader.bytes_after(at) > 0 {
-            let len = usize::try_from(self.reader.bytes_after(at))
-                .unwrap_or(usize::MAX)
-                .min(SECTOR);
-            let kind = RecordHeader::classify_sector(self.reader.bytes(at, len)?);
+            let kind = self.reader.classify_sector(at)?;
             let follows = match kind {
                 SectorKind::Record(header) => {
                     at > self.offset && (self.sequence.is_none() || header.log == self.log)
@@ -234,7 +218,7 @@ impl SegmentScan {
                 let message = format!("the record is missing or torn, but another follows at {at}");
                 return Err(self.corrupt(message));
             }
-            at += len as u64;
+            at += self.reader.bytes_after(at).min(SECTOR as u64);
             if kind != SectorKind::Unwritten {
                 self.torn = Some((self.offset, at));
             }
@@ -371,7 +355,7 @@ fn finished_segment(
     next: SegmentState,
 ) -> Result<(Segment, Vec<EntryLocation>), Error> {
     let Some(summary) = next.previous.filter(|previous| previous.segment == id) else {
-        let message = "the state names another segment as the one before";
+        let message = "the state names the wrong previous segment";
         return Err(Error::corrupt(&directory.path_of(id + 1), 0, message));
     };
     let file = directory.open_segment(id)?;
@@ -380,24 +364,21 @@ fn finished_segment(
             "the file is shorter than its {} bytes of records",
             summary.end
         );
-        return Err(Error::corrupt(&file.path, file.bytes, message));
+        return Err(file.corrupt(file.bytes, message));
     }
-    let finished = Some(next.log_summary.last.map(|last| last.index));
-    Ok((
-        Segment {
-            file: Arc::new(file),
-            end: summary.end,
-            finished,
-        },
-        summary.locations,
-    ))
+    let segment = Segment {
+        file: Arc::new(file),
+        end: summary.end,
+        finished: Some(next.log_summary.last.map(|last| last.index)),
+    };
+    Ok((segment, summary.locations))
 }
 
 /// Reads the state at the start of a finished segment.
 fn read_state(file: &SegmentFile, log: u64) -> Result<SegmentState, Error> {
-    let corrupt = |message: String| Error::corrupt(&file.path, 0, message);
+    let corrupt = |message: &str| file.corrupt(0, message);
     if file.bytes < SECTOR as u64 {
-        return Err(corrupt("the file is shorter than a record".into()));
+        return Err(corrupt("the file is shorter than a record"));
     }
     let mut sector = [0; SECTOR];
     file.read_at(0, &mut sector)?;
@@ -406,34 +387,33 @@ fn read_state(file: &SegmentFile, log: u64) -> Result<SegmentState, Error> {
         SectorKind::UnsupportedFormat(version) => {
             return Err(format::unsupported_format_error(&file.path, version));
         }
-        _ => {
-            return Err(corrupt(
-                "not the first record of this segment of this log".into(),
-            ));
-        }
+        _ => return Err(corrupt("not the first record of this segment of this log")),
     };
     let bytes = header.record_bytes();
     if bytes > file.bytes {
-        return Err(corrupt("the record is longer than the file".into()));
+        return Err(corrupt("the record is longer than the file"));
     }
     let mut record = vec![0; usize::try_from(bytes).expect("a record fits memory")];
     file.read_at(0, &mut record)?;
     let verified = format::verify_record(header, 0, &record)
-        .ok_or_else(|| corrupt("the record has a wrong checksum".into()))?;
+        .ok_or_else(|| corrupt("the record has a wrong checksum"))?;
     match ops::decode_op(&mut ByteReader::new(&verified.body)) {
-        Ok(Op::State(state)) if state.capacity == file.bytes => Ok(state),
-        Ok(Op::State(state)) => {
-            let message = format!(
-                "the file has {} bytes instead of {}",
-                file.bytes, state.capacity
-            );
-            Err(Error::corrupt(&file.path, file.bytes, message))
-        }
-        Ok(_) => Err(corrupt(
-            "a segment that does not begin with its state".into(),
-        )),
-        Err(message) => Err(corrupt(message.into())),
+        Ok(Op::State(state)) => check_length(file, &state).map(|()| state),
+        Ok(_) => Err(corrupt("a segment that does not begin with its state")),
+        Err(message) => Err(corrupt(message)),
     }
+}
+
+/// Verifies that a segment has the length that its first record names.
+fn check_length(file: &SegmentFile, state: &SegmentState) -> Result<(), Error> {
+    let (actual, expected) = (file.bytes, state.capacity);
+    if actual == expected {
+        return Ok(());
+    }
+    Err(file.corrupt(
+        actual,
+        format!("the file has {actual} bytes instead of {expected}"),
+    ))
 }
 
 fn to_u32(offset: u64) -> u32 {

@@ -10,7 +10,7 @@ use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
 use super::disk::{Directory, FillStep, SegmentFile};
-use super::{Error, SpaceCallback};
+use super::{Error, Options};
 
 /// Interval between two checks of the disk, and between retries.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,17 +30,9 @@ pub enum LogSpace {
     Full,
 }
 
-/// Settings of the segment manager.
-pub(super) struct SegmentOptions {
-    pub(super) max_segment_bytes: u64,
-    /// Bytes that are left free on the file system.
-    pub(super) reserve_bytes: u64,
-    pub(super) on_space: Option<SpaceCallback>,
-}
-
 /// The state that the log shares with the thread that manages its segments.
 pub(super) struct SegmentManager {
-    options: SegmentOptions,
+    options: Options,
     state: Mutex<ManagerState>,
     changed: Condvar,
 }
@@ -63,7 +55,7 @@ struct ManagerState {
 
 impl SegmentManager {
     /// `current` is the segment in use.
-    pub(super) fn new(options: SegmentOptions, current: &SegmentFile) -> Self {
+    pub(super) fn new(options: Options, current: &SegmentFile) -> Self {
         let next_bytes = next_segment_bytes(current.bytes, &options);
         let state = ManagerState {
             prepared: None,
@@ -168,11 +160,8 @@ impl SegmentManager {
     fn prepare_next_segment(&self, directory: &Directory) {
         let (id, bytes, needs_new_segment) = {
             let state = self.state.lock();
-            (
-                state.next_id,
-                state.next_bytes.max(state.needed_bytes.unwrap_or(0)),
-                needs_segment(&state),
-            )
+            let bytes = state.next_bytes.max(state.needed_bytes.unwrap_or(0));
+            (state.next_id, bytes, needs_segment(&state))
         };
         let needed = if needs_new_segment { bytes } else { 0 };
         match self.has_free_space(directory, needed) {
@@ -259,15 +248,15 @@ impl SegmentManager {
 }
 
 fn needs_segment(state: &ManagerState) -> bool {
-    state.prepared.as_ref().is_none_or(|prepared| {
-        state
-            .needed_bytes
-            .is_some_and(|needed_bytes| prepared.bytes < needed_bytes)
-    })
+    let needed = state.needed_bytes.unwrap_or(0);
+    state
+        .prepared
+        .as_ref()
+        .is_none_or(|file| file.bytes < needed)
 }
 
-fn next_segment_bytes(bytes: u64, options: &SegmentOptions) -> u64 {
+fn next_segment_bytes(bytes: u64, options: &Options) -> u64 {
     bytes
         .saturating_mul(SEGMENT_GROWTH_FACTOR)
-        .min(options.max_segment_bytes)
+        .min(options.segment_bytes)
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::Error;
 use super::disk::SegmentFile;
-use super::format;
+use super::format::{self, RecordHeader, SECTOR, SectorKind};
 
 /// Minimum number of bytes per read.
 const MIN_READ_BYTES: usize = 256 << 10;
 
-/// Reads segments in large portions and keeps the last one in memory.
+/// Reads segments in large chunks and keeps the last one in memory.
 #[derive(Debug)]
 pub(super) struct SegmentReader {
     file: Arc<SegmentFile>,
@@ -52,6 +52,12 @@ impl SegmentReader {
         Ok(&self.bytes[at..at + len])
     }
 
+    /// Classifies the sector at `offset`, which the end of the file may cut off.
+    pub(super) fn classify_sector(&mut self, offset: u64) -> Result<SectorKind, Error> {
+        let len = self.bytes_after(offset).min(SECTOR as u64) as usize;
+        Ok(RecordHeader::classify_sector(self.bytes(offset, len)?))
+    }
+
     /// Returns a copy of `len` bytes at `offset` without their mask.
     pub(super) fn read_unmasked(
         &mut self,
@@ -67,15 +73,10 @@ impl SegmentReader {
     fn fill(&mut self, offset: u64, len: usize) -> Result<(), Error> {
         let remaining = self.bytes_after(offset);
         if remaining < len as u64 {
-            return Err(Error::corrupt(
-                &self.file.path,
-                offset,
-                "the record is longer than the file",
-            ));
+            let message = "the record is longer than the file";
+            return Err(self.file.corrupt(offset, message));
         }
-        let len = usize::try_from(remaining)
-            .unwrap_or(usize::MAX)
-            .min(len.max(MIN_READ_BYTES));
+        let len = remaining.min(len.max(MIN_READ_BYTES) as u64) as usize;
         self.bytes.resize(len, 0);
         self.start = offset;
         self.file.read_at(offset, &mut self.bytes)

@@ -53,16 +53,9 @@ pub(super) struct Segment {
 impl<E> LogView<E> {
     /// Removes and returns the segments that have no entry after `index`.
     pub(super) fn take_purged(&mut self, index: u64) -> Vec<Arc<SegmentFile>> {
-        let is_purged = |segment: &Segment| {
-            segment
-                .finished
-                .is_some_and(|last| last.is_none_or(|last| last <= index))
-        };
-        let count = self
-            .segments
-            .iter()
-            .take_while(|segment| is_purged(segment))
-            .count();
+        let is_purged = |last: Option<u64>| last.is_none_or(|last| last <= index);
+        let finished = self.segments.iter().map_while(|segment| segment.finished);
+        let count = finished.take_while(|last| is_purged(*last)).count();
         let files: Vec<_> = self
             .segments
             .drain(..count)
@@ -126,9 +119,21 @@ impl<E> Queue<E> {
             failed: None,
         }
     }
+
+    fn check_not_failed(&self) -> Result<(), Error> {
+        match &self.failed {
+            Some(error) => Err(error.clone()),
+            None if self.closing => Err(Error::Closed),
+            None => Ok(()),
+        }
+    }
 }
 
 impl<E> WalInner<E> {
+    pub(super) fn check_not_failed(&self) -> Result<(), Error> {
+        self.queue.lock().check_not_failed()
+    }
+
     /// Queues an operation that a caller waits for.
     pub(super) fn queue_urgent(
         &self,
@@ -171,15 +176,5 @@ impl<E> WalInner<E> {
             }
         }
         Ok(())
-    }
-}
-
-impl<E> Queue<E> {
-    pub(super) fn check_not_failed(&self) -> Result<(), Error> {
-        match &self.failed {
-            Some(error) => Err(error.clone()),
-            None if self.closing => Err(Error::Closed),
-            None => Ok(()),
-        }
     }
 }

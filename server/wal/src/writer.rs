@@ -14,7 +14,7 @@ use super::log_summary::LogSummary;
 use super::ops::{self, ENTRY_HEADER_BYTES, MAX_SMALL_OP_BYTES, SegmentState, SegmentSummary};
 use super::shared::{Op, QueuedOp, Segment, WalInner};
 use super::sparse_index::EntryLocation;
-use super::{DurableCallback, Entry, Error};
+use super::{Entry, Error};
 
 /// A buffer that is larger than this is released.
 const MAX_IDLE_BUFFER_BYTES: usize = 16 << 20;
@@ -146,15 +146,13 @@ impl<E: Entry> Writer<E> {
         if self.buffer.len() == HEADER_BYTES {
             return Ok(());
         }
-        let header = finish_record(
-            &mut self.buffer,
-            RecordPlace {
-                log: self.cursor.log,
-                segment: self.cursor.segment.id,
-                sequence: self.cursor.sequence,
-                offset: self.cursor.offset,
-            },
-        );
+        let place = RecordPlace {
+            log: self.cursor.log,
+            segment: self.cursor.segment.id,
+            sequence: self.cursor.sequence,
+            offset: self.cursor.offset,
+        };
+        let header = finish_record(&mut self.buffer, place);
         if self.cursor.offset + self.buffer.len() as u64 > self.cursor.segment.bytes {
             return Err(Error::TooLarge(self.buffer.len()));
         }
@@ -193,7 +191,6 @@ impl<E: Entry> Writer<E> {
         Ok(())
     }
 
-    /// Adds one op to the buffer.
     fn put(&mut self, op: &Op<E>) -> Result<(), Error> {
         let log_summary = &mut self.cursor.log_summary;
         match op {
@@ -241,11 +238,8 @@ impl<E: Entry> Writer<E> {
         let finished = self.cursor.segment.id;
         let locations = self.shared.view.read().locations.of_segment(finished);
         let state_bytes = ops::max_state_bytes(self.cursor.log_summary.runs.len(), locations.len());
-        let next = Arc::new(
-            self.shared
-                .segment_manager
-                .next_segment(record_bytes(state_bytes + bytes) as u64)?,
-        );
+        let needed = record_bytes(state_bytes + bytes) as u64;
+        let next = Arc::new(self.shared.segment_manager.next_segment(needed)?);
         let state = SegmentState {
             capacity: next.bytes,
             log_summary: self.cursor.log_summary.clone(),
@@ -341,11 +335,10 @@ fn split_entries<E: Entry>(
     let part = std::mem::replace(entries, remaining);
     queued.bytes -= bytes;
     // The callback stays with the rest, even if the rest is empty, and is called when all parts are durable.
-    let on_durable: Option<DurableCallback> = None;
     Some(QueuedOp {
         op: Op::Entries(part),
         bytes,
-        on_durable,
+        on_durable: None,
     })
 }
 
@@ -371,14 +364,12 @@ pub(super) fn first_record(log: u64, segment: u64, capacity: u64) -> Vec<u8> {
         previous: None,
     };
     ops::put_state(&mut record, &state);
-    finish_record(
-        &mut record,
-        RecordPlace {
-            log,
-            segment,
-            sequence: 0,
-            offset: 0,
-        },
-    );
+    let place = RecordPlace {
+        log,
+        segment,
+        sequence: 0,
+        offset: 0,
+    };
+    finish_record(&mut record, place);
     record
 }

@@ -9,13 +9,14 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::support::{
-    Log, TestEntry, append, copy, directory, item, items, options, segments, vote,
+    Log, TestEntry, append, copy, directory, item_or_zeros, items, open, options, read_all,
+    segments, temporary, vote,
 };
 
 const SECTOR: usize = 512;
-const HEAD: usize = 64;
+const HEADER: usize = 64;
 
-/// A log in one segment: a state, four records of entries, and a vote between them.
+/// A log in one segment: a state and four records of entries.
 struct Sample {
     directory: TempDir,
     options: Options,
@@ -25,16 +26,15 @@ struct Sample {
 }
 
 impl Sample {
-    /// Writes one record for each pair of a number of entries and their length.
-    fn new(records: &[(u64, usize)]) -> Self {
-        let directory = directory();
-        let options = options(directory.path());
-        let log = Log::open(options.clone()).unwrap();
+    fn new() -> Self {
+        let (directory, options) = temporary();
+        let log = open(&options);
         let mut ends = vec![log.retained_bytes() as usize];
         let mut entries = Vec::new();
-        for (count, len) in records {
+        // One record for each number of entries and their length.
+        for (count, len) in [(1, 100), (3, 200), (1, 1200), (2, 700)] {
             let next = entries.len() as u64;
-            let batch = items(1, next..next + count, *len);
+            let batch = items(1, next..next + count, len);
             entries.extend_from_slice(&batch);
             append(&log, batch);
             ends.push(log.retained_bytes() as usize);
@@ -46,10 +46,6 @@ impl Sample {
             ends,
             items: entries,
         }
-    }
-
-    fn standard() -> Self {
-        Self::new(&[(1, 100), (3, 200), (1, 1200), (2, 700)])
     }
 
     fn file(&self) -> PathBuf {
@@ -99,7 +95,7 @@ impl Damaged {
         let names = |path: &Path| fs::read_dir(path).unwrap().count();
         let count = names(&self.options.directory);
         let Err(Error::Corrupt { file, offset, .. }) = Log::open(self.options.clone()) else {
-            panic!("a damaged log was not refused")
+            panic!("a corrupt log was not rejected")
         };
         assert_eq!(file, self.file);
         assert_eq!(fs::read(&self.file).unwrap(), original);
@@ -109,12 +105,12 @@ impl Damaged {
 
     /// Expects that the log contains these entries, and still does after appending more and opening it again.
     fn expect_entries(&self, expected: &[TestEntry]) {
-        let log = Log::open(self.options.clone()).unwrap();
-        assert_eq!(log.read(0..u64::MAX).unwrap(), expected);
+        let log = open(&self.options);
+        assert_eq!(read_all(&log), expected);
         let next = expected.len() as u64;
         append(&log, items(2, next..next + 2, 300));
         drop(log);
-        let log = Log::open(self.options.clone()).unwrap();
+        let log = open(&self.options);
         assert_eq!(log.read(0..next).unwrap(), expected);
         assert_eq!(
             log.read(next..u64::MAX).unwrap(),
@@ -125,7 +121,7 @@ impl Damaged {
 
 #[test]
 fn changed_bytes_are_corruption_at_their_record() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
     for at in 0..sample.end() {
         for change in [0xff, 1, bytes[at]] {
@@ -135,13 +131,7 @@ fn changed_bytes_are_corruption_at_their_record() {
             let mut changed = bytes.clone();
             changed[at] ^= change;
             let offset = sample.with(&changed).expect_corruption() as usize;
-            let start = sample
-                .ends
-                .iter()
-                .rev()
-                .find(|end| **end <= at)
-                .copied()
-                .unwrap_or(0);
+            let start = *sample.ends.iter().rfind(|end| **end <= at).unwrap_or(&0);
             assert_eq!(offset, start, "a change at {at}");
         }
     }
@@ -149,17 +139,11 @@ fn changed_bytes_are_corruption_at_their_record() {
 
 #[test]
 fn changed_bytes_in_a_last_record_of_zeros_are_corruption() {
-    let sample = Sample::standard();
-    let directory = directory();
-    let options = Options {
-        directory: directory.path().join("zeros"),
-        ..sample.options.clone()
-    };
-    let log = Log::open(options.clone()).unwrap();
+    let sample = Sample::new();
+    let (_directory, options) = temporary();
+    let log = open(&options);
     let start = log.retained_bytes() as usize;
-    let mut zeros = items(1, 0..1, 3000);
-    zeros[0].bytes = vec![0; 3000].into();
-    append(&log, zeros);
+    append(&log, vec![item_or_zeros(1, 0, 3000, true)]);
     let end = log.retained_bytes() as usize;
     drop(log);
     let bytes = fs::read(&segments(&options)[0]).unwrap();
@@ -176,7 +160,7 @@ fn changed_bytes_in_a_last_record_of_zeros_are_corruption() {
 
 #[test]
 fn partial_last_record_is_truncated_only_if_a_sector_is_missing() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
     let (last, end) = (sample.last(), sample.end());
     let intact = &sample.items[..sample.items.len() - 2];
@@ -185,9 +169,9 @@ fn partial_last_record_is_truncated_only_if_a_sector_is_missing() {
         torn[from..end].fill(0);
         let torn = sample.with(&torn);
         // The first sector is written completely or not at all, so half a header is not a partial write.
-        let head = &bytes[from.min(last + HEAD)..last + HEAD];
-        let head_is_torn = from > last && head.iter().any(|byte| *byte != 0);
-        if from <= end - SECTOR && !head_is_torn {
+        let header = &bytes[from.min(last + HEADER)..last + HEADER];
+        let is_header_torn = from > last && header.iter().any(|byte| *byte != 0);
+        if from <= end - SECTOR && !is_header_torn {
             torn.expect_entries(intact);
         } else {
             assert_eq!(torn.expect_corruption() as usize, last);
@@ -197,7 +181,7 @@ fn partial_last_record_is_truncated_only_if_a_sector_is_missing() {
 
 #[test]
 fn last_record_is_truncated_if_any_sectors_are_missing() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
     let (last, end) = (sample.last(), sample.end());
     let intact = &sample.items[..sample.items.len() - 2];
@@ -215,7 +199,7 @@ fn last_record_is_truncated_if_any_sectors_are_missing() {
 
 #[test]
 fn missing_sector_before_another_record_is_corruption() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
     for sector in (0..sample.last()).step_by(SECTOR) {
         let mut torn = bytes.clone();
@@ -226,7 +210,7 @@ fn missing_sector_before_another_record_is_corruption() {
 
 #[test]
 fn truncated_file_is_corruption() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
     for len in (0..bytes.len()).filter(|len| *len <= sample.end() + SECTOR || len % 97 == 0) {
         sample.with(&bytes[..len]).expect_corruption();
@@ -237,7 +221,7 @@ fn truncated_file_is_corruption() {
 
 #[test]
 fn only_data_directly_after_the_last_record_is_corruption() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
     let end = sample.end();
     for at in (end..bytes.len()).step_by(61) {
@@ -255,9 +239,9 @@ fn only_data_directly_after_the_last_record_is_corruption() {
 
 #[test]
 fn records_of_other_offsets_or_logs_are_corruption() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let bytes = sample.bytes();
-    let other_log = Sample::standard().bytes();
+    let other_log = Sample::new().bytes();
     let (last, end) = (sample.last(), sample.end());
     // A duplicated record, one at the offset of another, and one of another log.
     let mut duplicated = bytes.clone();
@@ -273,7 +257,7 @@ fn records_of_other_offsets_or_logs_are_corruption() {
 
 #[test]
 fn newer_formats_are_rejected() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     let mut bytes = sample.bytes();
     bytes[12] = 2;
     let crc = crc32c::crc32c(&bytes[12..64]);
@@ -292,9 +276,8 @@ fn newer_formats_are_rejected() {
 
 /// Creates a log of many segments.
 fn long() -> (TempDir, Options, u64) {
-    let directory = directory();
-    let options = options(directory.path());
-    let log = Log::open(options.clone()).unwrap();
+    let (directory, options) = temporary();
+    let log = open(&options);
     for index in 0..100 {
         append(&log, items(1, index..index + 1, 1000));
         if index % 10 == 0 {
@@ -305,8 +288,15 @@ fn long() -> (TempDir, Options, u64) {
     (directory, options, 100)
 }
 
+/// Returns the segments that have a record. The newest one may only be prepared.
+fn used_segments(options: &Options) -> Vec<PathBuf> {
+    let mut files = segments(options);
+    files.retain(|file| fs::read(file).unwrap().iter().any(|byte| *byte != 0));
+    files
+}
+
 /// Opens a log and reads all of it. Returns the first error.
-fn read_all(options: &Options) -> Result<Vec<TestEntry>, Error> {
+fn reopen(options: &Options) -> Result<Vec<TestEntry>, Error> {
     Log::open(options.clone())?.read(0..u64::MAX)
 }
 
@@ -314,14 +304,8 @@ fn read_all(options: &Options) -> Result<Vec<TestEntry>, Error> {
 fn changed_bytes_in_any_segment_are_detected() {
     let (_directory, options, count) = long();
     let scratch = directory();
-    let files = segments(&options);
-    assert!(files.len() > 6);
-    // The newest segment may be a prepared one without a record.
-    let used = files
-        .iter()
-        .filter(|file| fs::read(file).unwrap().iter().any(|byte| *byte != 0))
-        .count();
-    for path in &files[..used] {
+    assert!(segments(&options).len() > 6);
+    for path in &used_segments(&options) {
         let bytes = fs::read(path).unwrap();
         let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
         for offset in (0..=end).step_by(173) {
@@ -330,7 +314,7 @@ fn changed_bytes_in_any_segment_are_detected() {
             let mut changed = bytes.clone();
             changed[offset] ^= 0x20;
             fs::write(&file, changed).unwrap();
-            match read_all(&damaged) {
+            match reopen(&damaged) {
                 Err(Error::Corrupt { file: named, .. }) => assert_eq!(named, file),
                 Err(error) => panic!("{error}"),
                 // Padding, or the vote between the entries: neither is needed any more.
@@ -354,7 +338,7 @@ fn only_leading_segments_can_be_missing() {
     for file in &files[..2] {
         fs::remove_file(purged.directory.join(file.file_name().unwrap())).unwrap();
     }
-    let log = Log::open(purged.clone()).unwrap();
+    let log = open(&purged);
     let floor = log.log_summary().purged.unwrap().index;
     assert!(floor > 0 && floor < count - 1);
     assert_eq!(
@@ -364,19 +348,14 @@ fn only_leading_segments_can_be_missing() {
     drop(log);
     let incomplete = copy(&options, scratch.path());
     fs::remove_file(incomplete.directory.join(files[2].file_name().unwrap())).unwrap();
-    assert!(matches!(read_all(&incomplete), Err(Error::Corrupt { .. })));
+    assert!(matches!(reopen(&incomplete), Err(Error::Corrupt { .. })));
 }
 
 #[test]
 fn segment_with_a_torn_first_record_is_removed() {
     let (_directory, options, _) = long();
     let scratch = directory();
-    let files = segments(&options);
-    let used: Vec<_> = files
-        .iter()
-        .filter(|file| fs::read(file).unwrap().iter().any(|byte| *byte != 0))
-        .collect();
-    let newest = used[used.len() - 1];
+    let newest = &used_segments(&options).pop().unwrap();
     let bytes = fs::read(newest).unwrap();
     // Leaves only the first record in the segment, partially written.
     let second = bytes
@@ -392,19 +371,19 @@ fn segment_with_a_torn_first_record_is_removed() {
         first[second * SECTOR..].fill(0);
         first[missing * SECTOR..(missing + 1) * SECTOR].fill(0);
         fs::write(&file, &first).unwrap();
-        let log = Log::open(torn.clone()).unwrap();
-        let read = log.read(0..u64::MAX).unwrap();
+        let log = open(&torn);
+        let read = read_all(&log);
         assert_eq!(read, items(1, 0..read.len() as u64, 1000));
         let next = read.len() as u64;
         append(&log, items(2, next..next + 30, 1000));
         drop(log);
-        assert_eq!(read_all(&torn).unwrap().len() as u64, next + 30);
+        assert_eq!(reopen(&torn).unwrap().len() as u64, next + 30);
         // A record with a successor has been synced, so it is corrupt and not partially written.
         let mut damaged = bytes.clone();
         damaged[missing * SECTOR..(missing + 1) * SECTOR].fill(0);
         let torn = copy(&options, scratch.path());
         fs::write(&file, &damaged).unwrap();
-        assert!(matches!(read_all(&torn), Err(Error::Corrupt { .. })));
+        assert!(matches!(reopen(&torn), Err(Error::Corrupt { .. })));
     }
 }
 
@@ -415,41 +394,40 @@ fn log_with_only_empty_files_is_corruption() {
         for file in segments(&options) {
             fs::write(file, vec![0; zeros]).unwrap();
         }
-        assert!(matches!(read_all(&options), Err(Error::Corrupt { .. })));
+        assert!(matches!(reopen(&options), Err(Error::Corrupt { .. })));
     }
 }
 
 #[test]
 fn files_with_similar_names_are_ignored() {
-    let sample = Sample::standard();
+    let sample = Sample::new();
     for name in ["+000000000000001.wal", "000000000000000A.wal"] {
         fs::write(sample.options.directory.join(name), "notes").unwrap();
     }
-    assert_eq!(read_all(&sample.options).unwrap(), sample.items);
+    assert_eq!(reopen(&sample.options).unwrap(), sample.items);
 }
 
 #[test]
 fn log_is_locked() {
-    let sample = Sample::standard();
-    let log = Log::open(sample.options.clone()).unwrap();
+    let sample = Sample::new();
+    let log = open(&sample.options);
     assert!(matches!(
         Log::open(sample.options.clone()),
         Err(Error::Locked(_))
     ));
     drop(log);
-    Log::open(sample.options).unwrap();
+    open(&sample.options);
 }
 
 #[test]
 fn log_is_blank_until_the_first_write() {
-    let directory = directory();
-    let options = options(directory.path());
+    let (_directory, options) = temporary();
     fs::create_dir(&options.directory).unwrap();
     assert!(is_blank(&options.directory).unwrap());
     assert!(segments(&options).is_empty());
-    drop(Log::open(options.clone()).unwrap());
+    drop(open(&options));
     assert!(is_blank(&options.directory).unwrap());
-    vote(&Log::open(options.clone()).unwrap(), 1);
+    vote(&open(&options), 1);
     assert!(!is_blank(&options.directory).unwrap());
 }
 
@@ -463,20 +441,14 @@ proptest! {
     ) {
         let (directory, scratch) = (directory(), directory());
         let options = options(directory.path());
-        let log = Log::open(options.clone()).unwrap();
+        let log = open(&options);
         let mut entries: Vec<TestEntry> = Vec::new();
         let mut previous = None;
         for (lens, zeros) in batches {
             let files = segments(&options).iter().map(|file| fs::read(file).unwrap()).collect::<Vec<_>>();
             previous = Some((files, entries.clone()));
             let next = entries.len() as u64;
-            let batch: Vec<TestEntry> = (next..).zip(lens).map(|(index, len)| {
-                let mut item = item(1, index, len);
-                if zeros {
-                    item.bytes = vec![0; len].into();
-                }
-                item
-            }).collect();
+            let batch: Vec<_> = (next..).zip(lens).map(|(index, len)| item_or_zeros(1, index, len, zeros)).collect();
             entries.extend_from_slice(&batch);
             append(&log, batch);
         }
@@ -497,11 +469,11 @@ proptest! {
             fs::write(file, bytes).unwrap();
         }
         let expected = if is_incomplete { &durable } else { &entries };
-        let log = Log::open(torn.clone()).unwrap();
-        prop_assert_eq!(&log.read(0..u64::MAX).unwrap(), expected);
+        let log = open(&torn);
+        prop_assert_eq!(&read_all(&log), expected);
         let next = expected.len() as u64;
         append(&log, items(2, next..next + 5, 2000));
         drop(log);
-        prop_assert_eq!(read_all(&torn).unwrap().len() as u64, next + 5);
+        prop_assert_eq!(reopen(&torn).unwrap().len() as u64, next + 5);
     }
 }

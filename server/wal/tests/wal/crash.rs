@@ -4,11 +4,10 @@ use std::env;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::sync_channel;
 
-use metastore_wal::{Options, Position};
+use metastore_wal::Options;
 
-use crate::support::{Log, at, directory, item, options};
+use crate::support::{at, directory, item, open, options, read_all};
 
 const DIRECTORY: &str = "METASTORE_TEST_LOG";
 const ROUNDS: u64 = 20;
@@ -33,12 +32,9 @@ fn writer_process() {
     let Some(directory) = env::var_os(DIRECTORY) else {
         return;
     };
-    let log = Log::open(child_options(Path::new(&directory))).unwrap();
+    let log = open(&child_options(Path::new(&directory)));
     let first = log.log_summary().last.map_or(0, |last| last.index + 1);
-    let (sender, receiver) = sync_channel::<()>(64);
     for index in first.. {
-        sender.send(()).unwrap();
-        let slot = receiver.recv();
         let items = vec![item(term_of(index), index, length_of(index))];
         let done = Box::new(move |result: Result<(), _>| {
             result.unwrap();
@@ -46,7 +42,6 @@ fn writer_process() {
             writeln!(out, "durable {index}").unwrap();
             out.flush().unwrap();
         });
-        slot.unwrap();
         log.append(items, done).unwrap();
         if index % 50 == 49 {
             log.save_committed(at(term_of(index - 20), index - 20))
@@ -84,31 +79,21 @@ fn durable_entries_survive_a_kill() {
         child.kill().unwrap();
         child.wait().unwrap();
         // Includes the lines that the process printed before it was killed.
-        durable = lines
-            .filter_map(|line| {
-                line.split_once("durable ")
-                    .and_then(|(_, index)| index.parse().ok())
-            })
-            .last()
-            .or(durable);
+        let parse = |line: String| line.split_once("durable ")?.1.parse().ok();
+        durable = lines.filter_map(parse).last().or(durable);
 
-        let log = Log::open(child_options(directory.path())).unwrap();
+        let log = open(&child_options(directory.path()));
         let log_summary = log.log_summary();
         assert!(log_summary.last.map(|last| last.index) >= durable);
         let first = log_summary.first_index().unwrap();
-        let entries = log.read(0..u64::MAX).unwrap();
+        let entries = read_all(&log);
         assert_eq!(entries.first().unwrap().at.index, first);
         for (index, entry) in (first..).zip(&entries) {
             assert_eq!(*entry, item(term_of(index), index, length_of(index)));
         }
         assert!(log_summary.committed <= log_summary.last);
-        assert_eq!(
-            log_summary.purged,
-            first.checked_sub(1).map(|index| Position {
-                term: term_of(index),
-                index
-            })
-        );
+        let purged = first.checked_sub(1).map(|index| at(term_of(index), index));
+        assert_eq!(log_summary.purged, purged);
     }
     assert!(durable.unwrap() > 1000);
 }

@@ -4,9 +4,11 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use metastore_wal::{Error, LogSpace, Position};
+use metastore_wal::{Error, LogSpace};
 
-use crate::support::{Log, append, at, copy, directory, item, items, options, segments, vote};
+use crate::support::{
+    append, at, copy, directory, item, items, open, read_all, segments, start, temporary, vote,
+};
 
 /// Waits for a condition that a background thread fulfils.
 pub(crate) fn eventually(condition: &str, mut is_fulfilled: impl FnMut() -> bool) {
@@ -19,12 +21,11 @@ pub(crate) fn eventually(condition: &str, mut is_fulfilled: impl FnMut() -> bool
 
 #[test]
 fn sequential_appends_need_one_sync_each() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     let sync_count = Arc::new(Mutex::new(0));
     let counter = sync_count.clone();
     options.on_sync = Some(Arc::new(move |_| *counter.lock().unwrap() += 1));
-    let log = Log::open(options).unwrap();
+    let log = open(&options);
     for index in 0..50 {
         append(&log, vec![item(1, index, 900)]);
         log.save_committed(at(1, index)).unwrap();
@@ -42,24 +43,22 @@ fn sequential_appends_need_one_sync_each() {
 /// `--unsafe-no-fsync`.
 #[test]
 fn without_fsync_nothing_waits_for_the_disk_and_everything_can_be_read_back() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     options.fsync = false;
-    let log = Log::open(options.clone()).unwrap();
+    let log = open(&options);
     for index in 0..50 {
         append(&log, vec![item(1, index, 900)]);
     }
     let metrics = log.metrics();
     assert_eq!((metrics.syncs, metrics.records), (0, 50));
     drop(log);
-    let log = Log::open(options).unwrap();
+    let log = open(&options);
     assert_eq!(log.read(0..50).unwrap().len(), 50);
 }
 
 #[test]
 fn appends_during_a_sync_share_the_next_one() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     let (entered, in_sync) = channel();
     let (release, released) = channel::<()>();
     let released = Mutex::new(released);
@@ -67,7 +66,7 @@ fn appends_during_a_sync_share_the_next_one() {
         let _ = entered.send(());
         let _ = released.lock().unwrap().recv();
     }));
-    let log = Log::open(options).unwrap();
+    let log = open(&options);
     let (sender, receiver) = channel();
     for index in 0..100 {
         let sender = sender.clone();
@@ -91,9 +90,8 @@ fn appends_during_a_sync_share_the_next_one() {
 
 #[test]
 fn purge_removes_only_whole_segments() {
-    let directory = directory();
-    let options = options(directory.path());
-    let log = Log::open(options.clone()).unwrap();
+    let (_directory, options) = temporary();
+    let log = open(&options);
     for index in 0..100 {
         append(&log, vec![item(1, index, 1000)]);
     }
@@ -105,25 +103,19 @@ fn purge_removes_only_whole_segments() {
         segments(&options).len() < count - 2
     });
     assert!((40_000..60_000).contains(&log.retained_bytes()) && log.retained_bytes() < bytes);
-    assert_eq!(
-        log.read(0..100).unwrap(),
-        items(1, purged_index + 1..100, 1000)
-    );
+    let retained = items(1, purged_index + 1..100, 1000);
+    assert_eq!(log.read(0..100).unwrap(), retained);
     assert_eq!(log.purge_index_for(1 << 30), None);
     drop(log);
-    let log = Log::open(options).unwrap();
+    let log = open(&options);
     assert_eq!(log.log_summary().purged, Some(at(1, purged_index)));
-    assert_eq!(
-        log.read(0..100).unwrap(),
-        items(1, purged_index + 1..100, 1000)
-    );
+    assert_eq!(log.read(0..100).unwrap(), retained);
 }
 
 #[test]
 fn log_continues_after_a_purge_beyond_its_end() {
-    let directory = directory();
-    let options = options(directory.path());
-    let log = Log::open(options.clone()).unwrap();
+    let (_directory, options) = temporary();
+    let log = open(&options);
     append(&log, items(1, 0..30, 1000));
     log.purge(at(4, 1000)).unwrap();
     assert!(matches!(
@@ -132,51 +124,41 @@ fn log_continues_after_a_purge_beyond_its_end() {
     ));
     append(&log, items(4, 1001..1040, 1000));
     drop(log);
-    let log = Log::open(options).unwrap();
+    let log = open(&options);
     assert_eq!(log.log_summary().purged, Some(at(4, 1000)));
-    assert_eq!(log.read(0..u64::MAX).unwrap(), items(4, 1001..1040, 1000));
+    assert_eq!(read_all(&log), items(4, 1001..1040, 1000));
 }
 
 #[test]
 fn large_entries_have_separate_segments() {
-    let directory = directory();
-    let options = options(directory.path());
-    let log = Log::open(options.clone()).unwrap();
-    for index in 0..6 {
-        append(
-            &log,
-            vec![item(1, index, if index % 2 == 0 { 100_000 } else { 10 })],
-        );
+    let (_directory, options) = temporary();
+    let log = open(&options);
+    let lens = [100_000, 10, 100_000, 10, 100_000, 10];
+    for (index, len) in (0..).zip(lens) {
+        append(&log, vec![item(1, index, len)]);
     }
     drop(log);
-    let read = Log::open(options).unwrap().read(0..6).unwrap();
-    assert_eq!(
-        read.iter()
-            .map(|entry| entry.bytes.len())
-            .collect::<Vec<_>>(),
-        [100_000, 10, 100_000, 10, 100_000, 10]
-    );
+    let read = read_all(&open(&options));
+    assert!(read.iter().map(|entry| entry.bytes.len()).eq(lens));
 }
 
 #[test]
 fn large_batches_are_split_into_records() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     options.record_bytes = 3000;
-    let log = Log::open(options.clone()).unwrap();
+    let log = open(&options);
     append(&log, items(1, 0..500, 700));
     assert!(log.metrics().records > 100);
-    let scratch = crate::support::directory();
-    let log = Log::open(copy(&options, scratch.path())).unwrap();
-    assert_eq!(log.read(0..u64::MAX).unwrap(), items(1, 0..500, 700));
+    let scratch = directory();
+    let log = open(&copy(&options, scratch.path()));
+    assert_eq!(read_all(&log), items(1, 0..500, 700));
 }
 
 #[test]
 fn committed_position_is_written_after_the_lazy_delay() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     options.lazy_delay = Duration::from_millis(20);
-    let log = Log::open(options.clone()).unwrap();
+    let log = open(&options);
     append(&log, items(1, 0..10, 10));
     let syncs = log.metrics().syncs;
     let since = Instant::now();
@@ -187,8 +169,8 @@ fn committed_position_is_written_after_the_lazy_delay() {
     let delays = since.elapsed().div_duration_f64(options.lazy_delay) as u64;
     eventually("it is synced", || log.metrics().syncs > syncs);
     eventually("the last one is written", || {
-        let scratch = crate::support::directory();
-        let copied = Log::open(copy(&options, scratch.path())).unwrap();
+        let scratch = directory();
+        let copied = open(&copy(&options, scratch.path()));
         copied.log_summary().committed == Some(at(1, 7))
     });
     assert!(log.metrics().syncs <= syncs + 1 + delays);
@@ -196,10 +178,9 @@ fn committed_position_is_written_after_the_lazy_delay() {
 
 #[test]
 fn committed_position_is_written_after_an_idle_time() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     options.lazy_delay = Duration::from_millis(5);
-    let log = Log::open(options.clone()).unwrap();
+    let log = open(&options);
     append(&log, items(1, 0..3, 10));
     for index in 0..3 {
         // After this time the log's thread no longer wakes by itself.
@@ -212,32 +193,26 @@ fn committed_position_is_written_after_an_idle_time() {
 
 #[test]
 fn nearly_full_disk_is_reported_without_data_loss() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     options.reserve_bytes = u64::MAX / 2;
     let (sender, spaces) = channel();
     options.on_space = Some(Arc::new(move |space| {
         let _ = sender.send(space);
     }));
-    let log = Log::open(options.clone()).unwrap();
+    let log = open(&options);
     assert_eq!(spaces.recv().unwrap(), LogSpace::Full);
     assert_eq!(log.space(), LogSpace::Full);
     // The rest of the segment is still usable.
     append(&log, items(1, 0..3, 1000));
     // More entries wait for disk space, and fail when the log is closed.
-    let (sender, receiver) = channel();
-    log.append(
-        items(1, 3..30, 1000),
-        Box::new(move |result| sender.send(result).unwrap()),
-    )
-    .unwrap();
+    let receiver = start(|done| log.append(items(1, 3..30, 1000), done));
     drop(log);
     assert!(matches!(receiver.recv().unwrap(), Err(Error::Closed)));
     options.reserve_bytes = 0;
     options.on_space = None;
-    let log = Log::open(options).unwrap();
-    assert_eq!(log.read(0..u64::MAX).unwrap(), items(1, 0..3, 1000));
-    assert_eq!(log.log_summary().last, Some(Position { term: 1, index: 2 }));
+    let log = open(&options);
+    assert_eq!(read_all(&log), items(1, 0..3, 1000));
+    assert_eq!(log.log_summary().last, Some(at(1, 2)));
     append(&log, items(1, 3..30, 1000));
     assert_eq!(log.space(), LogSpace::Available);
 }

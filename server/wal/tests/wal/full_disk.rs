@@ -2,21 +2,23 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, fs};
 
 use metastore_wal::{Error, LogSpace, Options, Vote};
 
 use crate::disk_space::eventually;
-use crate::support::{Log, TestEntry, append, at, item, items, options, segments};
+use crate::support::{
+    Log, TestEntry, append, at, directory, item, items, open, options, read_all, segments, start,
+};
 
 const DIRECTORY: &str = "METASTORE_TEST_SMALL_DISK";
 const MOUNT: &str = "mount -t tmpfs -o size=16m tmpfs \"$0\" || exit 77; exec \"$@\"";
 const NOT_MOUNTED: i32 = 77;
 const LEN: usize = 60_000;
 
-/// Runs a test of this program again, with a small file system.
+/// Runs a test of this binary again, with a small file system.
 fn run_on_small_disk(test: &str) {
     let directory = tempfile::tempdir().unwrap();
     let output = Command::new("unshare")
@@ -50,12 +52,22 @@ fn small_options(directory: &Path) -> Options {
     options
 }
 
-/// Appends without waiting.
+fn expect_blocked(result: &Receiver<Result<(), Error>>) {
+    let error = result.recv_timeout(Duration::from_secs(3)).unwrap_err();
+    assert_eq!(error, RecvTimeoutError::Timeout);
+}
+
+fn expect_durable(result: &Receiver<Result<(), Error>>) {
+    let result = result.recv_timeout(Duration::from_secs(60));
+    result.unwrap().unwrap();
+}
+
+fn wait_for_space(log: &Log, space: LogSpace) {
+    eventually(&format!("the log is {space:?}"), || log.space() == space);
+}
+
 fn start_append(log: &Log, items: Vec<TestEntry>) -> Receiver<Result<(), Error>> {
-    let (sender, done) = channel();
-    log.append(items, Box::new(move |result| sender.send(result).unwrap()))
-        .unwrap();
-    done
+    start(|done| log.append(items, done))
 }
 
 #[test]
@@ -63,35 +75,27 @@ fn full_log_waits_until_it_is_purged() {
     let Some(directory) = small_disk() else {
         return run_on_small_disk("full_log_waits_until_it_is_purged");
     };
-    let log = Log::open(small_options(&directory)).unwrap();
+    let log = open(&small_options(&directory));
     // Segments of 15 MiB fit on the disk. The last one is in use after 13 MiB.
     let mut next = (13 << 20) / LEN as u64 + 1;
     for index in 0..next {
         append(&log, vec![item(1, index, LEN)]);
     }
-    eventually("the full disk is reported", || {
-        log.space() == LogSpace::Full
-    });
+    wait_for_space(&log, LogSpace::Full);
     // The log reported it while there was space for more than a few entries.
     let reported_at = next;
     append(&log, items(1, next..next + 10, LEN));
     next += 10;
     let receiver = start_append(&log, items(1, next..next + 80, LEN));
     next += 80;
-    assert_eq!(
-        receiver.recv_timeout(Duration::from_secs(3)).unwrap_err(),
-        RecvTimeoutError::Timeout
-    );
+    expect_blocked(&receiver);
     assert_eq!(log.read(0..next).unwrap(), items(1, 0..next, LEN));
     log.purge(at(1, reported_at / 2)).unwrap();
-    receiver
-        .recv_timeout(Duration::from_secs(60))
-        .unwrap()
-        .unwrap();
+    expect_durable(&receiver);
     log.purge(at(1, reported_at)).unwrap();
-    eventually("there is room again", || log.space() == LogSpace::Available);
+    wait_for_space(&log, LogSpace::Available);
     drop(log);
-    let log = Log::open(small_options(&directory)).unwrap();
+    let log = open(&small_options(&directory));
     assert_eq!(
         log.read(0..next).unwrap(),
         items(1, reported_at + 1..next, LEN)
@@ -105,37 +109,31 @@ fn disk_filled_by_other_files_is_detected() {
     let Some(directory) = small_disk() else {
         return run_on_small_disk("disk_filled_by_other_files_is_detected");
     };
-    let log = Log::open(small_options(&directory)).unwrap();
+    let log = open(&small_options(&directory));
     append(&log, items(1, 0..5, LEN));
-    eventually("the reserve is there", || {
+    eventually("a segment is prepared", || {
         segments(&small_options(&directory)).len() == 2
     });
     let filler = directory.join("hog");
     // Fills the disk.
     let _ = fs::write(&filler, vec![1; 20 << 20]);
-    eventually("it is noticed", || log.space() == LogSpace::Full);
+    wait_for_space(&log, LogSpace::Full);
     // The prepared space is still usable: a segment, and most of another.
     append(&log, items(1, 5..30, LEN));
     let receiver = start_append(&log, items(1, 30..100, LEN));
-    assert_eq!(
-        receiver.recv_timeout(Duration::from_secs(3)).unwrap_err(),
-        RecvTimeoutError::Timeout
-    );
+    expect_blocked(&receiver);
     // A restart on the full disk must not lose durable entries either.
     drop(log);
     assert!(matches!(receiver.recv().unwrap(), Err(Error::Closed)));
-    let log = Log::open(small_options(&directory)).unwrap();
+    let log = open(&small_options(&directory));
     let durable = log.log_summary().last.unwrap().index + 1;
     assert!(durable >= 30);
     assert_eq!(log.read(0..100).unwrap(), items(1, 0..durable, LEN));
-    eventually("it is noticed", || log.space() == LogSpace::Full);
+    wait_for_space(&log, LogSpace::Full);
     let receiver = start_append(&log, items(1, durable..100, LEN));
     fs::remove_file(&filler).unwrap();
-    receiver
-        .recv_timeout(Duration::from_secs(60))
-        .unwrap()
-        .unwrap();
-    eventually("there is room again", || log.space() == LogSpace::Available);
+    expect_durable(&receiver);
+    wait_for_space(&log, LogSpace::Available);
     assert_eq!(log.read(0..100).unwrap(), items(1, 0..100, LEN));
     println!("lost nothing");
 }
@@ -157,13 +155,11 @@ fn process_with_limited_files() {
     let Some(directory) = env::var_os(LIMITED) else {
         return;
     };
-    let log = Log::open(limited_options(Path::new(&directory))).unwrap();
+    let log = open(&limited_options(Path::new(&directory)));
     let next = log.log_summary().last.unwrap().index + 1;
     for index in next.. {
-        match start_append(&log, vec![item(1, index, 1000)])
-            .recv()
-            .unwrap()
-        {
+        let result = start_append(&log, vec![item(1, index, 1000)]).recv();
+        match result.unwrap() {
             Ok(()) => println!("\ndurable {index}"),
             Err(error) => {
                 assert!(matches!(error, Error::Io { what: "write", .. }), "{error}");
@@ -191,14 +187,14 @@ fn process_with_limited_files() {
     assert!(log.truncate_after(None).is_err());
     assert!(log.purge(at(1, 1)).is_err());
     assert_eq!(log.read(0..last).unwrap(), items(1, 0..last, 1000));
-    println!("\nrefused the rest");
+    println!("\nrejected the rest");
 }
 
 #[test]
 fn failed_write_stops_the_log_without_data_loss() {
-    let directory = crate::support::directory();
+    let directory = directory();
     append(
-        &Log::open(limited_options(directory.path())).unwrap(),
+        &open(&limited_options(directory.path())),
         items(1, 0..2, 1000),
     );
     let output = Command::new("sh")
@@ -215,14 +211,14 @@ fn failed_write_stops_the_log_without_data_loss() {
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.success() && stdout.contains("refused the rest"),
+        output.status.success() && stdout.contains("rejected the rest"),
         "{stdout}\n{stderr}"
     );
     let mut durable_entries = stdout
         .lines()
         .filter_map(|line| line.strip_prefix("durable ")?.parse::<u64>().ok());
     let durable = durable_entries.next_back().unwrap() + 1;
-    let log = Log::open(limited_options(directory.path())).unwrap();
-    assert_eq!(log.read(0..u64::MAX).unwrap(), items(1, 0..durable, 1000));
+    let log = open(&limited_options(directory.path()));
+    assert_eq!(read_all(&log), items(1, 0..durable, 1000));
     append(&log, items(1, durable..durable + 50, 1000));
 }

@@ -5,7 +5,9 @@ use std::ops::Range;
 use metastore_wal::{LogSummary, Options, Position, Vote};
 use proptest::prelude::*;
 
-use crate::support::{Log, TestEntry, at, directory, item, options, wait};
+use crate::support::{
+    Log, TestEntry, append_without_waiting, at, item_or_zeros, open, read_all, temporary, wait,
+};
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -79,6 +81,12 @@ impl Model {
         self.items.last().map(|item| item.at).or(self.purged)
     }
 
+    /// Returns the position of the entry that is `back` entries before the last one.
+    fn before_last(&self, back: u64) -> Option<Position> {
+        let item = self.items.iter().nth_back(back as usize)?;
+        Some(item.at)
+    }
+
     fn next(&self) -> u64 {
         self.last().map_or(0, |last| last.index + 1)
     }
@@ -118,7 +126,7 @@ struct Pair {
 
 impl Pair {
     fn new(options: &Options) -> Self {
-        let log = Some(Log::open(options.clone()).unwrap());
+        let log = Some(open(options));
         let model = Model {
             term: 1,
             ..Model::default()
@@ -136,12 +144,12 @@ impl Pair {
 
     fn reopen(&mut self) {
         self.log = None;
-        self.log = Some(Log::open(self.options.clone()).unwrap());
+        self.log = Some(open(&self.options));
     }
 
     fn check(&self) -> Result<(), TestCaseError> {
         self.model.check(&self.log().log_summary())?;
-        prop_assert_eq!(&self.log().read(0..u64::MAX).unwrap(), &self.model.items);
+        prop_assert_eq!(&read_all(self.log()), &self.model.items);
         Ok(())
     }
 
@@ -172,17 +180,10 @@ impl Pair {
                     granted,
                 };
                 self.model.vote = Some(vote);
-                wait(|done| self.log().save_vote(vote, done)).unwrap();
+                wait(|done| self.log().save_vote(vote, done));
             }
             Step::Committed { back } => {
-                if let Some(to) = self
-                    .model
-                    .items
-                    .iter()
-                    .rev()
-                    .nth(back as usize)
-                    .map(|item| item.at)
-                {
+                if let Some(to) = self.model.before_last(back) {
                     self.model.committed = Some(to);
                     self.log().save_committed(to).unwrap();
                 }
@@ -196,33 +197,18 @@ impl Pair {
     fn append(&mut self, lens: Vec<usize>, zeros: bool, new_term: bool, wait_until_durable: bool) {
         self.model.term += u64::from(new_term);
         let (term, next) = (self.model.term, self.model.next());
-        let make = |(index, len)| {
-            let mut item = item(term, index, len);
-            if zeros {
-                item.bytes = vec![0; len].into();
-            }
-            item
-        };
+        let make = |(index, len)| item_or_zeros(term, index, len, zeros);
         let items: Vec<TestEntry> = (next..).zip(lens).map(make).collect();
         self.model.items.extend_from_slice(&items);
         if wait_until_durable {
-            wait(|done| self.log().append(items, done)).unwrap();
+            wait(|done| self.log().append(items, done));
         } else {
-            self.log()
-                .append(items, Box::new(|result| result.unwrap()))
-                .unwrap();
+            append_without_waiting(self.log(), items);
         }
     }
 
     fn truncate(&mut self, back: u64) {
-        let Some(after) = self
-            .model
-            .items
-            .iter()
-            .rev()
-            .nth(back as usize)
-            .map(|item| item.at)
-        else {
+        let Some(after) = self.model.before_last(back) else {
             return;
         };
         self.model.items.retain(|item| item.at.index <= after.index);
@@ -271,8 +257,7 @@ proptest! {
         cache in 0usize..8000,
         record in 1usize..10_000,
     ) {
-        let directory = directory();
-        let mut options = options(directory.path());
+        let (_directory, mut options) = temporary();
         options.segment_bytes = segment * 1024;
         options.first_segment_bytes = 2048;
         options.cache_bytes = cache;

@@ -3,13 +3,15 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
-use crate::support::{Log, append, at, directory, item, items, options};
+use crate::support::{
+    append, append_without_waiting, at, directory, item, items, open, options, temporary,
+};
 
 #[test]
 fn concurrent_readers_see_complete_entries_in_order() {
     const COUNT: u64 = 6000;
     let directory = directory();
-    let log = Log::open(options(directory.path())).unwrap();
+    let log = open(&options(directory.path()));
     let (appended, purged) = (AtomicU64::new(0), AtomicU64::new(0));
     thread::scope(|scope| {
         for reader in 1..4u64 {
@@ -34,11 +36,7 @@ fn concurrent_readers_see_complete_entries_in_order() {
             });
         }
         for index in 0..COUNT {
-            log.append(
-                vec![item(1, index, (index % 700) as usize)],
-                Box::new(|result| result.unwrap()),
-            )
-            .unwrap();
+            append_without_waiting(&log, vec![item(1, index, (index % 700) as usize)]);
             appended.store(index + 1, SeqCst);
             if index % 500 == 499 {
                 purged.store(index - 399, SeqCst);
@@ -50,10 +48,9 @@ fn concurrent_readers_see_complete_entries_in_order() {
 
 #[test]
 fn reads_never_mix_truncated_and_new_entries() {
-    let directory = directory();
-    let mut options = options(directory.path());
+    let (_directory, mut options) = temporary();
     options.cache_bytes = 1;
-    let log = Log::open(options).unwrap();
+    let log = open(&options);
     append(&log, items(1, 0..50, 100));
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -72,11 +69,7 @@ fn reads_never_mix_truncated_and_new_entries() {
         for term in 2..300 {
             for part in 0..5 {
                 let first = 50 + part * 10;
-                log.append(
-                    items(term, first..first + 10, 100),
-                    Box::new(|result| result.unwrap()),
-                )
-                .unwrap();
+                append_without_waiting(&log, items(term, first..first + 10, 100));
             }
             if term % 3 == 0 {
                 append(&log, Vec::new());

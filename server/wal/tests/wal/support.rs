@@ -1,7 +1,7 @@
 //! Shared helpers of the log's tests.
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 use std::{fmt, fs};
 
 use bytes::Bytes;
@@ -17,14 +17,9 @@ pub(crate) struct TestEntry {
 
 impl fmt::Debug for TestEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (at, crc) = (self.at, crc32c::crc32c(&self.bytes));
-        write!(
-            f,
-            "{}/{}: {} bytes {crc:08x}",
-            at.term,
-            at.index,
-            self.bytes.len()
-        )
+        let Position { term, index } = self.at;
+        let (len, crc) = (self.bytes.len(), crc32c::crc32c(&self.bytes));
+        write!(f, "{term}/{index}: {len} bytes {crc:08x}")
     }
 }
 
@@ -64,6 +59,15 @@ pub(crate) fn item(term: u64, index: u64, len: usize) -> TestEntry {
     }
 }
 
+/// As [`item`]; with `zeros` its bytes are all zero, so that its record needs a mask.
+pub(crate) fn item_or_zeros(term: u64, index: u64, len: usize, zeros: bool) -> TestEntry {
+    let mut item = item(term, index, len);
+    if zeros {
+        item.bytes = vec![0; len].into();
+    }
+    item
+}
+
 pub(crate) fn items(term: u64, indexes: std::ops::Range<u64>, len: usize) -> Vec<TestEntry> {
     indexes.map(|index| item(term, index, len)).collect()
 }
@@ -89,31 +93,50 @@ pub(crate) fn options(directory: &Path) -> Options {
     options
 }
 
-/// Calls a function that takes a callback, and waits for the callback.
-pub(crate) fn wait(
-    start: impl FnOnce(wal::DurableCallback) -> Result<(), Error>,
-) -> Result<(), Error> {
+/// Returns the [`options`] of a log in a new [`directory`].
+pub(crate) fn temporary() -> (TempDir, Options) {
+    let directory = directory();
+    let options = options(directory.path());
+    (directory, options)
+}
+
+/// Starts an operation that takes a callback. Returns the channel of its result.
+pub(crate) fn start(
+    operation: impl FnOnce(wal::DurableCallback) -> Result<(), Error>,
+) -> Receiver<Result<(), Error>> {
     let (sender, done) = channel();
-    start(Box::new(move |result| sender.send(result).unwrap()))?;
-    done.recv().unwrap()
+    operation(Box::new(move |result| sender.send(result).unwrap())).unwrap();
+    done
+}
+
+/// Runs such an operation, which must succeed.
+pub(crate) fn wait(operation: impl FnOnce(wal::DurableCallback) -> Result<(), Error>) {
+    start(operation).recv().unwrap().unwrap();
+}
+
+pub(crate) fn open(options: &Options) -> Log {
+    Log::open(options.clone()).unwrap()
+}
+
+pub(crate) fn read_all(log: &Log) -> Vec<TestEntry> {
+    log.read(0..u64::MAX).unwrap()
+}
+
+pub(crate) fn append_without_waiting(log: &Log, items: Vec<TestEntry>) {
+    log.append(items, Box::new(Result::unwrap)).unwrap();
 }
 
 pub(crate) fn append(log: &Log, items: Vec<TestEntry>) {
-    wait(|done| log.append(items, done)).unwrap();
+    wait(|done| log.append(items, done));
 }
 
 pub(crate) fn vote(log: &Log, term: u64) {
-    wait(|done| {
-        log.save_vote(
-            Vote {
-                term,
-                member: 7,
-                granted: false,
-            },
-            done,
-        )
-    })
-    .unwrap();
+    let vote = Vote {
+        term,
+        member: 7,
+        granted: false,
+    };
+    wait(|done| log.save_vote(vote, done));
 }
 
 /// Returns the segments of a log, oldest first.
