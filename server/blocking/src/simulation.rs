@@ -23,7 +23,6 @@ pub fn enter() {
     IS_SIMULATED.set(true);
 }
 
-/// Returns whether the calling thread runs a simulation.
 #[must_use]
 pub fn is_entered() -> bool {
     IS_SIMULATED.get()

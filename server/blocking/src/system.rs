@@ -11,10 +11,6 @@ pub use tokio::task::{block_in_place, spawn_blocking};
 #[derive(Debug)]
 pub struct JoinHandle(thread::JoinHandle<()>);
 
-/// Starts a thread.
-///
-/// # Errors
-/// The operating system cannot start another thread.
 pub fn spawn_thread(
     name: &str,
     function: impl FnOnce() + Send + 'static,
@@ -46,10 +42,6 @@ pub struct TaskThread(tokio::runtime::Runtime);
 
 #[cfg(feature = "tokio")]
 impl TaskThread {
-    /// Starts the thread.
-    ///
-    /// # Errors
-    /// The operating system cannot start it.
     pub fn start(name: &str) -> io::Result<Self> {
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -72,9 +64,6 @@ impl TaskThread {
 }
 
 /// Sends to a channel from a thread that may block.
-///
-/// # Errors
-/// The receiver is closed.
 #[cfg(feature = "tokio")]
 pub fn send_blocking<T>(
     sender: &tokio::sync::mpsc::Sender<T>,

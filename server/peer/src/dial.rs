@@ -1,10 +1,9 @@
 //! Opens byte streams to other members.
 
-use std::future::Future;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Uri;
 
@@ -12,8 +11,7 @@ use tonic::transport::Uri;
 pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
 
-/// The future of a connection attempt.
-pub type PeerStreamFuture = Pin<Box<dyn Future<Output = io::Result<Box<dyn PeerStream>>> + Send>>;
+pub type PeerStreamFuture = BoxFuture<'static, io::Result<Box<dyn PeerStream>>>;
 
 /// Opens a byte stream to a peer URL (`http://host:port` or `https://host:port`), with a timeout of its own.
 pub type Connect = Arc<dyn Fn(String) -> PeerStreamFuture + Send + Sync>;

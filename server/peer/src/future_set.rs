@@ -34,7 +34,6 @@ impl<F: Future> FutureSet<F> {
         self.all.len() - 1
     }
 
-    /// Returns whether all futures have completed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

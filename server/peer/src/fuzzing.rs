@@ -40,13 +40,8 @@ fn generate() -> Vec<Vec<u8>> {
     let proposal = ProposeRequest { entry, term: 7 };
     encode(&mut buffer, Kind::Propose, 1, &proposal).expect("short");
     encode(&mut buffer, Kind::Ping, u64::MAX, &()).expect("short");
-    encode(
-        &mut buffer,
-        Kind::LeaseRenew,
-        2,
-        &LeaseRenewRequest { id: -3 },
-    )
-    .expect("short");
+    let renewal = LeaseRenewRequest { id: -3 };
+    encode(&mut buffer, Kind::LeaseRenew, 2, &renewal).expect("short");
     let matched = append_response::Result::Matched(AppendMatched::default());
     let response = AppendResponse {
         result: Some(matched),

@@ -1,6 +1,6 @@
 //! Every request names the cluster, its sender and its receiver. The receiver rejects requests with other ids.
 
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
@@ -14,13 +14,12 @@ pub(crate) const RECEIVER_KEY: &str = "x-metastore-to";
 /// Adds the ids of the cluster, the sender and the receiver to each request.
 #[derive(Clone)]
 pub struct PeerHeaders {
-    cluster: MetadataValue<tonic::metadata::Ascii>,
-    from: MetadataValue<tonic::metadata::Ascii>,
-    to: MetadataValue<tonic::metadata::Ascii>,
+    cluster: MetadataValue<Ascii>,
+    from: MetadataValue<Ascii>,
+    to: MetadataValue<Ascii>,
 }
 
 impl PeerHeaders {
-    /// Creates the headers of requests from one member to another.
     pub fn new(cluster_id: u64, from: u64, to: u64) -> Self {
         Self {
             cluster: cluster_id.into(),

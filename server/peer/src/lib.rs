@@ -1,7 +1,7 @@
 //! The connections between members, and the metrics of their traffic.
 //!
 //! Guarantees: a short message never waits for a long one, a request reaches only the member that it names, and the
-//! number of messages in flight is bounded. Does not depend on openraft, nor on the content of the messages.
+//! number of messages in flight is bounded. The crate does not depend on openraft.
 
 mod connection;
 mod dial;

@@ -122,14 +122,12 @@ impl Peers {
             calls: self.client(id, &urls, &metrics, self.idle_timeout),
             bulk: self.client(id, &urls, &metrics, self.idle_timeout * BULK_IDLE_FACTOR),
         };
-        peers.insert(
-            id,
-            Peer {
-                urls,
-                links: links.clone(),
-                metrics,
-            },
-        );
+        let peer = Peer {
+            urls,
+            links: links.clone(),
+            metrics,
+        };
+        peers.insert(id, peer);
         links
     }
 
@@ -280,7 +278,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Instant;
 
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{copy, sink};
 
     use super::*;
     use crate::dial::PeerStream;
@@ -288,16 +286,10 @@ mod tests {
     /// A member that receives everything and never responds, not even to a ping.
     fn connect_unresponsive(connections: Arc<AtomicUsize>) -> Connect {
         Arc::new(move |_| {
-            let connections = connections.clone();
-            Box::pin(async move {
-                let (client, mut server) = tokio::io::duplex(1 << 16);
-                connections.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(async move {
-                    let mut sink = vec![0; 4096];
-                    while server.read(&mut sink).await.is_ok_and(|bytes| bytes > 0) {}
-                });
-                Ok(Box::new(client) as Box<dyn PeerStream>)
-            })
+            let (client, mut server) = tokio::io::duplex(1 << 16);
+            connections.fetch_add(1, Ordering::Relaxed);
+            tokio::spawn(async move { copy(&mut server, &mut sink()).await });
+            Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
         })
     }
 
@@ -324,11 +316,11 @@ mod tests {
                 client_without_identity(connect, "http://unreachable".to_owned(), idle_timeout);
             let (clock, since) = (tokio::time::Instant::now(), Instant::now());
             let result = client.hello(HelloRequest::default()).await;
-            assert!(result.is_err(), "no member can have answered");
+            assert!(result.is_err(), "no member has responded");
             let took = clock.elapsed();
             assert!(
                 took >= idle_timeout / 2 && took <= idle_timeout + Duration::from_secs(1),
-                "given up after {took:?} instead of {idle_timeout:?}"
+                "timed out after {took:?} instead of {idle_timeout:?}"
             );
             assert!(since.elapsed() < idle_timeout, "the clock was not paused");
             assert_eq!(connections.load(Ordering::Relaxed), 1);

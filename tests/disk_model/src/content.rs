@@ -17,7 +17,6 @@ pub(super) enum Change {
     Resize(u64),
 }
 
-/// The bytes of a file.
 #[derive(Clone, Debug, Default)]
 pub struct Content {
     pages: BTreeMap<u64, Arc<[u8; PAGE]>>,
@@ -25,7 +24,6 @@ pub struct Content {
 }
 
 impl Content {
-    /// Returns the length.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -9,7 +9,6 @@ use super::disk::{Directory, Disk, File, Node, set_names};
 /// The part of the unsynced changes that a power failure loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// All unsynced changes are lost.
     Everything,
     /// Nothing is lost, as if only the process had been killed.
     Nothing,
@@ -20,7 +19,6 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// All types of losses.
     pub const ALL: [Self; 4] = [Self::Everything, Self::Nothing, Self::Older, Self::Random];
 
     /// Returns whether the pending change at this index survives completely.
@@ -123,7 +121,7 @@ mod tests {
 
     use rand::SeedableRng;
 
-    use super::super::disk::{Event, ROOT};
+    use super::super::disk::{Event, Number, ROOT};
     use super::*;
 
     fn events() -> Vec<Event> {
@@ -152,50 +150,43 @@ mod tests {
         ]
     }
 
-    fn after(count: usize, loss: Loss) -> Vec<(String, Vec<u8>)> {
+    /// Returns the disk after the first `count` events.
+    fn disk_after(count: usize) -> Disk {
         let mut disk = Disk::default();
-        events()
-            .iter()
-            .take(count)
-            .for_each(|event| disk.apply(event));
-        let disk = disk.cut(loss, &mut StdRng::seed_from_u64(1));
-        let names = disk.names(ROOT).cloned().unwrap_or_default();
-        let content = |number| disk.content(number).map(|content| content.read(0, 4096));
+        events()[..count].iter().for_each(|event| disk.apply(event));
+        disk
+    }
+
+    /// Returns the files that are left after a power failure at that point.
+    fn after(count: usize, loss: Loss) -> Vec<(OsString, Vec<u8>)> {
+        let disk = disk_after(count).cut(loss, &mut StdRng::seed_from_u64(1));
+        let names = disk.names(ROOT).expect("the root").iter();
         names
-            .into_iter()
-            .map(|(name, number)| {
-                (
-                    name.to_string_lossy().into_owned(),
-                    content(number).unwrap_or_default(),
-                )
-            })
+            .map(|(name, file)| (name.clone(), read(&disk, *file)))
             .collect()
+    }
+
+    fn read(disk: &Disk, file: Number) -> Vec<u8> {
+        disk.content(file).expect("a file").read(0, 4096)
     }
 
     #[test]
     fn synced_bytes_survive_a_power_failure_and_others_can_be_lost() {
         assert_eq!(after(3, Loss::Everything), []);
         assert_eq!(after(4, Loss::Everything), []);
-        assert_eq!(
-            after(5, Loss::Everything),
-            [("a".to_owned(), vec![1; 1024])]
-        );
-        assert_eq!(
-            after(7, Loss::Everything),
-            [("a".to_owned(), vec![1; 1024])]
-        );
+        assert_eq!(after(5, Loss::Everything), [("a".into(), vec![1; 1024])]);
+        assert_eq!(after(7, Loss::Everything), [("a".into(), vec![1; 1024])]);
     }
 
     #[test]
     fn a_killed_process_loses_no_data() {
         let content = [vec![2; 1024], vec![3; 1024]].concat();
-        assert_eq!(after(7, Loss::Nothing), [("a".to_owned(), content)]);
+        assert_eq!(after(7, Loss::Nothing), [("a".into(), content)]);
     }
 
     #[test]
     fn a_deleted_file_is_kept_until_its_deletion_is_durable() {
-        let mut disk = Disk::default();
-        events().iter().for_each(|event| disk.apply(event));
+        let mut disk = disk_after(7);
         let (parent, name) = (ROOT, OsString::from("a"));
         disk.apply(&Event::Remove { parent, name });
         disk.remove_unreachable();
@@ -208,14 +199,9 @@ mod tests {
     #[test]
     fn the_growth_of_a_file_survives_without_holes() {
         for seed in 0..200 {
-            let mut disk = Disk::default();
-            events().iter().for_each(|event| disk.apply(event));
-            let cut = disk.cut(Loss::Random, &mut StdRng::seed_from_u64(seed));
-            let content = cut
-                .content(2)
-                .map(|content| content.read(0, 4096))
-                .unwrap_or_default();
-            assert!(content.len() >= 1024 && content.len() % SECTOR == 0);
+            let cut = disk_after(7).cut(Loss::Random, &mut StdRng::seed_from_u64(seed));
+            let content = read(&cut, 2);
+            assert!(content.len() >= 1024 && content.len().is_multiple_of(SECTOR));
             assert!(content[1024..].iter().all(|byte| *byte == 3), "seed {seed}");
         }
     }

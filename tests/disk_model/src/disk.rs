@@ -12,7 +12,6 @@ use super::content::{Change, Content};
 /// A file or directory. Numbers are never reused, so that processes can continue to use a deleted file that they have
 /// opened.
 pub type Number = u64;
-/// The root directory.
 pub const ROOT: Number = 1;
 /// The entries of a directory.
 pub type Names = BTreeMap<OsString, Number>;
@@ -22,37 +21,28 @@ pub type Names = BTreeMap<OsString, Number>;
 pub enum Event {
     /// An empty file or directory is created.
     Create {
-        /// The directory that contains it.
         parent: Number,
-        /// Its name there.
         name: OsString,
         /// The result of [`Disk::next_number`].
         number: Number,
         is_directory: bool,
     },
     Remove {
-        /// The directory that contains it.
         parent: Number,
         name: OsString,
     },
-    /// A file or directory gets another name.
+    /// Each side is a directory and a name in it.
     Rename {
-        /// Its directory and name before.
         from: (Number, OsString),
-        /// Its directory and name afterwards.
         to: (Number, OsString),
     },
-    /// Bytes are written.
     Write {
-        /// The file.
         number: Number,
-        /// The position of the first byte.
         offset: u64,
         data: Arc<[u8]>,
     },
     /// A file is truncated, or extended with zeros.
     Resize {
-        /// The file.
         number: Number,
         /// Its new length.
         bytes: u64,
@@ -137,7 +127,6 @@ impl Disk {
         }
     }
 
-    /// Returns the file or directory with this name.
     pub fn child(&self, parent: Number, name: &OsStr) -> Option<Number> {
         self.directory(parent)?.now.get(name).copied()
     }

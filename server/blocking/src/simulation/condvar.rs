@@ -1,6 +1,5 @@
 //! A condition variable for threads and coroutines.
 
-use std::fmt;
 use std::time::{Duration, Instant};
 
 use parking_lot::MutexGuard;
@@ -10,32 +9,23 @@ use tokio::time::timeout;
 use super::{coroutine, is_entered};
 
 /// As parking_lot's condition variable. In a simulation, a wait can end without a notification, which std's allows too.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Condvar {
     threads: parking_lot::Condvar,
     coroutines: Notify,
 }
 
-/// Whether a wait has ended because its time was over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WaitTimeoutResult(bool);
 
 impl WaitTimeoutResult {
-    /// Returns whether the time was over.
     #[must_use]
     pub fn timed_out(self) -> bool {
         self.0
     }
 }
 
-impl fmt::Debug for Condvar {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Condvar").finish_non_exhaustive()
-    }
-}
-
 impl Condvar {
-    /// Creates a condition variable.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -44,7 +34,6 @@ impl Condvar {
         }
     }
 
-    /// Wakes one waiting thread.
     pub fn notify_one(&self) {
         if is_entered() {
             self.coroutines.notify_waiters()
@@ -53,7 +42,6 @@ impl Condvar {
         }
     }
 
-    /// Wakes all waiting threads.
     pub fn notify_all(&self) {
         if is_entered() {
             self.coroutines.notify_waiters()
@@ -62,7 +50,6 @@ impl Condvar {
         }
     }
 
-    /// Releases the lock until the thread is woken.
     pub fn wait<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>) {
         if !is_entered() {
             return self.threads.wait(guard);
@@ -72,7 +59,6 @@ impl Condvar {
         MutexGuard::unlocked(guard, || coroutine::wait(notified));
     }
 
-    /// Releases the lock until the thread is woken, but at most for `limit`.
     pub fn wait_for<T: ?Sized>(
         &self,
         guard: &mut MutexGuard<'_, T>,
@@ -86,7 +72,6 @@ impl Condvar {
         WaitTimeoutResult(result.is_err())
     }
 
-    /// Releases the lock until the thread is woken, but at most until `deadline`.
     pub fn wait_until<T: ?Sized>(
         &self,
         guard: &mut MutexGuard<'_, T>,

@@ -24,7 +24,6 @@ thread_local! {
     static COROUTINES: RefCell<Vec<(Id, Weak<Stack>)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The stack of a coroutine.
 struct Stack {
     /// None while the coroutine is running, and after it has ended.
     suspended: Mutex<Option<Generator<'static, (), ()>>>,

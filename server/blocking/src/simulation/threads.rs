@@ -14,15 +14,10 @@ use super::is_entered;
 /// A thread that was started with [`spawn_thread`].
 #[derive(Debug)]
 pub enum JoinHandle {
-    /// A thread of the operating system.
     Thread(thread::JoinHandle<()>),
     Coroutine(task::JoinHandle<()>),
 }
 
-/// Starts a thread.
-///
-/// # Errors
-/// The operating system cannot start another thread.
 pub fn spawn_thread(
     name: &str,
     function: impl FnOnce() + Send + 'static,
@@ -84,9 +79,6 @@ pub fn block_in_place<T>(function: impl FnOnce() -> T) -> T {
 }
 
 /// Sends to a channel from a thread that may block.
-///
-/// # Errors
-/// The receiver is closed.
 pub fn send_blocking<T>(sender: &mpsc::Sender<T>, value: T) -> Result<(), SendError<T>> {
     if is_entered() {
         coroutine::wait(sender.send(value))
@@ -104,10 +96,6 @@ pub struct TaskThread {
 }
 
 impl TaskThread {
-    /// Starts the thread.
-    ///
-    /// # Errors
-    /// The operating system cannot start it.
     pub fn start(name: &str) -> io::Result<Self> {
         if is_entered() {
             let handle = Handle::current();

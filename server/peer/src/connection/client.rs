@@ -32,10 +32,8 @@ pub enum CallError {
     /// The connection ended; whether the request arrived is unknown.
     #[error("the connection has ended")]
     Lost,
-    /// The member rejected the request.
     #[error("{}", .0.text)]
     Rejected(Refusal),
-    /// The response cannot be decoded.
     #[error(transparent)]
     Malformed(#[from] Malformed),
 }
@@ -87,7 +85,6 @@ impl FrameClient {
         }))
     }
 
-    /// Sends a request and returns its response.
     pub async fn call<A: Message + Default>(
         &self,
         kind: Kind,

@@ -7,8 +7,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 
-use crate::MAX_MESSAGE_BYTES;
-use crate::Malformed;
+use crate::{MAX_MESSAGE_BYTES, Malformed};
 
 /// Bytes before the body.
 pub(crate) const HEADER_BYTES: usize = 4 + 1 + 8;
@@ -65,7 +64,6 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// Returns the encoded length.
     pub(crate) fn bytes(&self) -> usize {
         HEADER_BYTES + self.body.len()
     }
@@ -152,28 +150,22 @@ mod tests {
     use metastore_proto::peerpb::{LeaseRenewRequest, ProposeRequest};
 
     use super::*;
+
     /// The largest command.
     const MAX_COMMAND_BYTES: usize = 64 << 20;
+
+    fn encode_proposal(buffer: &mut BytesMut, bytes: usize) -> Result<usize, Malformed> {
+        let entry = Bytes::from(vec![7; bytes]);
+        encode(buffer, Kind::Propose, 1, &ProposeRequest { entry, term: 7 })
+    }
 
     #[test]
     fn decodes_frames_from_any_chunks() {
         let mut bytes = BytesMut::new();
-        let entry = Bytes::from(vec![7; 300]);
-        encode(
-            &mut bytes,
-            Kind::Propose,
-            1,
-            &ProposeRequest { entry, term: 7 },
-        )
-        .expect("short");
+        encode_proposal(&mut bytes, 300).expect("short");
         encode(&mut bytes, Kind::Ping, u64::MAX, &()).expect("short");
-        encode(
-            &mut bytes,
-            Kind::LeaseRenew,
-            2,
-            &LeaseRenewRequest { id: -3 },
-        )
-        .expect("short");
+        let renewal = LeaseRenewRequest { id: -3 };
+        encode(&mut bytes, Kind::LeaseRenew, 2, &renewal).expect("short");
         for split in 0..bytes.len() {
             let mut buffer = BytesMut::from(&bytes[..split]);
             let mut frames = Vec::new();
@@ -201,44 +193,27 @@ mod tests {
 
     #[test]
     fn the_largest_command_fits_into_a_frame() {
-        let entry = Bytes::from(vec![0; MAX_COMMAND_BYTES + (1 << 20)]);
         let mut buffer = BytesMut::new();
-        encode(
-            &mut buffer,
-            Kind::Propose,
-            1,
-            &ProposeRequest { entry, term: 7 },
-        )
-        .expect("fits");
-        let entry = Bytes::from(vec![0; MAX_MESSAGE_BYTES]);
+        encode_proposal(&mut buffer, MAX_COMMAND_BYTES + (1 << 20)).expect("fits");
         buffer.clear();
-        encode(
-            &mut buffer,
-            Kind::Propose,
-            1,
-            &ProposeRequest { entry, term: 7 },
-        )
-        .expect_err("too long");
+        encode_proposal(&mut buffer, MAX_MESSAGE_BYTES).expect_err("too long");
         assert!(buffer.is_empty());
     }
 
     #[test]
     fn rejects_invalid_headers() {
-        for (length, is_valid) in [
-            (MAX_BODY_BYTES as u32, true),
-            (MAX_BODY_BYTES as u32 + 1, false),
-            (u32::MAX, false),
+        let ping = Kind::Ping as u8;
+        for (length, kind, is_valid) in [
+            (MAX_BODY_BYTES as u32, ping, true),
+            (MAX_BODY_BYTES as u32 + 1, ping, false),
+            (u32::MAX, ping, false),
+            (5, 99, false),
         ] {
             let mut header = BytesMut::new();
             header.put_u32_le(length);
-            header.put_u8(Kind::Ping as u8);
+            header.put_u8(kind);
             header.put_u64_le(1);
-            assert_eq!(decode(&mut header).is_ok(), is_valid, "{length}");
+            assert_eq!(decode(&mut header).is_ok(), is_valid, "{length}, {kind}");
         }
-        let mut unknown = BytesMut::new();
-        unknown.put_u32_le(5);
-        unknown.put_u8(99);
-        unknown.put_u64_le(1);
-        assert!(decode(&mut unknown).is_err());
     }
 }

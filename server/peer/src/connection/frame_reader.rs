@@ -39,7 +39,6 @@ impl FrameReader {
         }
     }
 
-    /// Returns when the last bytes arrived.
     pub(crate) fn last_received(&self) -> Instant {
         self.last_received
     }

@@ -74,9 +74,6 @@ impl FrameWriter {
 
     /// Adds a frame whose message is already encoded. Only for the connection's task, which is not woken because it
     /// calls [`FrameWriter::poll_flush`] before it waits.
-    ///
-    /// # Errors
-    /// As for [`FrameWriter::put`].
     pub(crate) fn put_encoded(&self, kind: Kind, number: u64, body: &[u8]) -> io::Result<usize> {
         let mut state = self.state.lock();
         state.add(|buffer| frame::encode_raw(buffer, kind, number, body))

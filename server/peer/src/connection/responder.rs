@@ -36,7 +36,6 @@ pub struct AppendReply {
     pub continues: bool,
 }
 
-/// Handles the requests of other members.
 pub trait RequestHandler: Send + Sync + 'static {
     /// Handles any request but those of an append session.
     fn handle_request(self: Arc<Self>, kind: Kind, number: u64, request: Bytes) -> ResponseFuture;

@@ -36,7 +36,6 @@ pub(crate) async fn serve_incoming(
     task.run().await;
 }
 
-/// Reads and writes one connection.
 pub(super) struct ConnectionTask {
     /// The member at the other end.
     member: u64,
@@ -54,6 +53,7 @@ pub(super) struct ConnectionTask {
 }
 
 impl ConnectionTask {
+    /// `read` contains the bytes that have already arrived.
     fn new(
         member: u64,
         (stream, read): (Box<dyn PeerStream>, Bytes),
@@ -74,15 +74,14 @@ impl ConnectionTask {
         }
     }
 
-    /// Creates the task of a connection that this member has opened; `read` contains the bytes that have already
-    /// arrived.
+    /// Creates the task of a connection that this member has opened.
     pub(super) fn for_outgoing(
         member: u64,
-        (stream, read): (Box<dyn PeerStream>, Bytes),
+        connection: (Box<dyn PeerStream>, Bytes),
         handler: Option<Arc<dyn RequestHandler>>,
         idle_timeout: Duration,
     ) -> Self {
-        let mut task = Self::new(member, (stream, read), handler, idle_timeout);
+        let mut task = Self::new(member, connection, handler, idle_timeout);
         task.pings = true;
         task.timer = Box::pin(sleep(idle_timeout / 5));
         task

@@ -3,6 +3,7 @@
 mod faults;
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::task::Poll;
@@ -10,15 +11,17 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::{StreamExt, stream};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use metastore_proto::peerpb::{
-    AppendRequest, AppendResponse, LeaseRenewRequest, LeaseRenewResponse, LogEntry, ProposeRequest,
-    Refusal, refusal::Reason,
+    AppendMatched, AppendRequest, AppendResponse, LeaseRenewRequest, LeaseRenewResponse, LogEntry,
+    LogId, ProposeRequest, Refusal, append_response, refusal::Reason,
 };
+use parking_lot::Mutex;
 use prost::Message;
-use tokio::io::split;
+use tokio::io::{DuplexStream, split};
 use tokio::runtime::Handle;
 
 use super::frame::Frame;
@@ -37,11 +40,6 @@ enum TestReply {
     Close,
 }
 
-const HEADER_CHECK: PeerHeaderCheck = PeerHeaderCheck {
-    cluster_id: 1,
-    member_id: 3,
-};
-
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Member {
@@ -56,13 +54,15 @@ fn member_of(
     idle_timeout: Duration,
     handler: impl Fn(Frame) -> TestReply + Send + Sync + 'static,
 ) -> Member {
-    let (handler, connections): (TestHandler, _) =
-        (Arc::new(handler), Arc::new(AtomicUsize::new(0)));
+    let handler: TestHandler = Arc::new(handler);
+    let connections = Arc::new(AtomicUsize::new(0));
     let counted = connections.clone();
     let connect: Connect = Arc::new(move |_| {
         let (client, server) = tokio::io::duplex(32 << 10);
         counted.fetch_add(1, SeqCst);
-        tokio::spawn(port(server, handler.clone()));
+        let handler = handler.clone();
+        let serve = move |upgrade| handle_frames(upgrade, handler.clone());
+        tokio::spawn(listen(server, 3, serve));
         Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
     });
     let metrics = Arc::new(PeerMetrics::new(Arc::default()));
@@ -95,17 +95,21 @@ fn member(handler: impl Fn(Frame) -> TestReply + Send + Sync + 'static) -> Membe
     member_of(1, IDLE_TIMEOUT, handler)
 }
 
-async fn port(stream: tokio::io::DuplexStream, handler: TestHandler) {
+/// Serves one connection to the peer port of a member of cluster 1, and spawns `serve` if it is upgraded.
+async fn listen<F>(stream: DuplexStream, member_id: u64, serve: impl Fn(PeerUpgrade) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let check = PeerHeaderCheck {
+        cluster_id: 1,
+        member_id,
+    };
     let service = service_fn(move |request| {
-        let (response, upgrade) = PeerUpgrade::accept(&HEADER_CHECK, request);
+        let (response, upgrade) = PeerUpgrade::accept(&check, request);
         if let Some(upgrade) = upgrade {
-            let handler = handler.clone();
-            tokio::spawn(async move {
-                assert_eq!(upgrade.from, 2);
-                handle_frames(upgrade.into_stream().await.expect("upgraded"), handler).await;
-            });
+            tokio::spawn(serve(upgrade));
         }
-        async { Ok::<_, std::convert::Infallible>(response) }
+        std::future::ready(Ok::<_, std::convert::Infallible>(response))
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)
@@ -114,12 +118,11 @@ async fn port(stream: tokio::io::DuplexStream, handler: TestHandler) {
     let _ = connection.await;
 }
 
-async fn handle_frames(stream: Box<dyn PeerStream>, handler: TestHandler) {
-    let (read_half, write_half) = split(stream);
-    let (mut frame_reader, frame_writer) = (
-        FrameReader::new(read_half, Bytes::new()),
-        FrameWriter::new(write_half),
-    );
+async fn handle_frames(upgrade: PeerUpgrade, handler: TestHandler) {
+    assert_eq!(upgrade.from, 2);
+    let (read_half, write_half) = split(upgrade.into_stream().await.expect("upgraded"));
+    let mut frame_reader = FrameReader::new(read_half, Bytes::new());
+    let frame_writer = FrameWriter::new(write_half);
     poll_fn(|context| {
         loop {
             let drained = frame_writer.poll_flush(context);
@@ -146,15 +149,25 @@ async fn handle_frames(stream: Box<dyn PeerStream>, handler: TestHandler) {
     .await;
 }
 
-/// Responds to a renewal with the lease's id as its TTL.
-fn renews(frame: Frame) -> TestReply {
-    let request = LeaseRenewRequest::decode(frame.body).expect("a request");
+/// Returns the response to a renewal, with the lease's id as its TTL.
+fn renewal(id: i64) -> Vec<u8> {
     let response = LeaseRenewResponse {
         leader: true,
-        ttl: request.id,
+        ttl: id,
         ..LeaseRenewResponse::default()
     };
-    TestReply::Send(Kind::Response, response.encode_to_vec())
+    response.encode_to_vec()
+}
+
+fn renews(frame: Frame) -> TestReply {
+    let request = LeaseRenewRequest::decode(frame.body).expect("a request");
+    TestReply::Send(Kind::Response, renewal(request.id))
+}
+
+/// Returns a member that reacts to its first request with `first`, and then renews leases.
+fn member_after(first: TestReply) -> Member {
+    let first = Mutex::new(Some(first));
+    member(move |frame| first.lock().take().unwrap_or_else(|| renews(frame)))
 }
 
 async fn renew(client: &FrameClient, id: i64) -> Result<i64, CallError> {
@@ -167,13 +180,8 @@ async fn renew(client: &FrameClient, id: i64) -> Result<i64, CallError> {
 async fn matches_responses_to_requests_on_one_connection() {
     let member = member(renews);
     let calls = (0..500).map(|id| renew(&member.client, id));
-    for (id, response) in futures::future::join_all(calls)
-        .await
-        .into_iter()
-        .enumerate()
-    {
-        assert_eq!(response.expect("a response"), id as i64);
-    }
+    let responses = join_all(calls).await;
+    assert!(responses.into_iter().flatten().eq(0..500));
     assert_eq!(member.connections.load(SeqCst), 1);
     let counted = member.metrics.read(3);
     assert!(counted.active && counted.sent_bytes > 500 * 13 && counted.received_bytes > 500 * 13);
@@ -181,12 +189,7 @@ async fn matches_responses_to_requests_on_one_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_request_does_not_affect_other_responses() {
-    let count = Arc::new(AtomicUsize::new(0));
-    let first = count.clone();
-    let member = member(move |frame| match first.fetch_add(1, SeqCst) {
-        0 => TestReply::Nothing,
-        _ => renews(frame),
-    });
+    let member = member_after(TestReply::Nothing);
     let timeout = Duration::from_millis(20);
     let result = tokio::time::timeout(timeout, renew(&member.client, 1)).await;
     assert!(result.is_err());
@@ -195,12 +198,7 @@ async fn a_cancelled_request_does_not_affect_other_responses() {
 
 #[tokio::test]
 async fn a_broken_connection_is_reported_and_replaced() {
-    let count = Arc::new(AtomicUsize::new(0));
-    let first = count.clone();
-    let member = member(move |frame| match first.fetch_add(1, SeqCst) {
-        0 => TestReply::Close,
-        _ => renews(frame),
-    });
+    let member = member_after(TestReply::Close);
     assert!(matches!(
         renew(&member.client, 1).await,
         Err(CallError::Lost)
@@ -215,22 +213,11 @@ async fn a_member_of_another_cluster_is_rejected_with_the_reason() {
     let member = member_of(7, IDLE_TIMEOUT, renews);
     let error = renew(&member.client, 1).await.expect_err("rejected");
     assert!(matches!(error, CallError::NotSent(_)), "{error}");
-    assert!(
-        error
-            .to_string()
-            .contains("cluster ID mismatch: 7 is not 1"),
-        "{error}"
-    );
+    let mismatch = "cluster ID mismatch: 7 is not 1";
+    assert!(error.to_string().contains(mismatch), "{error}");
     assert_eq!(member.metrics.read(3).send_failures, 1);
-    let reason = member
-        .client
-        .rejection_reason()
-        .await
-        .expect("rejected again");
-    assert!(
-        reason.contains("cluster ID mismatch: 7 is not 1"),
-        "{reason}"
-    );
+    let reason = member.client.rejection_reason().await.expect("rejected");
+    assert!(reason.contains(mismatch), "{reason}");
 }
 
 #[tokio::test]
@@ -259,11 +246,8 @@ async fn messages_larger_than_all_buffers_arrive_in_both_directions() {
             .client
             .call::<ProposeRequest>(Kind::Propose, &request)
     });
-    for response in futures::future::join_all(calls).await {
-        assert!(
-            response.expect("a response") == request,
-            "it has changed on its way"
-        );
+    for response in join_all(calls).await {
+        assert!(response.expect("a response") == request, "it differs");
     }
 }
 
@@ -284,7 +268,7 @@ async fn closes_a_connection_that_does_not_respond_to_pings() {
         let took = since.elapsed();
         assert!(
             took >= idle_timeout / 5 * 4 && took <= idle_timeout / 5 * 6,
-            "--raft-read-timeout={idle_timeout:?}: given up after {took:?}"
+            "--raft-read-timeout={idle_timeout:?}: closed after {took:?}"
         );
         assert_eq!(pings.load(SeqCst), 1);
     }
@@ -293,7 +277,7 @@ async fn closes_a_connection_that_does_not_respond_to_pings() {
 /// Returns request number `index` of a session, so large that some of them fill any buffer.
 fn request(index: u64) -> AppendRequest {
     let entry = LogEntry {
-        id: Some(metastore_proto::peerpb::LogId { term: 1, index }),
+        id: Some(LogId { term: 1, index }),
         data: Bytes::from(vec![0; 1000]),
     };
     AppendRequest {
@@ -302,29 +286,36 @@ fn request(index: u64) -> AppendRequest {
     }
 }
 
-fn matched(frame: &Frame) -> AppendResponse {
-    use metastore_proto::peerpb::{AppendMatched, append_response::Result};
-    let request = AppendRequest::decode(frame.body.clone()).expect("a request");
+fn matched(body: &[u8]) -> AppendResponse {
+    let request = AppendRequest::decode(body).expect("a request");
     let id = request.entries[0].id;
     AppendResponse {
-        result: Some(Result::Matched(AppendMatched { id })),
+        result: Some(append_response::Result::Matched(AppendMatched { id })),
     }
 }
 
+/// Sends these requests in one session, and returns the responses.
+async fn run_session(
+    client: &FrameClient,
+    indexes: Range<u64>,
+) -> Vec<Result<AppendResponse, CallError>> {
+    let session = client.session(stream::iter(indexes.map(request))).await;
+    session.expect("started").collect().await
+}
+
 fn index(response: &AppendResponse) -> u64 {
-    use metastore_proto::peerpb::append_response::Result;
     match &response.result {
-        Some(Result::Matched(matched)) => matched.id.map_or(0, |id| id.index),
+        Some(append_response::Result::Matched(matched)) => matched.id.map_or(0, |id| id.index),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test]
 async fn sessions_return_responses_in_order() {
-    let member = member(|frame| TestReply::Send(Kind::Response, matched(&frame).encode_to_vec()));
+    let member =
+        member(|frame| TestReply::Send(Kind::Response, matched(&frame.body).encode_to_vec()));
     for _ in 0..3 {
-        let session = member.client.session(stream::iter((0..1000).map(request)));
-        let responses: Vec<_> = session.await.expect("started").collect().await;
+        let responses = run_session(&member.client, 0..1000).await;
         let indexes: Vec<_> = responses.iter().flatten().map(index).collect();
         assert!(indexes.into_iter().eq(0..1000));
     }
@@ -333,7 +324,7 @@ async fn sessions_return_responses_in_order() {
 
 #[tokio::test]
 async fn a_rejection_ends_only_its_session() {
-    let member = member(|frame| match index(&matched(&frame)) {
+    let member = member(|frame| match index(&matched(&frame.body)) {
         5 => {
             let refusal = Refusal {
                 reason: Reason::NoRoom as i32,
@@ -341,13 +332,9 @@ async fn a_rejection_ends_only_its_session() {
             };
             TestReply::Send(Kind::Error, refusal.encode_to_vec())
         }
-        _ => TestReply::Send(Kind::Response, matched(&frame).encode_to_vec()),
+        _ => TestReply::Send(Kind::Response, matched(&frame.body).encode_to_vec()),
     });
-    let session = member
-        .client
-        .session(stream::iter((0..20).map(request)))
-        .await;
-    let responses: Vec<_> = session.expect("started").collect().await;
+    let responses = run_session(&member.client, 0..20).await;
     assert_eq!(responses.len(), 6);
     let Some(Err(CallError::Rejected(refusal))) = responses.last() else {
         panic!("{:?}", responses.last());
@@ -357,11 +344,7 @@ async fn a_rejection_ends_only_its_session() {
         (Reason::NoRoom, "full")
     );
     // Responses of the first session must not be delivered to the second.
-    let session = member
-        .client
-        .session(stream::iter((30..33).map(request)))
-        .await;
-    let responses: Vec<_> = session.expect("started").collect().await;
+    let responses = run_session(&member.client, 30..33).await;
     let indexes: Vec<_> = responses.iter().flatten().map(index).collect();
     assert_eq!(indexes, [30, 31, 32]);
     assert_eq!(member.connections.load(SeqCst), 1);

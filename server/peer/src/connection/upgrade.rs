@@ -35,7 +35,7 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// Returns the value of [`ANSWERS`].
+    /// Returns the value of [`PURPOSE_HEADER`].
     fn name(self) -> &'static str {
         match self {
             Self::Control => "control",
@@ -44,7 +44,7 @@ impl Purpose {
     }
 
     fn from_headers(headers: &HeaderMap) -> Option<Self> {
-        let name = headers.get(ANSWERS)?;
+        let name = headers.get(PURPOSE_HEADER)?;
         let mut purposes = [Self::Control, Self::Log].into_iter();
         purposes.find(|purpose| name == purpose.name())
     }
@@ -93,7 +93,7 @@ impl PeerDialer {
                 self.idle_timeout.as_millis().to_string(),
             );
         if responds {
-            request = request.header(ANSWERS, self.purpose.name());
+            request = request.header(PURPOSE_HEADER, self.purpose.name());
         }
         let request = request.body(String::new()).map_err(io::Error::other)?;
         let handshake = http1::handshake(TokioIo::new(stream));
@@ -107,13 +107,14 @@ impl PeerDialer {
                 .headers()
                 .get(REASON_HEADER)
                 .and_then(|reason| reason.to_str().ok());
-            let reason = reason.unwrap_or("it speaks another protocol");
+            let reason = reason.unwrap_or("it uses another protocol");
             let reason = format!("{}: {reason}", response.status());
             return Err(io::Error::other(UpgradeRejected(reason)));
         }
         let upgraded = hyper::upgrade::on(response).await;
         let parts = upgraded.map_err(io::Error::other)?.downcast();
-        let parts = parts.map_err(|_| io::Error::other("the connection has become another"))?;
+        let parts = parts
+            .map_err(|_| io::Error::other("the upgraded connection has an unexpected type"))?;
         Ok((
             TokioIo::<Box<dyn PeerStream>>::into_inner(parts.io),
             parts.read_buf,
@@ -125,7 +126,7 @@ impl PeerDialer {
 const IDLE_TIMEOUT_HEADER: &str = "x-metastore-silence";
 /// Header: the requesting member responds to requests over this connection, too. The value is the purpose of the
 /// connection. Earlier versions do not send the header, and do not expect requests.
-const ANSWERS: &str = "x-metastore-answers";
+const PURPOSE_HEADER: &str = "x-metastore-answers";
 /// Upper limit of the idle timeout that another member can request.
 const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Header: why an upgrade was rejected.
@@ -151,25 +152,20 @@ impl PeerUpgrade {
         let number = |key| number(request.headers(), key);
         let protocol = request.headers().get(UPGRADE);
         if protocol.is_none_or(|protocol| protocol != PROTOCOL) {
-            return (
-                rejection_response(StatusCode::UPGRADE_REQUIRED, "unknown protocol"),
-                None,
-            );
+            return reject(StatusCode::UPGRADE_REQUIRED, "unknown protocol");
         }
         let (Some(_), Some(from), Some(_)) = (
             number(CLUSTER_ID_KEY),
             number(SENDER_KEY),
             number(RECEIVER_KEY),
         ) else {
-            let reason =
-                "a connection needs the cluster's id, the asking member's and the asked one's";
-            return (rejection_response(StatusCode::BAD_REQUEST, reason), None);
+            return reject(
+                StatusCode::BAD_REQUEST,
+                "the cluster, sender or receiver id is missing",
+            );
         };
         if let Some(reason) = check.mismatch(number) {
-            return (
-                rejection_response(StatusCode::PRECONDITION_FAILED, &reason),
-                None,
-            );
+            return reject(StatusCode::PRECONDITION_FAILED, &reason);
         }
         let idle_timeout =
             number(IDLE_TIMEOUT_HEADER).map_or(Duration::ZERO, Duration::from_millis);
@@ -180,13 +176,13 @@ impl PeerUpgrade {
         headers.insert(UPGRADE, http::HeaderValue::from_static(PROTOCOL));
         let purpose = Purpose::from_headers(request.headers());
         let upgrade = hyper::upgrade::on(&mut request);
-        let visitor = Self {
+        let accepted = Self {
             upgrade,
             from,
             idle_timeout: idle_timeout.min(MAX_IDLE_TIMEOUT),
             purpose,
         };
-        (response, Some(visitor))
+        (response, Some(accepted))
     }
 
     /// Returns the connection after the response has been sent.
@@ -200,11 +196,11 @@ fn number(headers: &HeaderMap, key: &str) -> Option<u64> {
     headers.get(key)?.to_str().ok()?.parse().ok()
 }
 
-fn rejection_response(status: StatusCode, reason: &str) -> Response<String> {
+fn reject(status: StatusCode, reason: &str) -> (Response<String>, Option<PeerUpgrade>) {
     let mut response = Response::new(format!("{reason}\n"));
     *response.status_mut() = status;
     if let Ok(reason) = reason.parse() {
         response.headers_mut().insert(REASON_HEADER, reason);
     }
-    response
+    (response, None)
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::{PeerLinks, Peers};
 use crate::connection::{Contact, OpenConnection, Purpose};
 
-/// Interval between two checks.
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Checks between two attempts to connect to a lost leader.
 const RETRY_CHECKS: u32 = 20;

@@ -2,17 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
-use metastore_proto::peerpb::{
-    LeaseRenewRequest, LeaseRenewResponse, ProposeRequest, ReadIndexRequest, Refusal,
-};
+use metastore_proto::peerpb::{LeaseRenewRequest, ProposeRequest, ReadIndexRequest, Refusal};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::{DuplexStream, copy_bidirectional};
@@ -21,15 +17,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::super::*;
-use super::AppendReply;
-use super::{index, matched, request};
-use crate::connection::frame::Frame;
+use super::{IDLE_TIMEOUT, index, listen, matched, renewal, request};
 use crate::dial::{Connect, PeerStream};
-use crate::identity::PeerHeaderCheck;
 use crate::peers::{CHECK_INTERVAL, IncomingPeer, Peers, serve};
 
 const MEMBERS: [u64; 2] = [2, 3];
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A quarter of an election timeout of one second.
 const FAILOVER_TIMEOUT: Duration = Duration::from_millis(250);
 const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -47,9 +39,7 @@ struct Node {
     peers: Arc<Peers>,
     /// Whether it behaves like an earlier version, which expects requests only on connections that it has accepted.
     is_released: bool,
-    /// Milliseconds after `start` at which the last heartbeat arrived.
-    last_heartbeat_ms: AtomicU64,
-    start: Instant,
+    last_heartbeat: Mutex<Instant>,
 }
 
 impl Network {
@@ -66,8 +56,7 @@ impl Network {
                 id,
                 peers: Arc::new(network.peers(id)),
                 is_released: released.contains(&id),
-                last_heartbeat_ms: AtomicU64::new(0),
-                start: Instant::now(),
+                last_heartbeat: Mutex::new(Instant::now()),
             });
             if !node.is_released {
                 node.peers.set_request_handler(&node);
@@ -88,16 +77,12 @@ impl Network {
             let (client, client_end) = tokio::io::duplex(32 << 10);
             let (server_end, port) = tokio::io::duplex(32 << 10);
             tokio::spawn(forward(client_end, server_end, passes));
-            tokio::spawn(peer.listen(port));
+            let serve = move |upgrade| peer.clone().serve(upgrade);
+            tokio::spawn(listen(port, other(id), serve));
             Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
         });
-        Peers::new(
-            1,
-            id,
-            connect,
-            (IDLE_TIMEOUT, FAILOVER_TIMEOUT),
-            Handle::current(),
-        )
+        let times = (IDLE_TIMEOUT, FAILOVER_TIMEOUT);
+        Peers::new(1, id, connect, times, Handle::current())
     }
 
     fn node(&self, id: u64) -> Arc<Node> {
@@ -122,11 +107,8 @@ impl Network {
         tokio::spawn(async move {
             loop {
                 sleep(CHECK_INTERVAL).await;
-                let last_heartbeat = Duration::from_millis(follower.last_heartbeat_ms.load(SeqCst));
-                let idle_timeout = follower.start.elapsed().saturating_sub(last_heartbeat);
-                follower
-                    .peers
-                    .check(Some((2, idle_timeout < FAILOVER_TIMEOUT)));
+                let has_contact = follower.since_heartbeat() < FAILOVER_TIMEOUT;
+                follower.peers.check(Some((2, has_contact)));
                 checked.peers.check(None);
             }
         });
@@ -152,32 +134,18 @@ async fn forward(
 }
 
 impl Node {
-    async fn listen(self: Arc<Self>, port: DuplexStream) {
-        let check = PeerHeaderCheck {
-            cluster_id: 1,
-            member_id: self.id,
+    async fn serve(self: Arc<Self>, upgrade: PeerUpgrade) {
+        let incoming_peer = IncomingPeer {
+            peers: self.peers.clone(),
+            from: upgrade.from,
+            purpose: upgrade.purpose.filter(|_| !self.is_released),
         };
-        let service = service_fn(move |request| {
-            let (response, upgrade) = PeerUpgrade::accept(&check, request);
-            let this = self.clone();
-            if let Some(upgrade) = upgrade {
-                tokio::spawn(async move {
-                    let incoming_peer = IncomingPeer {
-                        peers: this.peers.clone(),
-                        from: upgrade.from,
-                        purpose: upgrade.purpose.filter(|_| !this.is_released),
-                    };
-                    let stream = upgrade.into_stream().await.expect("upgraded");
-                    serve(stream, this, incoming_peer, IDLE_TIMEOUT).await;
-                });
-            }
-            async { Ok::<_, std::convert::Infallible>(response) }
-        });
-        let connection = hyper::server::conn::http1::Builder::new()
-            .serve_connection(TokioIo::new(port), service)
-            .with_upgrades();
-        // The client's test checks how the connection ends.
-        let _ = connection.await;
+        let stream = upgrade.into_stream().await.expect("upgraded");
+        serve(stream, self, incoming_peer, IDLE_TIMEOUT).await;
+    }
+
+    fn since_heartbeat(&self) -> Duration {
+        self.last_heartbeat.lock().elapsed()
     }
 
     fn links(&self) -> crate::peers::PeerLinks {
@@ -223,16 +191,9 @@ impl RequestHandler for Node {
                 Kind::LeaseRenew => {
                     let request = LeaseRenewRequest::decode(request).expect("a request");
                     if request.id == -1 {
-                        let now = self.start.elapsed().as_millis();
-                        self.last_heartbeat_ms
-                            .store(u64::try_from(now).expect("short"), SeqCst);
+                        *self.last_heartbeat.lock() = Instant::now();
                     }
-                    let response = LeaseRenewResponse {
-                        leader: true,
-                        ttl: request.id,
-                        ..LeaseRenewResponse::default()
-                    };
-                    response.encode_to_vec()
+                    renewal(request.id)
                 }
                 // Needs a response of the requesting member.
                 Kind::ReadIndex => match self.links().control.call(Kind::Heartbeat, &()).await {
@@ -249,12 +210,7 @@ impl RequestHandler for Node {
     }
 
     fn handle_append(&self, request: Bytes) -> AppendFuture {
-        let frame = Frame {
-            kind: Kind::Append,
-            number: 0,
-            body: request,
-        };
-        let response = matched(&frame);
+        let response = matched(&request);
         Box::pin(async move {
             Ok(AppendReply {
                 response,
@@ -364,12 +320,8 @@ async fn dropped_connections_cost_less_than_an_election_timeout() {
                 leader.wait_appended().await < Duration::from_millis(300),
                 "{case}"
             );
-            let idle_timeout = follower.start.elapsed().as_millis() as u64
-                - follower.last_heartbeat_ms.load(SeqCst);
-            assert!(
-                idle_timeout < 1000,
-                "{case}: no heartbeat for {idle_timeout} ms"
-            );
+            let silence = follower.since_heartbeat();
+            assert!(silence < Duration::from_secs(1), "{case}: {silence:?}");
         }
         assert!(
             follower.peers.leader_unanswered_for() < FAILOVER_TIMEOUT,
@@ -391,17 +343,9 @@ async fn reports_a_leader_that_sends_heartbeats_but_does_not_respond() {
     for _ in 0..100 {
         // Without requests, only a ping detects the fault.
         let unanswered = follower.peers.leader_unanswered_for();
-        assert!(
-            unanswered > Duration::from_millis(500),
-            "{unanswered:?} at {:?}",
-            follower.start.elapsed()
-        );
-        let idle_timeout =
-            follower.start.elapsed().as_millis() as u64 - follower.last_heartbeat_ms.load(SeqCst);
-        assert!(
-            idle_timeout < 300,
-            "it is heard all the time: {idle_timeout} ms"
-        );
+        assert!(unanswered > Duration::from_millis(500), "{unanswered:?}");
+        let silence = follower.since_heartbeat();
+        assert!(silence < Duration::from_millis(300), "{silence:?}");
         sleep(Duration::from_millis(100)).await;
     }
     network.drop_from(3, false);
