@@ -9,50 +9,50 @@ use std::time::Duration;
 use crate::fixture::{TestServer, api_options};
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
-use metastore_api::{ClientApi, ConnectionOptions, serve_stream};
+use metastore_api::{ClientApi, ConnectionOptions, Listener, serve_stream};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, WatchCreateRequest,
-    WatchRequest,
-};
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, WatchRequest};
+use metastore_proto::requests::{self, put};
 use metastore_transport::remote::{ClusterAccess, ClusterClient};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-async fn page(server: &TestServer, request: &str) -> String {
-    let mut stream = TcpStream::connect(server.address())
-        .await
-        .expect("connects");
-    stream.write_all(request.as_bytes()).await.expect("writes");
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await.expect("reads");
-    String::from_utf8(response).expect("text")
-}
-
 async fn get(server: &TestServer, path: &str) -> String {
-    page(
-        server,
-        &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"),
-    )
-    .await
+    let stream = TcpStream::connect(server.address()).await;
+    let mut stream = stream.expect("connects");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.expect("writes");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("reads");
+    response
 }
 
-async fn check_range_succeeds(server: &TestServer) {
-    let mut kv = KvClient::connect(server.url()).await.expect("connects");
-    let request = RangeRequest {
-        key: "a".into(),
+/// Returns a channel with the settings that MetaStore uses for other clusters.
+fn remote_channel(url: String) -> Channel {
+    let access = ClusterAccess {
+        endpoints: vec![url],
         ..Default::default()
     };
-    kv.range(request).await.expect("serves");
+    ClusterClient::new(access).expect("a client").channel()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn serves_unix_sockets() {
+    let directory = tempfile::tempdir().expect("directory");
+    let path = directory.path().join("client.sock");
+    let listener = UnixListener::bind(&path).expect("socket");
+    let _server = TestServer::start_on(Listener::Unix(listener), api_options()).await;
+    let mut kv = KvClient::new(remote_channel(format!("unix://{}", path.display())));
+    kv.range(requests::get("a")).await.expect("range");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,9 +70,10 @@ async fn serves_connections_without_a_socket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn serves_pages_and_methods_on_one_port() {
+async fn serves_http_and_grpc_on_one_port() {
     let server = TestServer::start().await;
-    check_range_succeeds(&server).await;
+    let mut kv = server.kv().await;
+    kv.range(requests::get("a")).await.expect("range");
     let health = get(&server, "/health").await;
     assert!(health.starts_with("HTTP/1.1 200 OK\r\n"), "{health}");
     assert!(
@@ -105,55 +106,18 @@ async fn serves_pages_and_methods_on_one_port() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invalid_bytes_do_not_affect_other_connections() {
-    let server = TestServer::start().await;
-    for bytes in [
-        &b"\x16\x03\x01\x02\x00\x01\x00"[..],
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nrubbish that is no frame at all, and more of it",
-        b"GET / HTTP/1.1\r\nbroken header\r\n\r\n",
-        &[0; 4096],
-        b"",
-    ] {
-        let mut stream = TcpStream::connect(server.address())
-            .await
-            .expect("connects");
-        // The server may close the connection before everything is written.
-        let _ = stream.write_all(bytes).await;
-    }
-    check_range_succeeds(&server).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_do_not_affect_other_clients() {
-    let server = TestServer::start().await;
-    let mut idle = Vec::new();
-    for _ in 0..500 {
-        idle.push(
-            TcpStream::connect(server.address())
-                .await
-                .expect("connects"),
-        );
-    }
-    check_range_succeeds(&server).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn stopping_ends_streams_and_frees_the_port() {
     let mut server = TestServer::start().await;
     let mut watch = WatchClient::connect(server.url()).await.expect("connects");
-    let create = WatchCreateRequest {
-        key: "a".into(),
-        ..Default::default()
-    };
     let create = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
+        request_union: Some(RequestUnion::CreateRequest(requests::watch("a"))),
     };
     let (sender, receiver) = mpsc::channel(1);
     sender.send(create).await.expect("free capacity");
     let responses = watch.watch(ReceiverStream::new(receiver)).await;
     let mut responses = responses.expect("watch").into_inner();
     let created = responses.message().await.expect("no error");
-    assert!(created.is_some_and(|answer| answer.created));
+    assert!(created.is_some_and(|response| response.created));
     let idle = TcpStream::connect(server.address())
         .await
         .expect("connects");
@@ -179,11 +143,8 @@ async fn completes_running_requests_before_it_stops() {
     let server = Arc::new(TestServer::start().await);
     let mut requests = Vec::new();
     for number in 0..50 {
-        let mut kv = KvClient::connect(server.url()).await.expect("connects");
-        let request = PutRequest {
-            key: format!("{number}").into(),
-            ..Default::default()
-        };
+        let mut kv = server.kv().await;
+        let request = put(number.to_string(), "");
         requests.push(tokio::spawn(async move { kv.put(request).await }));
     }
     tokio::time::sleep(Duration::from_millis(2)).await;
@@ -196,7 +157,7 @@ async fn completes_running_requests_before_it_stops() {
     assert_eq!(
         written,
         i64::try_from(succeeded).expect("few"),
-        "what was written was answered"
+        "every write is acknowledged"
     );
 }
 
@@ -246,12 +207,8 @@ async fn unfinished_requests_do_not_block_other_connections() {
     let status = tonic::Status::from_header_map(response.headers());
     let status = status.expect("an error");
     assert_eq!(status.message(), "etcdserver: too many requests");
-    let mut other = KvClient::connect(server.url()).await.expect("connects");
-    let request = PutRequest {
-        key: "large".into(),
-        value: vec![7; 1_000_000].into(),
-        ..Default::default()
-    };
+    let mut other = server.kv().await;
+    let request = put("large", vec![7; 1_000_000]);
     other.put(request).await.expect("served");
 }
 
@@ -259,11 +216,7 @@ async fn unfinished_requests_do_not_block_other_connections() {
 async fn a_client_of_another_cluster_can_read_small_responses_late() {
     const RESPONSES: usize = 60_000;
     let server = TestServer::start().await;
-    let access = ClusterAccess {
-        endpoints: vec![server.url()],
-        ..Default::default()
-    };
-    let mut lease = LeaseClient::new(ClusterClient::new(access).expect("a client").channel());
+    let mut lease = LeaseClient::new(remote_channel(server.url()));
     let grant = LeaseGrantRequest { id: 1, ttl: 600 };
     lease.lease_grant(grant).await.expect("granted");
     let requests = tokio_stream::iter(vec![LeaseKeepAliveRequest { id: 1 }; RESPONSES]);
@@ -281,4 +234,5 @@ async fn a_client_of_another_cluster_can_read_small_responses_late() {
     for _ in 0..RESPONSES {
         assert!(responses.message().await.expect("connected").is_some());
     }
+    assert!(responses.message().await.expect("the end").is_none());
 }

@@ -1,24 +1,25 @@
 //! Starts a member with the memory engine, and its API on a loopback port.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_api::{
     AccessControl, ClientApi, ClientListener, ConnectionOptions, Listener, ListenerRole, Options,
-    TlsSource, TokenProvider,
+    TokenProvider,
 };
 use metastore_engine::Kind;
 use metastore_node::{
     ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Versions, plain_tcp,
 };
+use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_transport::connection_limit::ConnectionLimit;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
-pub(crate) const MEMBER: u64 = 0x8e9e_05c5_2164_694d;
-pub(crate) const CLUSTER: u64 = 0xcdf8_181e_3227_f740;
+const MEMBER: u64 = 0x8e9e_05c5_2164_694d;
+const CLUSTER: u64 = 0xcdf8_181e_3227_f740;
 
 /// A member that stops when it is dropped.
 pub(crate) struct TestServer {
@@ -36,14 +37,10 @@ impl TestServer {
 
     pub(crate) async fn start_with(options: Options) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-        Self::open(Listener::Tcp(listener), None, options).await
+        Self::start_on(Listener::Tcp(listener), options).await
     }
 
-    pub(crate) async fn start_on(listener: Listener, tls: Option<Arc<dyn TlsSource>>) -> Self {
-        Self::open(listener, tls, api_options()).await
-    }
-
-    async fn open(listener: Listener, tls: Option<Arc<dyn TlsSource>>, api: Options) -> Self {
+    pub(crate) async fn start_on(listener: Listener, api: Options) -> Self {
         let directory = tempfile::tempdir().expect("temporary directory");
         let options = node_options(directory.path());
         let (name, urls) = (options.name.clone(), options.client_urls.clone());
@@ -56,7 +53,7 @@ impl TestServer {
         };
         let port = ClientListener {
             listener,
-            tls,
+            tls: None,
             traffic: ListenerRole::Both,
             limit: ConnectionLimit::new("client", 1000),
         };
@@ -78,6 +75,11 @@ impl TestServer {
 
     pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address())
+    }
+
+    /// Opens a new connection.
+    pub(crate) async fn kv(&self) -> KvClient<Channel> {
+        KvClient::connect(self.url()).await.expect("connects")
     }
 }
 

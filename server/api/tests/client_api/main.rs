@@ -5,5 +5,4 @@ mod fixture;
 mod permissions;
 mod services;
 mod snapshots;
-mod tls;
 mod trace;

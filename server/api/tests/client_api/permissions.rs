@@ -12,18 +12,18 @@ use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
-use metastore_proto::etcdserverpb::response_op::Response as Answer;
+use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
     AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     AuthenticateRequest, Compare, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest,
-    LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
-    WatchCreateRequest, WatchProgressRequest, WatchRequest,
+    LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse, WatchCreateRequest,
+    WatchProgressRequest, WatchRequest,
 };
 use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::requests::{IntoOp, put, range, txn};
 use metastore_proto::v3electionpb::election_client::ElectionClient;
 use metastore_proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest};
 use proptest::collection::vec;
@@ -164,9 +164,8 @@ impl SecuredServer {
         let mut revision = 0;
         for (key, lease) in KEYS.into_iter().zip(1..) {
             let put = PutRequest {
-                key: key.into(),
                 lease,
-                ..Default::default()
+                ..put(key, "")
             };
             let written = kv.put(with(&self.root, put)).await.expect("written");
             revision = written.into_inner().header.expect("a header").revision;
@@ -190,7 +189,7 @@ impl SecuredServer {
                 perm: Some(permission),
             };
             let granted = auth.role_grant_permission(with(&self.root, grant)).await;
-            granted.expect("a right");
+            granted.expect("a permission");
         }
         User {
             channel: self.channel.clone(),
@@ -209,13 +208,7 @@ fn allowed<T>(result: Result<T, Status>) -> Option<T> {
     match result {
         Ok(result) => Some(result),
         Err(status) if status.code() == Code::PermissionDenied => None,
-        Err(status) => panic!("neither told nor refused: {status}"),
-    }
-}
-
-fn operation(request: Operation) -> RequestOp {
-    RequestOp {
-        request: Some(request),
+        Err(status) => panic!("unexpected error: {status}"),
     }
 }
 
@@ -226,11 +219,7 @@ fn key_of(kv: &KeyValue) -> &'static str {
 
 impl User {
     async fn range(&self, (key, range_end): Span) -> Option<Vec<&'static str>> {
-        let range = RangeRequest {
-            key: key.into(),
-            range_end: range_end.into(),
-            ..Default::default()
-        };
+        let range = range(key, range_end);
         let mut kv = KvClient::new(self.channel.clone());
         let keys = allowed(kv.range(with(&self.token, range.clone())).await);
         let keys = keys.map(|keys| keys.into_inner().kvs);
@@ -252,15 +241,12 @@ impl User {
         range: &RangeRequest,
         depth: usize,
     ) -> Option<Vec<&'static str>> {
-        let request = TxnRequest {
-            success: vec![operation(Operation::RequestRange(range.clone()))],
-            ..Default::default()
-        };
+        let request = txn([], [range.clone().op()], []);
         let mut response = self.transact(request, depth).await?;
         loop {
             match response.responses.pop().and_then(|last| last.response) {
-                Some(Answer::ResponseTxn(inner)) => response = inner,
-                Some(Answer::ResponseRange(range)) => {
+                Some(Response::ResponseTxn(inner)) => response = inner,
+                Some(Response::ResponseRange(range)) => {
                     return Some(range.kvs.iter().map(key_of).collect());
                 }
                 other => panic!("nothing was read: {other:?}"),
@@ -276,18 +262,12 @@ impl User {
             range_end: range.range_end.clone(),
             ..Default::default()
         };
-        let comparing = TxnRequest {
-            compare: vec![compare],
-            ..Default::default()
-        };
+        let comparing = txn([compare], [], []);
         self.transact(comparing, depth).await.is_some()
     }
 
     async fn transact(&self, innermost: TxnRequest, depth: usize) -> Option<TxnResponse> {
-        let request = (0..depth).fold(innermost, |inner, _| TxnRequest {
-            success: vec![operation(Operation::RequestTxn(inner))],
-            ..Default::default()
-        });
+        let request = (0..depth).fold(innermost, |inner, _| txn([], [inner.op()], []));
         let mut kv = KvClient::new(self.channel.clone());
         let response = allowed(kv.txn(with(&self.token, request)).await);
         response.map(tonic::Response::into_inner)
@@ -338,7 +318,7 @@ impl User {
         }
         let (last, mut keys) = (server.write_all().await, BTreeSet::new());
         while !created.is_empty() {
-            // A requested progress notice is sent after all events.
+            // A requested progress notification is sent after all events.
             send(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
             let timeout = Duration::from_millis(100);
             let Ok(response) = tokio::time::timeout(timeout, responses.message()).await else {
@@ -419,7 +399,7 @@ fn users_read_only_permitted_keys() {
         runtime.block_on(check_visible_keys(&server, &permissions));
         Ok(())
     });
-    checked.expect("only what it may");
+    checked.expect("only permitted keys");
 }
 
 /// In etcd the observation continues.

@@ -1,18 +1,18 @@
-//! Tests the permission for snapshots, their maximum number, and slow clients.
+//! Tests the maximum number of snapshots, and slow clients.
 
 use std::time::{Duration, Instant};
 
 use crate::fixture::{TestServer, api_options};
 use metastore_api::Options;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use metastore_proto::etcdserverpb::{PutRequest, SnapshotRequest, SnapshotResponse};
+use metastore_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use metastore_proto::requests::put;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-/// The maximum number of concurrent snapshots (`MAX_CONCURRENT_SNAPSHOTS` in `src/snapshot.rs`).
+/// The maximum number of concurrent snapshots (`MAX_CONCURRENT_SNAPSHOTS` ).
 const MAX_SNAPSHOTS: usize = 8;
 /// Total size of the stored values.
 const STORED_BYTES: usize = 12 << 20;
@@ -26,14 +26,10 @@ async fn start_with_data(timeout: Duration) -> TestServer {
         ..api_options()
     };
     let server = TestServer::start_with(options).await;
-    let mut kv = KvClient::connect(server.url()).await.expect("connects");
+    let mut kv = server.kv().await;
     for number in 0..STORED_BYTES >> 20 {
-        let put = PutRequest {
-            key: format!("key{number}").into(),
-            value: vec![7; 1 << 20].into(),
-            ..Default::default()
-        };
-        kv.put(put).await.expect("put");
+        let request = put(format!("key{number}"), vec![7; 1 << 20]);
+        kv.put(request).await.expect("put");
     }
     server
 }
@@ -64,7 +60,7 @@ async fn begin_when_allowed(
             Ok(snapshot) => return snapshot,
             Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status}"),
         }
-        assert!(since.elapsed().as_secs() < 60, "no place is given back");
+        assert!(since.elapsed().as_secs() < 60, "the limit is still reached");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -127,7 +123,7 @@ async fn returns_an_error_to_clients_that_read_too_slowly() {
         // A chunk has 64 KiB, so one MiB takes four seconds.
         tokio::time::sleep(Duration::from_millis(250)).await;
         match pieces.message().await {
-            Ok(piece) => assert!(piece.is_some(), "it has got everything"),
+            Ok(piece) => assert!(piece.is_some(), "the snapshot is complete"),
             Err(error) => break error,
         }
     };

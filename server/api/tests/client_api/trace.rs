@@ -1,8 +1,8 @@
 //! Tests the spans of requests.
 
 use metastore_api::RequestTracer;
-use metastore_proto::etcdserverpb::kv_client::KvClient;
-use metastore_proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, TxnRequest};
+use metastore_proto::etcdserverpb::{CompactionRequest, RangeRequest, TxnRequest};
+use metastore_proto::requests::put;
 use opentelemetry::global::BoxedTracer;
 use opentelemetry::trace::{Status, TracerProvider};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
@@ -42,12 +42,8 @@ fn find_span<'a>(spans: &'a [SpanData], name: &str) -> &'a SpanData {
 #[tokio::test]
 async fn spans_of_a_traced_call_are_children_of_the_client_span() {
     let (server, spans) = traced().await;
-    let mut kv = KvClient::connect(server.url()).await.expect("a connection");
-    let put = PutRequest {
-        key: "a-key".into(),
-        value: "hidden".into(),
-        ..PutRequest::default()
-    };
+    let mut kv = server.kv().await;
+    let put = put("a-key", "hidden");
     kv.put(with_parent(PARENT, put)).await.expect("put");
     let spans = spans.get_finished_spans().expect("spans");
     let (call, put) = (
@@ -65,7 +61,7 @@ async fn spans_of_a_traced_call_are_children_of_the_client_span() {
 #[tokio::test]
 async fn calls_that_are_not_sampled_have_no_spans() {
     let (server, spans) = traced().await;
-    let mut kv = KvClient::connect(server.url()).await.expect("a connection");
+    let mut kv = server.kv().await;
     let untraced = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00";
     kv.range(with_parent(untraced, RangeRequest::default()))
         .await
@@ -77,14 +73,14 @@ async fn calls_that_are_not_sampled_have_no_spans() {
 #[tokio::test]
 async fn spans_of_rejected_calls_have_a_code_and_only_server_faults_are_errors() {
     let (server, spans) = traced().await;
-    let mut kv = KvClient::connect(server.url()).await.expect("a connection");
+    let mut kv = server.kv().await;
     let future = CompactionRequest {
         revision: 1 << 40,
         physical: false,
     };
     kv.compact(with_parent(PARENT, future))
         .await
-        .expect_err("of the future");
+        .expect_err("a future revision");
     let spans = spans.get_finished_spans().expect("spans");
     let call = find_span(&spans, "etcdserverpb.KV/Compact");
     assert!(format!("{:?}", call.attributes).contains("OUT_OF_RANGE"));

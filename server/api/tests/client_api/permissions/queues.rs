@@ -92,7 +92,7 @@ impl User {
         let key = locked.expect("the lock").key;
         let unlock = UnlockRequest { key };
         let unlocked = locks.unlock(with(&self.token, unlock)).await;
-        unlocked.expect("given back");
+        unlocked.expect("unlocked");
         true
     }
 
