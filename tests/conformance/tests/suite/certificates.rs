@@ -17,7 +17,7 @@ use metastore_harness::certificate::{CertificateKey, pem};
 
 /// A chain or key pair, and whether Go accepts it.
 struct Case {
-    name: &'static str,
+    name: String,
     is_accepted: bool,
     identity: Identity,
 }

@@ -45,16 +45,11 @@ impl CertifiedKey {
     }
 
     /// Returns a case in which one side presents this certificate, followed by those of `issuers`.
-    pub(super) fn case(
-        &self,
-        name: &'static str,
-        is_accepted: bool,
-        issuers: &[&Self],
-    ) -> Result<Case> {
+    pub(super) fn case(&self, name: &str, is_accepted: bool, issuers: &[&Self]) -> Result<Case> {
         let mut chain = vec![self.certificate.clone()];
         chain.extend(issuers.iter().map(|other| other.certificate.clone()));
         Ok(Case {
-            name,
+            name: name.to_owned(),
             is_accepted,
             identity: identity(&chain, &self.key)?,
         })
@@ -77,7 +72,7 @@ pub(super) fn valid(content: Content, first_day: i64, last_day: i64) -> Content 
     }
 }
 
-/// An extension that no program knows.
+/// An extension that no implementation knows.
 pub(super) fn unknown_extension(is_critical: bool) -> Vec<u8> {
     extension::new(99, is_critical, &[5, 0])
 }

@@ -30,18 +30,13 @@ impl Table {
         Ok(self.trust(CertifiedKey::root(content, KeyType::P256)?))
     }
 
-    fn add(
-        &mut self,
-        name: &'static str,
-        is_accepted: bool,
-        certified: &CertifiedKey,
-    ) -> Result<()> {
+    fn add(&mut self, name: &str, is_accepted: bool, certified: &CertifiedKey) -> Result<()> {
         self.add_chain(name, is_accepted, certified, &[])
     }
 
     fn add_chain(
         &mut self,
-        name: &'static str,
+        name: &str,
         is_accepted: bool,
         certified: &CertifiedKey,
         issuers: &[&CertifiedKey],
@@ -60,34 +55,16 @@ impl Table {
         self.add_chain("with the CA in the chain", true, &leaf, &[&ca])?;
         let unknown_ca = CertifiedKey::root(Content::ca("stranger"), KeyType::P256)?;
         self.add_chain("with another CA in the chain", true, &leaf, &[&unknown_ca])?;
-        self.add_issued(
-            &unknown_ca,
-            [
-                "of an unknown CA",
-                "a CA of an unknown CA",
-                "version 1 of an unknown CA",
-            ],
-        )?;
+        self.add_issued(&unknown_ca, "of an unknown CA")?;
         let same_name = CertifiedKey::root(Content::ca("ca"), KeyType::P256)?;
-        self.add_issued(
-            &same_name,
-            [
-                "of another CA of this name",
-                "a CA of another CA of this name",
-                "version 1 of another CA of this name",
-            ],
-        )
+        self.add_issued(&same_name, "of another CA of this name")
     }
 
-    /// Certificates of a CA that is not trusted.
-    fn add_issued(&mut self, issuer: &CertifiedKey, names: [&'static str; 3]) -> Result<()> {
-        let contents = [
-            Content::new("client"),
-            Content::ca("client"),
-            version_1("client"),
-        ];
-        for (name, content) in names.into_iter().zip(contents) {
-            self.add_chain(name, false, &issuer.leaf(content)?, &[issuer])?;
+    /// Certificates of each form that an untrusted CA has issued.
+    fn add_issued(&mut self, issuer: &CertifiedKey, name: &str) -> Result<()> {
+        for (form, content) in leaf_forms() {
+            let name = format!("{form}{name}");
+            self.add_chain(&name, false, &issuer.leaf(content)?, &[issuer])?;
         }
         Ok(())
     }
@@ -252,7 +229,7 @@ impl Table {
         ] {
             let leaf = ca.issue_for_itself(content)?;
             self.cases.push(Case {
-                name,
+                name: name.to_owned(),
                 is_accepted,
                 identity: identity(&[leaf], &ca.key)?,
             });
@@ -313,45 +290,15 @@ impl Table {
     /// Chains with two intermediate CAs.
     fn add_long_chains(&mut self) -> Result<()> {
         let root = self.ca(Content::ca("root of two"))?;
-        let (first, mut leaves) = (root.leaf(Content::ca("first"))?, Vec::new());
+        let first = root.leaf(Content::ca("first"))?;
         let second = first.leaf(Content::ca("second"))?;
-        for content in [
-            Content::new("client"),
-            Content::ca("client"),
-            version_1("client"),
-        ] {
-            leaves.push(second.leaf(content)?);
+        for (form, content) in leaf_forms() {
+            let name = format!("{form}of two intermediate CAs");
+            self.add_chain(&name, true, &second.leaf(content)?, &[&second, &first])?;
         }
-        self.add_chain(
-            "of two intermediate CAs",
-            true,
-            &leaves[0],
-            &[&second, &first],
-        )?;
-        self.add_chain(
-            "of two intermediate CAs in another order",
-            true,
-            &leaves[0],
-            &[&first, &second],
-        )?;
-        self.add_chain(
-            "without one of the intermediate CAs",
-            false,
-            &leaves[0],
-            &[&second],
-        )?;
-        self.add_chain(
-            "a CA of two intermediate CAs",
-            true,
-            &leaves[1],
-            &[&second, &first],
-        )?;
-        self.add_chain(
-            "version 1 of two intermediate CAs",
-            true,
-            &leaves[2],
-            &[&second, &first],
-        )
+        let leaf = second.leaf(Content::new("client"))?;
+        self.add_chain("reordered intermediates", true, &leaf, &[&first, &second])?;
+        self.add_chain("a missing intermediate", false, &leaf, &[&second])
     }
 
     /// Certificates of a CA that allows no intermediate CA.
@@ -381,64 +328,39 @@ impl Table {
 
     /// All kinds of keys and signatures.
     fn add_keys(&mut self) -> Result<()> {
-        let content_with_hash = |name: &str, hash| Content {
-            hash,
-            ..Content::new(name)
-        };
-        let hashes = [Hash::Sha256, Hash::Sha384, Hash::Sha512];
-        for (ca_name, key_type, names) in [
-            (
-                "P-256",
-                KeyType::P256,
-                [
-                    "P-256 with SHA-256",
-                    "P-256 with SHA-384",
-                    "P-256 with SHA-512",
-                ],
-            ),
-            (
-                "P-384",
-                KeyType::P384,
-                [
-                    "P-384 with SHA-256",
-                    "P-384 with SHA-384",
-                    "P-384 with SHA-512",
-                ],
-            ),
-            (
-                "P-521",
-                KeyType::P521,
-                [
-                    "P-521 with SHA-256",
-                    "P-521 with SHA-384",
-                    "P-521 with SHA-512",
-                ],
-            ),
-            (
-                "RSA",
-                KeyType::Rsa,
-                ["RSA with SHA-256", "RSA with SHA-384", "RSA with SHA-512"],
-            ),
-            ("Ed25519", KeyType::Ed25519, ["Ed25519", "", ""]),
+        let all_hashes = &[Hash::Sha256, Hash::Sha384, Hash::Sha512][..];
+        for (key_type, hashes) in [
+            (KeyType::P256, all_hashes),
+            (KeyType::P384, all_hashes),
+            (KeyType::P521, all_hashes),
+            (KeyType::Rsa, all_hashes),
+            // This algorithm has no choice of hash.
+            (KeyType::Ed25519, &all_hashes[..1]),
         ] {
-            let ca = CertifiedKey::root(Content::ca(ca_name), key_type)?;
-            let ca = self.trust(ca);
-            for (name, hash) in names
-                .into_iter()
-                .zip(hashes)
-                .filter(|(name, _)| !name.is_empty())
-            {
-                self.add(
-                    name,
-                    true,
-                    &ca.issue(content_with_hash("client", hash), key_type)?,
-                )?;
+            let name = format!("{key_type:?}");
+            let ca = self.trust(CertifiedKey::root(Content::ca(&name), key_type)?);
+            for &hash in hashes {
+                let content = Content {
+                    hash,
+                    ..Content::new("client")
+                };
+                let leaf = ca.issue(content, key_type)?;
+                self.add(&format!("{name} with {hash:?}"), true, &leaf)?;
             }
-            let version_1 = ca.issue(version_1("client"), key_type)?;
-            self.add("version 1 with each type of key", true, &version_1)?;
+            let leaf = ca.issue(version_1("client"), key_type)?;
+            self.add(&format!("version 1 with {name}"), true, &leaf)?;
         }
         Ok(())
     }
+}
+
+/// The forms of a client's certificate, each with the prefix of its cases' names.
+fn leaf_forms() -> [(&'static str, Content); 3] {
+    [
+        ("", Content::new("client")),
+        ("a CA ", Content::ca("client")),
+        ("version 1 ", version_1("client")),
+    ]
 }
 
 /// `policyConstraints` that requires policies in all certificates below the CA.
@@ -470,7 +392,7 @@ async fn check_clients(t: &Session, table: &Table) -> Result<()> {
     let url = t.url().to_owned();
     {
         let mut cluster = t.cluster().await;
-        let ca = cluster.ca().context("an authority")?;
+        let ca = cluster.ca().context("a CA")?;
         // The harness connects with a certificate of its own CA.
         let mut trusted = ca.pem().to_owned();
         trusted.extend(table.trusted.iter().map(|der| pem("CERTIFICATE", der)));
@@ -495,7 +417,11 @@ async fn check_clients(t: &Session, table: &Table) -> Result<()> {
             let result = get_over_tls(&url, "/version", options).await;
             let name = format!("{} ({:?})", case.name, versions[0].version);
             verdicts.push((name, case.is_accepted, result.is_ok()));
-            errors.extend(result.err().map(|error| (case.name, format!("{error:?}"))));
+            errors.extend(
+                result
+                    .err()
+                    .map(|error| (&*case.name, format!("{error:?}"))),
+            );
         }
     }
     check_verdicts(&verdicts)?;

@@ -51,7 +51,7 @@ pub(super) fn usages() -> Vec<Row> {
         ("for clients", true, purposes(&[CLIENT_AUTH])),
         ("for servers and clients", true, client_and_server),
         ("for servers only", false, purposes(&[SERVER_AUTH])),
-        ("for programs only", false, purposes(&[CODE_SIGNING])),
+        ("for code signing only", false, purposes(&[CODE_SIGNING])),
         ("for any purpose", true, any_purpose),
         ("a CA for servers only", false, server_ca),
         ("for signatures", true, key_usage(DIGITAL_SIGNATURE)),

@@ -81,14 +81,14 @@ fn table() -> Result<Vec<Files>> {
         let leaf = ca.leaf(content)?;
         table.push(files(name, true, &leaf, pkcs8(&leaf)?));
     }
-    for (name, change) in [
-        (
-            "another format than the PEM header says",
-            wrong_label as Change,
-        ),
-        ("lines that end as on Windows", windows_lines),
-        ("a key with text before it", text_before),
-    ] {
+    let changes: [(&str, Change); 3] = [
+        ("a wrong PEM label", |key| {
+            key.replace("PRIVATE", "RSA PRIVATE")
+        }),
+        ("Windows line endings", |key| key.replace('\n', "\r\n")),
+        ("a key with text before it", |key| format!("a key\n{key}")),
+    ];
+    for (name, change) in changes {
         let leaf = ca.leaf(Content::new("server"))?;
         table.push(files(name, true, &leaf, change(&pkcs8(&leaf)?)));
     }
@@ -104,18 +104,6 @@ fn table() -> Result<Vec<Files>> {
 
 /// Another way to write a key.
 type Change = fn(&str) -> String;
-
-fn wrong_label(key: &str) -> String {
-    key.replace("PRIVATE KEY", "RSA PRIVATE KEY")
-}
-
-fn windows_lines(key: &str) -> String {
-    key.replace('\n', "\r\n")
-}
-
-fn text_before(key: &str) -> String {
-    format!("a key\n{key}")
-}
 
 /// Returns files with a certificate that no usable files have.
 fn unusable_files(ca: &CertifiedKey) -> Result<Vec<Files>> {
@@ -163,11 +151,11 @@ fn key_pairs_are_usable_as_in_etcd() -> Result<()> {
     check_with(&setup, async |t| check_files(t, table).await)
 }
 
-/// Both programs read changed files for the next connection.
+/// etcd and MetaStore read changed files for the next connection.
 async fn check_files(t: &Session, table: &[Files]) -> Result<()> {
     let url = t.url().to_owned();
     let cluster = t.cluster().await;
-    let ca = cluster.ca().context("an authority")?;
+    let ca = cluster.ca().context("a CA")?;
     let client = ca.issue("client", &["client"])?;
     // The files of the member.
     let server_identity = ca.issue("m1", &["localhost", "127.0.0.1"])?;

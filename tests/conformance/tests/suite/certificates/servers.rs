@@ -103,7 +103,7 @@ async fn check_servers(t: &Session, cases: &[Case], trusted: &[Vec<u8>]) -> Resu
     }
     let mut cluster = t.cluster().await;
     let directory = cluster.directory().to_owned();
-    let mut file = cluster.ca().context("an authority")?.pem().to_owned();
+    let mut file = cluster.ca().context("a CA")?.pem().to_owned();
     file.extend(trusted.iter().map(|der| pem("CERTIFICATE", der)));
     std::fs::write(directory.join("trusted.crt"), file)?;
     let member = cluster.member(0);
@@ -130,7 +130,7 @@ async fn check_servers(t: &Session, cases: &[Case], trusted: &[Vec<u8>]) -> Resu
             let result = result
                 .await
                 .with_context(|| format!("no connection to the server: {}", case.name))??;
-            Ok((case.name.to_owned(), case.is_accepted, result))
+            Ok((case.name.clone(), case.is_accepted, result))
         });
     let verdicts = join_all(result)
         .await
