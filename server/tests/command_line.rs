@@ -1,9 +1,8 @@
-//! Output and exit codes of the program. Expected messages are those of etcd 3.7.5 for the same arguments.
+//! Output and exit codes of the binary. Expected messages are those of etcd 3.7.5 for the same arguments.
 
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use tempfile::TempDir;
 
@@ -15,7 +14,7 @@ struct Run {
 impl Run {
     /// Prepares a run in a new directory with an empty environment, without `HOME`.
     fn new(arguments: &[&str]) -> Self {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let mut command = Command::new(env!("CARGO_BIN_EXE_metastore"));
         command
             .args(arguments)
@@ -36,33 +35,28 @@ impl Run {
         self
     }
 
-    fn run(mut self) -> ProgramOutput {
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = self.command.output().expect("the program runs");
+    fn run(mut self) -> Outcome {
+        let output = self.command.output().expect("the binary runs");
         let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
-        let files_left = fs::read_dir(self.directory.path())
-            .expect("the folder")
-            .count();
-        ProgramOutput {
-            code: status.code(),
-            stdout: text(stdout),
-            stderr: text(stderr),
-            files_left,
+        let files = fs::read_dir(self.directory.path()).expect("the directory");
+        Outcome {
+            code: output.status.code(),
+            stdout: text(output.stdout),
+            stderr: text(output.stderr),
+            files_left: files.count(),
         }
     }
 }
 
-struct ProgramOutput {
+#[derive(Debug)]
+struct Outcome {
     code: Option<i32>,
     stdout: String,
     stderr: String,
     files_left: usize,
 }
 
-impl ProgramOutput {
+impl Outcome {
     /// Returns the lines of the log.
     fn lines(&self) -> Vec<serde_json::Value> {
         self.stderr
@@ -71,13 +65,11 @@ impl ProgramOutput {
             .collect()
     }
 
-    /// Returns the field `error` of the line with this message.
-    fn error_of(&self, message: &str) -> String {
-        let lines = self.lines();
-        let line = lines
-            .iter()
-            .find(|line| line["msg"] == message)
-            .unwrap_or_else(|| panic!("{}", self.stderr));
+    /// Returns the logged reason why the configuration was rejected.
+    fn rejection(&self) -> String {
+        let mut lines = self.lines().into_iter();
+        let line = lines.find(|line| line["msg"] == "failed to verify flags");
+        let line = line.unwrap_or_else(|| panic!("{}", self.stderr));
         line["error"].as_str().expect("an error").to_owned()
     }
 }
@@ -91,24 +83,15 @@ fn the_version_is_printed_with_that_of_etcd() {
         &["--name=a", "--version"],
     ] {
         let output = Run::new(arguments).run();
-        assert_eq!(
-            (output.code, output.stderr.as_str()),
-            (Some(0), ""),
-            "{arguments:?}"
-        );
+        assert_eq!(output.code, Some(0), "{arguments:?}");
+        assert_eq!(output.stderr, "", "{arguments:?}");
+        let mut lines = output.stdout.lines();
         assert!(
-            output
-                .stdout
-                .lines()
-                .any(|line| line == "etcd Version: 3.7.5"),
-            "{}",
-            output.stdout
+            lines.any(|line| line == "etcd Version: 3.7.5"),
+            "{output:?}"
         );
-        assert!(output.stdout.contains(concat!(
-            "\nMetaStore Version: ",
-            env!("CARGO_PKG_VERSION"),
-            "\n"
-        )));
+        let own_version = format!("\nMetaStore Version: {}\n", env!("CARGO_PKG_VERSION"));
+        assert!(output.stdout.contains(&own_version), "{output:?}");
     }
 }
 
@@ -145,11 +128,8 @@ fn an_invalid_command_line_exits_with_2() {
         (&["---x"], "bad flag syntax: ---x"),
     ] {
         let output = Run::new(arguments).run();
-        assert_eq!(
-            (output.code, output.stdout.as_str()),
-            (Some(2), ""),
-            "{arguments:?}"
-        );
+        assert_eq!(output.code, Some(2), "{arguments:?}");
+        assert_eq!(output.stdout, "", "{arguments:?}");
         let mut lines = output.stderr.lines();
         assert_eq!(
             (lines.next(), lines.next()),
@@ -197,16 +177,9 @@ fn an_invalid_configuration_is_logged_and_exits_with_1() {
         ),
     ] {
         let output = Run::new(arguments).run();
-        assert_eq!(
-            (output.code, output.stdout.as_str()),
-            (Some(1), ""),
-            "{arguments:?}"
-        );
-        assert_eq!(
-            output.error_of("failed to verify flags"),
-            error,
-            "{arguments:?}"
-        );
+        assert_eq!(output.code, Some(1), "{arguments:?}");
+        assert_eq!(output.stdout, "", "{arguments:?}");
+        assert_eq!(output.rejection(), error, "{arguments:?}");
         assert_eq!(output.files_left, 0, "{arguments:?}");
     }
 }
@@ -243,7 +216,7 @@ fn the_environment_sets_flags_and_a_conflict_prevents_the_start() {
         .run();
     assert_eq!(invalid.code, Some(1));
     assert_eq!(
-        invalid.error_of("failed to verify flags"),
+        invalid.rejection(),
         "invalid value \"x\" for ETCD_HEARTBEAT_INTERVAL: parse error"
     );
     let valid = Run::new(&[])
@@ -251,7 +224,7 @@ fn the_environment_sets_flags_and_a_conflict_prevents_the_start() {
         .with_variable("ETCD_FOO", "1")
         .run();
     assert_eq!(
-        valid.error_of("failed to verify flags"),
+        valid.rejection(),
         "--heartbeat-interval must be >0 (set to 0ms)"
     );
     assert!(valid.lines().iter().any(|line| {
@@ -276,7 +249,7 @@ fn a_configuration_file_overrides_flags_and_environment() {
         .with_file("c.yaml", "heartbeat-interval: 0\n")
         .run();
     assert_eq!(
-        output.error_of("failed to verify flags"),
+        output.rejection(),
         "--heartbeat-interval must be >0 (set to 0ms)"
     );
     let from_variable = Run::new(&[])
@@ -284,7 +257,7 @@ fn a_configuration_file_overrides_flags_and_environment() {
         .with_file("c.yaml", "election-timeout: 1\n")
         .run();
     assert_eq!(
-        from_variable.error_of("failed to verify flags"),
+        from_variable.rejection(),
         "--election-timeout[1ms] should be at least as 5 times as --heartbeat-interval[100ms]"
     );
     let url = Run::new(&["--config-file=c.yaml"])
@@ -306,8 +279,8 @@ fn logs_are_written_to_the_configured_outputs() {
         "--log-level=warn",
         "--heartbeat-interval=0",
     ]);
-    let output = run.command.output().expect("the program runs");
-    let file = fs::read_to_string(Path::new(run.directory.path()).join("a.log")).expect("the log");
+    let output = run.command.output().expect("the binary runs");
+    let file = fs::read_to_string(run.directory.path().join("a.log")).expect("the log");
     assert_eq!(
         (file.as_bytes(), output.stderr.as_slice()),
         (output.stdout.as_slice(), &b""[..])
@@ -355,7 +328,7 @@ fn the_log_file_is_rotated() {
         arguments.extend(flags);
         let full_log = "x".repeat(3 << 20);
         let output = Run::new(&arguments).with_file("a.log", &full_log).run();
-        assert_eq!(output.code, Some(1), "{flags:?}: {}", output.stderr);
+        assert_eq!(output.code, Some(1), "{flags:?}: {output:?}");
         output.files_left
     };
     let small = "--log-rotation-config-json={\"maxsize\":1}";
@@ -369,11 +342,8 @@ fn the_log_file_is_rotated() {
 fn completion_scripts_contain_flags_and_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let output = Run::new(&["completion", shell]).run();
-        assert_eq!(
-            (output.code, output.stderr.as_str()),
-            (Some(0), ""),
-            "{shell}"
-        );
+        assert_eq!(output.code, Some(0), "{shell}");
+        assert_eq!(output.stderr, "", "{shell}");
         for word in ["listen-client-urls", "storage-engine", "archive-changes"] {
             assert!(output.stdout.contains(word), "{shell}: {word}");
         }
@@ -438,12 +408,8 @@ fn a_failed_restore_reports_the_reason_and_leaves_no_files() {
         (&["b.db"], 128, "b.db"),
     ] {
         let output = restore(flags).run();
-        assert_eq!(output.code, Some(code), "{flags:?}: {}", output.stderr);
-        assert!(
-            output.stderr.contains(reason),
-            "{flags:?}: {}",
-            output.stderr
-        );
+        assert_eq!(output.code, Some(code), "{flags:?}: {output:?}");
+        assert!(output.stderr.contains(reason), "{flags:?}: {output:?}");
         assert_eq!(output.files_left, 1, "{flags:?}");
     }
 }

@@ -73,11 +73,11 @@ async fn only_corrupt_data_causes_exit_code_65() -> Result<()> {
     let (log, moved_log) = (directory.join("log"), directory.join("aside"));
     fs::rename(&log, &moved_log)?;
     for _ in 0..2 {
-        check_exit(&mut cluster, "no folder for the log", CORRUPT_DATA).await?;
+        check_exit(&mut cluster, "no directory for the log", CORRUPT_DATA).await?;
     }
     fs::create_dir(&log)?;
     for _ in 0..2 {
-        check_exit(&mut cluster, "an empty folder for the log", CORRUPT_DATA).await?;
+        check_exit(&mut cluster, "an empty directory for the log", CORRUPT_DATA).await?;
     }
     // No start has created another log.
     fs::remove_dir(&log)?;
@@ -110,10 +110,10 @@ async fn correctable_errors_exit_with_code_1() -> Result<()> {
     cluster.member(0).stop().await?;
     cluster.member(0).flags_mut().pop();
     for _ in 0..2 {
-        check_exit(&mut cluster, "no folder for the log", 1).await?;
+        check_exit(&mut cluster, "no directory for the log", 1).await?;
     }
     fs::create_dir(&log)?;
-    check_exit(&mut cluster, "an empty folder for the log", 1).await?;
+    check_exit(&mut cluster, "an empty directory for the log", 1).await?;
     // The volume of the log is not mounted.
     let unmounted = cluster.directory().join("unmounted");
     fs::rename(&other_directory, &unmounted)?;
@@ -133,7 +133,7 @@ async fn correctable_errors_exit_with_code_1() -> Result<()> {
     let (state, moved_state) = (directory.join("state"), directory.join("aside"));
     fs::rename(&state, &moved_state)?;
     fs::write(&state, "")?;
-    check_exit(&mut cluster, "no folder for the state", 1).await?;
+    check_exit(&mut cluster, "no directory for the state", 1).await?;
     fs::remove_file(&state)?;
     fs::rename(&moved_state, &state)?;
 

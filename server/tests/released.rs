@@ -1,5 +1,5 @@
-//! The program reads the data that each released commit has written, and has all its public names.
-//! `tests/released/record.sh` has recorded both with the released programs.
+//! The binary reads the data that each released commit has written, and has all its public names.
+//! `tests/released/record.sh` has recorded both with the released binaries.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -148,15 +148,15 @@ fn released_names(kind: &str) -> Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// The tests of the operator's programs compare their names: operator/help/snapshot.rs.
+/// The tests of the operator's binaries compare their names: operator/help/snapshot.rs.
 #[test]
 fn no_released_subcommand_or_flag_is_missing() -> Result<()> {
-    for program in ["metastore", "etcdutl"] {
-        for name in released_names(program)? {
+    for binary in ["metastore", "etcdutl"] {
+        for name in released_names(binary)? {
             let (flag, subcommands): (Vec<_>, Vec<_>) =
                 name.split(' ').partition(|word| word.starts_with("--"));
             let mut command = Command::new(metastore_binary()?);
-            let help = run(command.arg0(program).args(subcommands).arg("--help"))?;
+            let help = run(command.arg0(binary).args(subcommands).arg("--help"))?;
             // A description can name a flag, too, but is indented further.
             let is_defined = |flag: &&str| {
                 let lines = help.lines().filter(|line| !line.starts_with("       "));
@@ -169,7 +169,7 @@ fn no_released_subcommand_or_flag_is_missing() -> Result<()> {
                     })
                     .any(|word| word == *flag)
             };
-            ensure!(flag.iter().all(is_defined), "missing: {program} {name}");
+            ensure!(flag.iter().all(is_defined), "missing: {binary} {name}");
         }
     }
     Ok(())

@@ -6,30 +6,29 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_harness::{Cluster, Engine, Exit};
+use metastore_proto::requests::{get, put};
 
-use crate::{clients, get, member, put, run};
+use crate::member;
 
-#[test]
-fn a_data_directory_keeps_its_engine() -> Result<()> {
-    run(async {
-        let mut cluster = Cluster::start(&member(Engine::Memory, &[])).await?;
-        let marker = cluster.members()[0].data_dir().join("member/METASTORE");
-        ensure!(fs::read_to_string(&marker)?.contains("\"memory\""));
-        let member = cluster.member(0);
-        member.stop().await?;
-        member.flags_mut().push("--storage-engine=rocksdb".into());
-        member.launch()?;
-        let exit = member.process()?.wait(Duration::from_secs(60)).await?;
-        ensure!(exit == Exit::Code(1), "{exit:?}");
-        member.flags_mut().push("--data-dir".into());
-        member
-            .flags_mut()
-            .push(marker.with_file_name("other").into());
-        member.start().await?;
-        let other = marker.with_file_name("other/member/METASTORE");
-        ensure!(fs::read_to_string(&other)?.contains("\"rocksdb\""));
-        Ok(())
-    })
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_data_directory_keeps_its_engine() -> Result<()> {
+    let mut cluster = Cluster::start(&member(Engine::Memory, &[])).await?;
+    let marker = cluster.members()[0].data_dir().join("member/METASTORE");
+    ensure!(fs::read_to_string(&marker)?.contains("\"memory\""));
+    let member = cluster.member(0);
+    member.stop().await?;
+    member.flags_mut().push("--storage-engine=rocksdb".into());
+    member.launch()?;
+    let exit = member.process()?.wait(Duration::from_secs(60)).await?;
+    ensure!(exit == Exit::Code(1), "{exit:?}");
+    member.flags_mut().push("--data-dir".into());
+    member
+        .flags_mut()
+        .push(marker.with_file_name("other").into());
+    member.start().await?;
+    let other = marker.with_file_name("other/member/METASTORE");
+    ensure!(fs::read_to_string(&other)?.contains("\"rocksdb\""));
+    Ok(())
 }
 
 /// Returns the size of a write buffer in RocksDB's newest options file.
@@ -50,23 +49,21 @@ fn write_buffer_bytes(directory: &Path) -> Result<u64> {
         .parse()?)
 }
 
-#[test]
-fn the_write_buffers_follow_the_engine_memory_flag() -> Result<()> {
-    run(async {
-        let mut sizes = Vec::new();
-        for flag in [
-            "--engine-memory-bytes=33554432",
-            "--engine-memory-bytes=67108864",
-        ] {
-            let cluster = Cluster::start(&member(Engine::RocksDb, &[flag])).await?;
-            let state = cluster.members()[0]
-                .data_dir()
-                .join("member/state/1/rocksdb");
-            sizes.push(write_buffer_bytes(&state)?);
-        }
-        ensure!(sizes[1] == 2 * sizes[0], "write buffers of {sizes:?} bytes");
-        Ok(())
-    })
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_write_buffers_follow_the_engine_memory_flag() -> Result<()> {
+    let mut sizes = Vec::new();
+    for flag in [
+        "--engine-memory-bytes=33554432",
+        "--engine-memory-bytes=67108864",
+    ] {
+        let cluster = Cluster::start(&member(Engine::RocksDb, &[flag])).await?;
+        let state = cluster.members()[0]
+            .data_dir()
+            .join("member/state/1/rocksdb");
+        sizes.push(write_buffer_bytes(&state)?);
+    }
+    ensure!(sizes[1] == 2 * sizes[0], "write buffers of {sizes:?} bytes");
+    Ok(())
 }
 
 fn oldest_segment(log: &Path) -> Result<u64> {
@@ -81,91 +78,74 @@ fn oldest_segment(log: &Path) -> Result<u64> {
     oldest.context("the log has no segment")
 }
 
-#[test]
-fn the_log_is_purged_down_to_its_retention() -> Result<()> {
-    run(async {
-        for (flag, is_purged) in [
-            ("--raft-log-retention-bytes=1048576", true),
-            ("--raft-log-retention-bytes=1073741824", false),
-        ] {
-            let cluster = Cluster::start(&member(Engine::Memory, &[flag])).await?;
-            let log = cluster.members()[0].data_dir().join("member/log");
-            let mut kv = clients(&cluster).await?.kv;
-            // More than the first segments can store.
-            for number in 0..48 {
-                kv.put(put(format!("k{}", number % 4), vec![b'x'; 1 << 20]))
-                    .await?;
-            }
-            let started = Instant::now();
-            let timeout = Duration::from_secs(if is_purged { 60 } else { 4 });
-            while oldest_segment(&log)? == 1 && started.elapsed() < timeout {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            ensure!((oldest_segment(&log)? > 1) == is_purged, "{flag}");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_is_purged_down_to_its_retention() -> Result<()> {
+    for (flag, is_purged) in [
+        ("--raft-log-retention-bytes=1048576", true),
+        ("--raft-log-retention-bytes=1073741824", false),
+    ] {
+        let cluster = Cluster::start(&member(Engine::Memory, &[flag])).await?;
+        let log = cluster.members()[0].data_dir().join("member/log");
+        let mut kv = cluster.clients(0).await?.kv;
+        // More than the first segments can store.
+        for number in 0..48 {
+            kv.put(put(format!("k{}", number % 4), vec![b'x'; 1 << 20]))
+                .await?;
         }
-        Ok(())
-    })
+        let started = Instant::now();
+        let timeout = Duration::from_secs(if is_purged { 60 } else { 4 });
+        while oldest_segment(&log)? == 1 && started.elapsed() < timeout {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        ensure!((oldest_segment(&log)? > 1) == is_purged, "{flag}");
+    }
+    Ok(())
 }
 
-#[test]
-fn memory_is_locked_with_the_flag() -> Result<()> {
-    run(async {
-        for (flag, is_locked) in [("--memory-mlock=false", false), ("--memory-mlock", true)] {
-            let mut cluster = Cluster::prepare(&member(Engine::Memory, &[flag]))?;
-            let member = cluster.member(0);
-            member.launch()?;
-            if member.ready().await.is_err() {
-                // Without permission to lock so much memory, the member reports an error and does not start.
-                let must_start = !is_locked || rustix::process::geteuid().is_root();
-                ensure!(!must_start, "{}", member.process()?.tail(10));
-                ensure!(member.process()?.tail(20).contains("failed to mlock"));
-                continue;
-            }
-            let status = fs::read_to_string(format!("/proc/{}/status", member.process()?.id()))?;
-            let line = status
-                .lines()
-                .find(|line| line.starts_with("VmLck:"))
-                .context("VmLck")?;
-            let kilobytes: u64 = line
-                .split_whitespace()
-                .nth(1)
-                .context("a number")?
-                .parse()?;
-            ensure!((kilobytes > 0) == is_locked, "{flag}: {line}");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn memory_is_locked_with_the_flag() -> Result<()> {
+    for (flag, is_locked) in [("--memory-mlock=false", false), ("--memory-mlock", true)] {
+        let mut cluster = Cluster::prepare(&member(Engine::Memory, &[flag]))?;
+        let member = cluster.member(0);
+        member.launch()?;
+        if member.ready().await.is_err() {
+            // Without permission to lock so much memory, the member reports an error and does not start.
+            let must_start = !is_locked || rustix::process::geteuid().is_root();
+            ensure!(!must_start, "{}", member.process()?.tail(10));
+            ensure!(member.process()?.tail(20).contains("failed to mlock"));
+            continue;
         }
-        Ok(())
-    })
+        let status = fs::read_to_string(format!("/proc/{}/status", member.process()?.id()))?;
+        let line = status
+            .lines()
+            .find(|line| line.starts_with("VmLck:"))
+            .context("VmLck")?;
+        let kilobytes: u64 = line
+            .split_whitespace()
+            .nth(1)
+            .context("a number")?
+            .parse()?;
+        ensure!((kilobytes > 0) == is_locked, "{flag}: {line}");
+    }
+    Ok(())
 }
 
-#[test]
-fn a_member_without_fsync_keeps_its_data_after_an_orderly_stop() -> Result<()> {
-    run(async {
-        let mut cluster = Cluster::start(&member(Engine::RocksDb, &["--unsafe-no-fsync"])).await?;
-        clients(&cluster)
-            .await?
-            .kv
-            .put(put("a", b"1".to_vec()))
-            .await?;
-        let lines = cluster.member(0).process()?.lines();
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_fsync_keeps_its_data_after_an_orderly_stop() -> Result<()> {
+    let mut cluster = Cluster::start(&member(Engine::RocksDb, &["--unsafe-no-fsync"])).await?;
+    let mut kv = cluster.clients(0).await?.kv;
+    kv.put(put("a", "1")).await?;
+    let lines = cluster.member(0).process()?.lines();
+    for text in ["--unsafe-no-fsync is set", "\"fsync\":false"] {
         ensure!(
-            lines
-                .iter()
-                .any(|line| line.contains("--unsafe-no-fsync is set")),
-            "no warning"
+            lines.iter().any(|line| line.contains(text)),
+            "{text} is not logged"
         );
-        ensure!(
-            lines.iter().any(|line| line.contains("\"fsync\":false")),
-            "not announced"
-        );
-        cluster.member(0).stop().await?;
-        cluster.member(0).start().await?;
-        let page = clients(&cluster)
-            .await?
-            .kv
-            .range(get("a"))
-            .await?
-            .into_inner();
-        ensure!(page.count == 1, "{page:?}");
-        Ok(())
-    })
+    }
+    cluster.member(0).stop().await?;
+    cluster.member(0).start().await?;
+    let mut kv = cluster.clients(0).await?.kv;
+    let page = kv.range(get("a")).await?.into_inner();
+    ensure!(page.count == 1, "{page:?}");
+    Ok(())
 }

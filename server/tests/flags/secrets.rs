@@ -7,9 +7,10 @@ use metastore_harness::{Clients, Cluster, Collector, Engine};
 use metastore_proto::etcdserverpb::{
     AuthUserChangePasswordRequest, AuthenticateRequest, SnapshotRequest,
 };
+use metastore_proto::requests::get;
 
 use crate::auth::{authenticate, enable_auth, is_stored, with};
-use crate::{clients, get, member, run};
+use crate::member;
 
 /// Returns the secret part of a token. A simple token starts with it, and a signed token ends with its signature.
 fn secret_part(token: &str) -> String {
@@ -43,7 +44,7 @@ async fn snapshot(clients: &Clients, root: &str) -> Result<Vec<u8>> {
 
 /// Uses passwords in all kinds of requests. Returns the tokens that were issued for them.
 async fn use_secrets(cluster: &Cluster) -> Result<Vec<String>> {
-    let clients = clients(cluster).await?;
+    let clients = cluster.clients(0).await?;
     enable_auth(&clients).await?;
     let token = authenticate(&clients, "ann").await?;
     let json_token = authenticate_as_json(cluster.members()[0].client_url(), "ann").await?;
@@ -80,7 +81,7 @@ async fn check_for_secrets(engine: Engine, tokens: &str) -> Result<()> {
     ];
     let mut cluster = Cluster::start(&member(engine, &flags)).await?;
     let tokens = use_secrets(&cluster).await?;
-    let api = clients(&cluster).await?;
+    let api = cluster.clients(0).await?;
     let root = authenticate(&api, "root").await?;
     let snapshot = snapshot(&api, &root).await?;
     let url = cluster.members()[0].client_url().to_owned();
@@ -100,40 +101,38 @@ async fn check_for_secrets(engine: Engine, tokens: &str) -> Result<()> {
         ] {
             ensure!(
                 !contains(bytes, secret.as_bytes()),
-                "{source} tells {secret}"
+                "{source} contains {secret}"
             );
         }
         let stored = is_stored(cluster.directory(), secret.as_bytes())?;
-        ensure!(!stored, "a file tells {secret}");
+        ensure!(!stored, "a file contains {secret}");
     }
-    ensure!(contains(&snapshot, b"$2a$04$"), "but the hash is kept");
+    ensure!(contains(&snapshot, b"$2a$04$"), "the hash is missing");
     ensure!(is_stored(cluster.directory(), b"$2a$04$")?);
     ensure!(is_stored(cluster.directory(), b"request stats")?);
     Ok(())
 }
 
-#[test]
-fn passwords_and_tokens_are_never_written() -> Result<()> {
-    run(async {
-        let directory = tempfile::tempdir()?;
-        let key = directory.path().join("key");
-        fs::write(&key, "what signs")?;
-        let signed_tokens = format!(
-            "--auth-token=jwt,sign-method=HS256,priv-key={}",
-            key.display()
-        );
-        for engine in [Engine::Memory, Engine::RocksDb] {
-            for tokens in ["--auth-token=simple", &signed_tokens] {
-                let result = check_for_secrets(engine, tokens).await;
-                result.with_context(|| format!("{engine:?} with {tokens}"))?;
-            }
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn passwords_and_tokens_are_never_written() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let key = directory.path().join("key");
+    fs::write(&key, "what signs")?;
+    let signed_tokens = format!(
+        "--auth-token=jwt,sign-method=HS256,priv-key={}",
+        key.display()
+    );
+    for engine in [Engine::Memory, Engine::RocksDb] {
+        for tokens in ["--auth-token=simple", &signed_tokens] {
+            let result = check_for_secrets(engine, tokens).await;
+            result.with_context(|| format!("{engine:?} with {tokens}"))?;
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
-/// All pages of the client port except those that record a profile.
-const PAGES: [&str; 10] = [
+/// All HTTP endpoints of the client port except those that record a profile.
+const PATHS: [&str; 10] = [
     "/metrics",
     "/health",
     "/livez?verbose",
@@ -146,46 +145,50 @@ const PAGES: [&str; 10] = [
     "/debug/pprof/threadcreate",
 ];
 
-#[test]
-fn passwords_in_flags_and_variables_are_never_shown() -> Result<()> {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn passwords_in_flags_and_variables_are_never_shown() -> Result<()> {
     const SECRET: &str = "swordfish";
-    run(async {
-        let flags = [
-            "--enable-pprof",
-            "--log-level=debug",
-            "--metrics=extensive",
-            "--discovery-password",
-            SECRET,
-        ];
-        let mut spec = member(Engine::Memory, &flags);
-        // Images of etcd set the second variable, which is not a flag of etcd.
-        let variables = ["ETCD_DISCOVERY_USER", "ETCD_ROOT_PASSWORD"];
-        spec.environment = variables
-            .map(|name| (name.to_owned(), format!("user:{SECRET}")))
-            .into();
-        let mut cluster = Cluster::start(&spec).await?;
-        let (client, peer) = {
-            let member = &cluster.members()[0];
-            (member.client_url().to_owned(), member.peer_url().to_owned())
-        };
-        let pages = PAGES.map(|page| (&client, page));
-        for (url, page) in pages
-            .into_iter()
-            .chain([(&peer, "/members"), (&peer, "/version")])
-        {
-            let response = metastore_harness::get(url, page).await?;
-            ensure!(response.status == 200, "{page}: {response:?}");
-            ensure!(!response.body.contains(SECRET), "{page}: {}", response.body);
-            let has_flags = ["/debug/vars", "/debug/pprof/cmdline"].contains(&page);
-            let is_named = response.body.contains("--discovery-password");
-            ensure!(has_flags == is_named, "{page}: {}", response.body);
-        }
-        cluster.member(0).stop().await?;
-        let directory = cluster.directory();
-        for name in variables.into_iter().chain(["--discovery-password"]) {
-            ensure!(is_stored(directory, name.as_bytes())?, "no word of {name}");
-        }
-        ensure!(!is_stored(directory, SECRET.as_bytes())?, "a file tells it");
-        Ok(())
-    })
+    let flags = [
+        "--enable-pprof",
+        "--log-level=debug",
+        "--metrics=extensive",
+        "--discovery-password",
+        SECRET,
+    ];
+    let mut spec = member(Engine::Memory, &flags);
+    // Images of etcd set the second variable, which is not a flag of etcd.
+    let variables = ["ETCD_DISCOVERY_USER", "ETCD_ROOT_PASSWORD"];
+    spec.environment = variables
+        .map(|name| (name.to_owned(), format!("user:{SECRET}")))
+        .into();
+    let mut cluster = Cluster::start(&spec).await?;
+    let (client, peer) = {
+        let member = &cluster.members()[0];
+        (member.client_url().to_owned(), member.peer_url().to_owned())
+    };
+    let paths = PATHS.map(|path| (&client, path));
+    for (url, path) in paths
+        .into_iter()
+        .chain([(&peer, "/members"), (&peer, "/version")])
+    {
+        let response = metastore_harness::get(url, path).await?;
+        ensure!(response.status == 200, "{path}: {response:?}");
+        ensure!(!response.body.contains(SECRET), "{path}: {}", response.body);
+        let has_flags = ["/debug/vars", "/debug/pprof/cmdline"].contains(&path);
+        let is_named = response.body.contains("--discovery-password");
+        ensure!(has_flags == is_named, "{path}: {}", response.body);
+    }
+    cluster.member(0).stop().await?;
+    let directory = cluster.directory();
+    for name in variables.into_iter().chain(["--discovery-password"]) {
+        ensure!(
+            is_stored(directory, name.as_bytes())?,
+            "{name} is not logged"
+        );
+    }
+    ensure!(
+        !is_stored(directory, SECRET.as_bytes())?,
+        "a file contains the secret"
+    );
+    Ok(())
 }
