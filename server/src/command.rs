@@ -1,4 +1,4 @@
-//! The subcommands of the program, besides running a member.
+//! The subcommands of the binary, besides running a member.
 //!
 //! If the first argument names a subcommand, it runs; otherwise all arguments are a member's. To add one, create a file
 //! in `command/` and add a row to [`COMMANDS`].
@@ -30,7 +30,6 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 
-/// A subcommand.
 pub struct Command {
     /// The first argument.
     pub name: &'static str,
@@ -109,10 +108,10 @@ pub const COMMANDS: &[Command] = &[
 /// Former names of subcommands, which keep working, with the current ones.
 const FORMER_NAMES: [(&str, &str); 2] = [("follow", "archive-changes"), ("probe", "check")];
 
-/// Runs the program as `etcdutl` if it was called by this name, for example through a link. `arguments` are those after the
+/// Runs the binary as `etcdutl` if it was called by this name, for example through a link. `arguments` are those after the
 /// name.
-pub fn run_as_etcdutl(program: &str, arguments: &[String]) -> Option<ExitCode> {
-    let is_etcdutl = Path::new(program).file_name()? == etcdutl::NAME;
+pub fn run_as_etcdutl(binary: &str, arguments: &[String]) -> Option<ExitCode> {
+    let is_etcdutl = Path::new(binary).file_name()? == etcdutl::NAME;
     is_etcdutl.then(|| etcdutl::run(arguments))
 }
 
@@ -120,7 +119,7 @@ pub fn run_as_etcdutl(program: &str, arguments: &[String]) -> Option<ExitCode> {
 pub fn find(arguments: &[String]) -> Option<&'static Command> {
     let argument = arguments.first()?.as_str();
     let renamed = FORMER_NAMES.iter().find(|(former, _)| *former == argument);
-    let name = renamed.map_or(argument, |(_, present)| present);
+    let name = renamed.map_or(argument, |(_, current)| current);
     COMMANDS.iter().find(|command| command.name == name)
 }
 
@@ -147,9 +146,9 @@ mod tests {
     #[test]
     fn former_names_find_the_same_subcommand() {
         let name = |given: &str| find(&[given.to_owned()]).map(|command| command.name);
-        for (former, present) in FORMER_NAMES {
-            assert_eq!(name(former), Some(present));
-            assert_eq!(name(present), Some(present));
+        for (former, current) in FORMER_NAMES {
+            assert_eq!(name(former), Some(current));
+            assert_eq!(name(current), Some(current));
         }
         assert_eq!(name("--follow"), None);
     }

@@ -41,24 +41,18 @@ pub struct Config {
     pub data: DataStorage,
     pub raft: RaftSettings,
     pub peer_dial: PeerDial,
-    /// Where the member listens.
     pub listen: Listen,
     pub advertise: Advertise,
-    /// The initial cluster, and changes of its members.
     pub cluster: Cluster,
     /// TLS of the client port, and of metrics listeners.
     pub client_tls: TlsOptions,
     /// TLS of the peer port, in both directions.
     pub peer_tls: TlsOptions,
-    /// Limits of requests and data.
     pub limits: Limits,
-    /// gRPC on the client port.
     pub grpc: Grpc,
-    /// HTTP on the client port.
     pub http: Http,
     pub auth: Auth,
     pub compaction: Compaction,
-    /// Consistency checks between members.
     pub checks: ConsistencyChecks,
     /// Interval between progress notifications of a watch that requests them (--watch-progress-notify-interval).
     pub watch_progress_interval: Duration,
@@ -77,9 +71,7 @@ pub struct Config {
 pub struct DataStorage {
     /// --data-dir, or `<name>.etcd`; --wal-dir and --storage-engine.
     pub location: Location,
-    /// --value-cache-bytes.
     pub value_cache_bytes: usize,
-    /// --engine-memory-bytes.
     pub engine_memory_bytes: usize,
 }
 
@@ -92,7 +84,6 @@ pub struct PeerDial {
     pub local_address: Option<IpAddr>,
 }
 
-/// Where the member listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
     /// --listen-peer-urls; not empty.
@@ -103,7 +94,6 @@ pub struct Listen {
     pub client_http: Vec<Url>,
     /// --listen-metrics-urls.
     pub metrics: Vec<Url>,
-    /// --socket-reuse-port.
     pub reuse_port: bool,
 }
 
@@ -115,7 +105,6 @@ pub struct Advertise {
     pub client: Vec<Url>,
 }
 
-/// The initial cluster, and changes of its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     /// --initial-cluster as given or discovered; [`Config::members_of_new_cluster`] parses it.
@@ -124,9 +113,7 @@ pub struct Cluster {
     pub discovery: Option<Discovery>,
     /// --initial-cluster-token, or that of the registry.
     pub token: String,
-    /// --initial-cluster-state.
     pub state: ClusterState,
-    /// --force-new-cluster.
     pub force_new: bool,
     pub member_rules: MemberRules,
 }
@@ -134,23 +121,17 @@ pub struct Cluster {
 /// --initial-cluster-state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterState {
-    /// Bootstrap a new cluster.
     New,
-    /// Join an existing cluster.
     Existing,
 }
 
 /// Name and peer URLs of each member of a new cluster.
 pub type Members = BTreeMap<String, Vec<Url>>;
 
-/// Limits of requests and data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// --max-request-bytes.
     pub max_request_bytes: usize,
-    /// --max-txn-ops.
     pub max_txn_ops: usize,
-    /// --max-concurrent-streams.
     pub max_concurrent_streams: u32,
     /// --quota-backend-bytes with the default applied; `None` if there is no quota.
     pub quota_backend_bytes: Option<u64>,
@@ -159,8 +140,6 @@ pub struct Limits {
 /// gRPC on the client port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grpc {
-    /// --grpc-keepalive-min-time, if it is enforced.
-    pub keepalive_min_time: Option<Duration>,
     /// --grpc-keepalive-interval and --grpc-keepalive-timeout, if the server sends pings.
     pub keepalive: Option<Keepalive>,
     /// --enable-grpc-gateway.
@@ -178,29 +157,12 @@ pub struct Keepalive {
 /// HTTP on the client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Http {
-    /// --cors.
-    pub origins: AllowList,
-    /// --host-whitelist.
-    pub hosts: AllowList,
+    /// --cors; only `*` if all are allowed.
+    pub origins: BTreeSet<String>,
+    /// --host-whitelist; only `*` if all are allowed.
+    pub hosts: BTreeSet<String>,
     /// --metrics=extensive.
     pub extensive_metrics: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AllowList {
-    All,
-    /// Only these names are allowed.
-    Listed(BTreeSet<String>),
-}
-
-impl AllowList {
-    /// Returns whether `name` is allowed.
-    pub fn allows(&self, name: &str) -> bool {
-        match self {
-            Self::All => true,
-            Self::Listed(names) => names.contains(name),
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -230,7 +192,6 @@ pub enum AuthToken {
 pub struct Tracing {
     /// --distributed-tracing-address: host and port of the collector.
     pub address: String,
-    /// --distributed-tracing-service-name.
     pub service_name: String,
     /// --distributed-tracing-instance-id, if it is set.
     pub instance_id: Option<String>,

@@ -29,7 +29,6 @@ pub enum Error {
     /// The registry has rejected this member.
     #[error("failed to join discovery cluster ({0})")]
     Registry(String),
-    /// Two members have registered one URL.
     #[error("discovery cluster {0} has duplicate url")]
     DuplicateUrl(String),
 }
@@ -73,7 +72,7 @@ pub async fn find_members(config: &mut Config) -> Result<(), Error> {
             let urls: Vec<&str> = local.values().flatten().map(Url::as_str).collect();
             let id = member_id(&urls, &registry.token, None);
             let initial = registry::register_and_wait(&registry, id, &format_members(&local)).await;
-            let initial = initial.map_err(|refusal| Error::Registry(refusal.to_string()))?;
+            let initial = initial.map_err(|error| Error::Registry(error.to_string()))?;
             let members = parse_members(&initial)?;
             if has_duplicate_url(&members) {
                 return Err(Error::DuplicateUrl(format_members(&members)));

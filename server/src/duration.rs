@@ -23,13 +23,10 @@ const UNITS: [(&str, u64); 8] = [
 /// Go's error message for an invalid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Not a duration at all.
     #[error("time: invalid duration {0:?}")]
     Invalid(String),
-    /// A number without a unit.
     #[error("time: missing unit in duration {0:?}")]
     MissingUnit(String),
-    /// A unit that Go does not know.
     #[error("time: unknown unit {unit:?} in duration {duration:?}")]
     UnknownUnit {
         unit: String,

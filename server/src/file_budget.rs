@@ -17,7 +17,6 @@ const LOG_FILE_BYTES: u64 = 64 << 20;
 /// Files of the raft log besides the filled ones: short ones at its start, the current one and the next.
 const OTHER_LOG_FILES: u64 = 5;
 
-/// The limit of open files is too low.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("file descriptor limit of etcd process is too low; please set higher")]
 pub struct LimitTooLow {

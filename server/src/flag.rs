@@ -31,9 +31,7 @@ pub struct Flag {
     pub default: &'static str,
     /// Its purpose in one English sentence.
     pub doc: &'static str,
-    /// Its effect in MetaStore.
     pub effect: Effect,
-    /// Its key in the configuration file.
     pub file: FileKey,
 }
 
@@ -65,7 +63,6 @@ pub enum Section {
 /// The key of a flag in the configuration file (`server/embed/config.go`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKey {
-    /// No key.
     None,
     /// A field of etcd's `Config`, under the flag's name.
     Config,

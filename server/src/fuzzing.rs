@@ -30,7 +30,7 @@ pub const COMMAND_LINE: Decoder = Decoder {
     generate: || vec![ARGUMENTS.as_bytes().to_vec()],
     decode: |input| {
         let text = String::from_utf8_lossy(input);
-        let arguments: Vec<_> = text.lines().map(str::to_owned).collect();
+        let arguments: Vec<_> = text.lines().collect();
         command_line::parse(&arguments).is_ok()
     },
     memory_factor: 100,
@@ -41,14 +41,9 @@ pub const LOG_ROTATION: Decoder = Decoder {
     name: "log-rotation",
     generate: || vec![ROTATION.as_bytes().to_vec()],
     decode: |input| {
-        let arguments = [
-            "--enable-log-rotation".to_owned(),
-            "--log-outputs=/a.log".to_owned(),
-            format!(
-                "--log-rotation-config-json={}",
-                String::from_utf8_lossy(input)
-            ),
-        ];
+        let json = String::from_utf8_lossy(input);
+        let json = format!("--log-rotation-config-json={json}");
+        let arguments = ["--enable-log-rotation", "--log-outputs=/a.log", &json];
         let line = command_line::parse(&arguments).expect("a command line");
         LogOptions::from_values(&line.values).is_ok()
     },

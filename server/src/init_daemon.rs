@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn systemd_is_notified_through_a_socket_file() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path).expect("bound");
         send(path.as_os_str(), READY).expect("sent");

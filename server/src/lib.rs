@@ -1,8 +1,7 @@
-//! The member's program: etcd's flags, environment and configuration file, the log, TLS, signals and exit codes, and
-//! the connection of all other crates in one process.
+//! The `metastore` binary: etcd's flags, environment and configuration file, the log, TLS, signals and exit codes, and
+//! the wiring of all other crates.
 //!
-//! Guarantees that MetaStore can be started, monitored and stopped like etcd. Does not decide how requests and data are
-//! handled; other crates do.
+//! Guarantees that MetaStore can be started, monitored and stopped like etcd.
 
 pub mod command;
 pub mod config;

@@ -106,21 +106,14 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
 /// failed task.
 pub fn end_process_on_panic() {
     panic::set_hook(Box::new(|info| {
-        let payload = info.payload();
-        let message = payload
-            .downcast_ref::<&str>()
-            .map(|text| (*text).to_owned())
-            .or_else(|| payload.downcast_ref::<String>().cloned())
-            .unwrap_or_else(|| "panic".to_owned());
-        let mut note = DeferredEvent::panic(message);
+        let message = info.payload_as_str().unwrap_or("panic");
+        let mut event = DeferredEvent::panic(message);
         if let Some(location) = info.location() {
-            note = note.at(location.file(), location.line());
+            event = event.at(location.file(), location.line());
         }
-        let thread = std::thread::current()
-            .name()
-            .unwrap_or("unnamed")
-            .to_owned();
-        note.with("thread", thread)
+        let thread = std::thread::current();
+        event
+            .with("thread", thread.name().unwrap_or("unnamed"))
             .with("stacktrace", Backtrace::force_capture().to_string())
             .log();
         std::process::abort();
@@ -133,4 +126,10 @@ fn write(line: &Line<'_>) {
     {
         logger.write(line);
     }
+}
+
+#[cfg(test)]
+pub(crate) fn messages(events: &[DeferredEvent]) -> Vec<String> {
+    let messages = events.iter().map(DeferredEvent::message);
+    messages.map(str::to_owned).collect()
 }

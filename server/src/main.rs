@@ -27,8 +27,8 @@ fn main() -> ExitCode {
         .map(|a| a.to_string_lossy().into_owned())
         .collect();
     let flags = arguments.get(1..).unwrap_or_default();
-    let program = arguments.first().map_or("", String::as_str);
-    if let Some(code) = command::run_as_etcdutl(program, flags) {
+    let binary = arguments.first().map_or("", String::as_str);
+    if let Some(code) = command::run_as_etcdutl(binary, flags) {
         return code;
     }
     if let Some(command) = command::find(flags) {
@@ -62,19 +62,19 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
             )
         })
         .collect();
-    let mut notes = Vec::new();
-    let loaded = config::load(line, &environment, &mut notes);
+    let mut events = Vec::new();
+    let loaded = config::load(line, &environment, &mut events);
     let options = match &loaded {
         Ok((_, options)) | Err(LoadError { log: options, .. }) => options,
     };
     if let Err(error) = logging::start(options) {
         // A failure to open the log is reported on standard error.
         let _ = logging::start(&LogOptions::default());
-        return reject_config(&notes, arguments, &error.into());
+        return reject_config(&events, arguments, &error.into());
     }
     let config = match loaded {
         Ok((config, _)) => config,
-        Err(LoadError { invalid, .. }) => return reject_config(&notes, arguments, &invalid),
+        Err(LoadError { invalid, .. }) => return reject_config(&events, arguments, &invalid),
     };
     if config.profiles
         && let Err(error) = profiles::sample_allocations()
@@ -83,7 +83,7 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
             .error(error)
             .log();
     }
-    notes.iter().for_each(DeferredEvent::log);
+    events.iter().for_each(DeferredEvent::log);
     DeferredEvent::info("Running: ")
         .with("args", arguments)
         .log();
@@ -119,11 +119,11 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
 
 /// Logs why the configuration is rejected, as etcd does, and exits with code 1.
 fn reject_config(
-    notes: &[DeferredEvent],
+    events: &[DeferredEvent],
     arguments: Vec<String>,
     invalid: &ConfigError,
 ) -> ExitCode {
-    notes.iter().for_each(DeferredEvent::log);
+    events.iter().for_each(DeferredEvent::log);
     match invalid {
         ConfigError::File(error @ file::Error::Url { .. }) => {
             write_line(io::stderr(), &format!("{error}\n"))

@@ -111,7 +111,7 @@ fn memory_in_use() -> anyhow::Result<Vec<u8>> {
     let sampled: bool = b"opt.prof\0".name().read().map_err(convert_error)?;
     anyhow::ensure!(
         sampled,
-        "allocations are not sampled: {ALLOCATOR_OPTIONS} says no"
+        "allocations are not sampled: {ALLOCATOR_OPTIONS} disables it"
     );
     let mut dump = DUMP.lock();
     let dump = match &mut *dump {

@@ -216,7 +216,7 @@ async fn stop_after_error(node: &Node) {
         .await
         .is_err()
     {
-        tracing::warn!("the member does not stop");
+        tracing::warn!("the member did not stop in time");
     }
 }
 

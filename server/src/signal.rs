@@ -14,9 +14,7 @@ use tokio::sync::watch;
 /// A signal that stops the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// SIGINT.
     Interrupt,
-    /// SIGTERM.
     Terminate,
 }
 
@@ -62,9 +60,9 @@ impl Signals {
                     if sender.borrow().is_some() {
                         tracing::warn!(
                             signal = signal.name(),
-                            "received another signal; ending at once"
+                            "received another signal; exiting immediately"
                         );
-                        exit_immediately(signal);
+                        terminate(signal, 128 + signal.number());
                     }
                     tracing::info!(signal = signal.name(), "received signal; shutting down");
                     sender.send_replace(Some(signal));
@@ -90,18 +88,16 @@ impl Signals {
 
 /// Terminates the process by the signal that stopped the member.
 pub fn exit_by_signal(signal: Signal) -> ! {
+    terminate(signal, 0)
+}
+
+/// Terminates the process by a signal, or with `code` if the signal has no effect.
+fn terminate(signal: Signal, code: i32) -> ! {
     if std::process::id() != 1 {
         // Returns only if the signal is blocked.
         let _ = low_level::emulate_default_handler(signal.number());
     }
-    low_level::exit(0)
-}
-
-fn exit_immediately(signal: Signal) -> ! {
-    if std::process::id() != 1 {
-        let _ = low_level::emulate_default_handler(signal.number());
-    }
-    low_level::exit(128 + signal.number())
+    low_level::exit(code)
 }
 
 #[cfg(test)]
@@ -118,7 +114,7 @@ mod tests {
 
     const PART: &str = "METASTORE_TEST_SIGNAL_PART";
 
-    /// The process that receives the signals: this test program with another task.
+    /// The process that receives the signals: this test binary, running only [`victim`].
     struct Victim {
         child: Child,
         lines: BufReader<std::process::ChildStdout>,
@@ -126,7 +122,7 @@ mod tests {
 
     impl Victim {
         fn start(role: &str) -> Self {
-            let mut child = Command::new(env::current_exe().expect("the test program"))
+            let mut child = Command::new(env::current_exe().expect("the test binary"))
                 .args([
                     "--exact",
                     "signal::tests::victim",
@@ -167,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "the part of a process that other tests end"]
+    #[ignore = "runs as a child process of the other tests"]
     #[allow(clippy::print_stdout)]
     fn victim() {
         let Ok(role) = env::var(PART) else { return };

@@ -225,7 +225,7 @@ mod tests {
         let mut client = TcpStream::connect(proxy_address).await.expect("connected");
         client.write_all(b"hello").await.expect("written");
         let mut response = [0; 5];
-        client.read_exact(&mut response).await.expect("an answer");
+        client.read_exact(&mut response).await.expect("a response");
         assert_eq!(&response, b"hello");
         assert!(!proxy.remotes[0].active.load(Ordering::Relaxed));
         let _restored = unreachable.listen(1).expect("listening");

@@ -102,24 +102,23 @@ pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> a
     Ok(engine.write(&batch)?)
 }
 
-fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
+pub(crate) fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
     Ok(Snapshot {
         view: engine.snapshot()?,
         applied: None,
     })
 }
 
-/// Returns the rows that describe the initial members.
 fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
-    let founders = &identity.members;
-    let nodes = founders.iter().map(|member| {
+    let initial_members = &identity.members;
+    let nodes = initial_members.iter().map(|member| {
         let node = PeerNode {
             name: member.name.as_str().into(),
             peer_urls: member.peer_urls.as_slice().into(),
         };
         (member.id, node)
     });
-    let members = founders.iter().map(|member| Member {
+    let members = initial_members.iter().map(|member| Member {
         id: member.id,
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
@@ -255,7 +254,6 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
 #[derive(Debug)]
 struct DirectoryClaim {
     directory: PathBuf,
-    /// Whether the directory was created by this process.
     is_created: bool,
     _lock: FileLock,
 }
@@ -298,37 +296,21 @@ impl Drop for DirectoryClaim {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use metastore_engine::Kind;
-    use metastore_state_machine::membership::identity::InitialMember;
-    use tempfile::TempDir;
-
     use super::*;
-
-    fn folder() -> TempDir {
-        tempfile::tempdir().expect("a folder")
-    }
-
-    fn data(folder: &TempDir) -> Location {
-        Location {
-            directory: folder.path().join("a.etcd"),
-            log_directory: None,
-            engine: Kind::Memory,
-        }
-    }
+    use crate::directory::tests::{new_location, new_location_with_log};
 
     fn build_error(data: &Location) -> String {
         StagedDataDir::begin(data)
-            .expect_err("a refusal")
+            .expect_err("rejected")
             .to_string()
     }
 
     #[test]
     fn directory_is_built_by_one_process_at_a_time() {
-        let folder = folder();
-        let data = data(&folder);
-        let first = StagedDataDir::begin(&data).expect("begun");
+        let (_root, data) = new_location();
+        let first = StagedDataDir::begin(&data).expect("started");
         let member = first.path.join("member");
-        fs::create_dir_all(&member).expect("made");
+        fs::create_dir_all(&member).expect("created");
         assert!(build_error(&data).ends_with("a.etcd is in use by another process"));
         assert!(member.exists());
         first.finish().expect("finished");
@@ -338,11 +320,12 @@ mod tests {
 
     #[test]
     fn cancelled_build_leaves_no_files() {
-        let folder = folder();
-        let data = data(&folder);
-        let staged = StagedDataDir::begin(&data).expect("begun");
-        fs::create_dir_all(staged.path.join("member")).expect("made");
-        let permissions = fs::metadata(&data.directory).expect("there").permissions();
+        let (_root, data) = new_location();
+        let staged = StagedDataDir::begin(&data).expect("started");
+        fs::create_dir_all(staged.path.join("member")).expect("created");
+        let permissions = fs::metadata(&data.directory)
+            .expect("present")
+            .permissions();
         assert_eq!(permissions.mode() & 0o777, 0o700);
         drop(staged);
         assert!(!data.directory.exists());
@@ -350,19 +333,8 @@ mod tests {
 
     #[test]
     fn auth_revision_without_a_successor_is_rejected() {
-        let folder = folder();
-        let data = data(&folder);
-        let member = InitialMember {
-            id: 8,
-            name: "m1".to_owned(),
-            peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
-        };
-        let identity = Identity {
-            cluster_id: 7,
-            member_id: 8,
-            members: vec![member],
-            joins: false,
-        };
+        let (_root, data) = new_location();
+        let identity = Identity::example(8);
         let fill = |engine: &Arc<dyn Engine>, _: &Path| -> anyhow::Result<()> {
             let users = AuthState {
                 revision: u64::MAX,
@@ -372,41 +344,32 @@ mod tests {
             users.put_into(&mut batch);
             Ok(engine.write(&batch)?)
         };
-        let error = build_data_dir(&data, &identity, 0, fill).expect_err("a refusal");
+        let error = build_data_dir(&data, &identity, 0, fill).expect_err("rejected");
         assert_eq!(error.to_string(), "stored row auth/revision is damaged");
         assert!(!data.directory.exists());
     }
 
     #[test]
     fn cancelled_build_deletes_no_other_files() {
-        let folder = folder();
-        let data = data(&folder);
-        let staged = StagedDataDir::begin(&data).expect("begun");
-        fs::create_dir_all(staged.path.join("member")).expect("made");
+        let (_root, data) = new_location();
+        let staged = StagedDataDir::begin(&data).expect("started");
+        fs::create_dir_all(staged.path.join("member")).expect("created");
         let member = data.directory.join("member");
-        fs::create_dir(&member).expect("made");
+        fs::create_dir(&member).expect("created");
         drop(staged);
         assert!(member.exists());
         assert!(!data.directory.join(STAGING_DIR).exists());
     }
 
-    /// Returns options with a separate log directory.
-    fn split(folder: &TempDir) -> Location {
-        Location {
-            log_directory: Some(folder.path().join("log")),
-            ..data(folder)
-        }
-    }
-
     /// Starts to build a directory, and creates a file for the log and one for the rest.
     fn partially_built(data: &Location) -> StagedDataDir {
-        let staged = StagedDataDir::begin(data).expect("begun");
+        let staged = StagedDataDir::begin(data).expect("started");
         let location = staged.location();
-        let log = location.log_directory.expect("a folder for the log");
+        let log = location.log_directory.expect("a log directory");
         fs::create_dir(&log).expect("nothing is left there");
         fs::write(log.join("1.wal"), "").expect("written");
         assert!(!location.directory.exists());
-        fs::create_dir_all(location.directory.join("member")).expect("made");
+        fs::create_dir_all(location.directory.join("member")).expect("created");
         staged
     }
 
@@ -415,41 +378,31 @@ mod tests {
         staged.finished = true;
     }
 
-    fn names(folder: &Path) -> Vec<String> {
-        let names = fs::read_dir(folder).expect("a folder");
-        let name = |entry: io::Result<fs::DirEntry>| entry.expect("a name").file_name();
-        let mut names: Vec<_> = names
-            .map(|entry| name(entry).to_string_lossy().into_owned())
-            .collect();
-        names.sort();
-        names
+    fn names(directory: &Path) -> Vec<String> {
+        directory::names(directory).expect("readable")
     }
 
     #[test]
     fn files_of_a_killed_build_are_replaced() {
-        let folder = folder();
-        let data = split(&folder);
+        let (root, data) = new_location_with_log();
         kill(partially_built(&data));
-        assert_eq!(names(folder.path()), ["a.etcd", "log.restoring"]);
+        assert_eq!(names(root.path()), ["a.etcd", "log.restoring"]);
         let probe = data.directory.join(directory::WRITE_TEST_FILE);
         fs::write(&probe, "").expect("written");
         drop(partially_built(&data));
         fs::remove_file(probe).expect("kept");
-        assert_eq!(names(folder.path()), ["a.etcd"]);
+        assert_eq!(names(root.path()), ["a.etcd"]);
         kill(partially_built(&data));
         partially_built(&data).finish().expect("finished");
-        assert_eq!(names(folder.path()), ["a.etcd", "log"]);
+        assert_eq!(names(root.path()), ["a.etcd", "log"]);
         assert_eq!(names(&data.directory), ["member"]);
-        assert_eq!(names(&folder.path().join("log")), ["1.wal"]);
+        assert_eq!(names(&root.path().join("log")), ["1.wal"]);
     }
 
     #[test]
     fn log_directory_can_be_inside_the_data_directory() {
-        let folder = folder();
-        let data = Location {
-            log_directory: Some(folder.path().join("a.etcd/log")),
-            ..data(&folder)
-        };
+        let (_root, mut data) = new_location();
+        data.log_directory = Some(data.directory.join("log"));
         kill(partially_built(&data));
         assert_eq!(names(&data.directory), ["log.restoring", "restoring"]);
         partially_built(&data).finish().expect("finished");
@@ -458,25 +411,23 @@ mod tests {
 
     #[test]
     fn interrupted_rename_of_the_log_is_finished() {
-        let folder = folder();
-        let data = split(&folder);
+        let (root, data) = new_location_with_log();
         let staged = partially_built(&data);
         let member = data.directory.join("member");
         fs::rename(staged.path.join("member"), member).expect("renamed");
         kill(staged);
         for _ in 0..2 {
             finish_interrupted_rename(&data).expect("settled");
-            assert_eq!(names(folder.path()), ["a.etcd", "log"]);
+            assert_eq!(names(root.path()), ["a.etcd", "log"]);
             assert_eq!(names(&data.directory), ["member"]);
         }
     }
 
     #[test]
     fn existing_log_directory_is_rejected_and_preserved() {
-        let folder = folder();
-        let log = folder.path().join("log");
-        fs::create_dir(&log).expect("made");
-        let data = split(&folder);
+        let (root, data) = new_location_with_log();
+        let log = root.path().join("log");
+        fs::create_dir(&log).expect("created");
         assert!(build_error(&data).ends_with("exists"));
         assert!(log.exists());
         assert!(!data.directory.exists());

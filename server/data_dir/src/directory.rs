@@ -11,6 +11,7 @@
 //! Guarantees that a directory of etcd, of another engine or of a later format is rejected before anything in it is
 //! changed.
 
+mod error;
 pub(crate) mod import_layout;
 mod log_path;
 mod marker;
@@ -22,11 +23,10 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use metastore_engine::{Kind, parent_directory};
-use metastore_transport::go_errors;
 
 use crate::file_lock::FileLock;
-use crate::identity;
-use marker::{FORMAT, MARKER, Marker, read_marker, read_matching};
+pub use error::Error;
+use marker::{MARKER, Marker, read_marker, read_matching};
 
 const LOCK: &str = "LOCK";
 /// A file that is created and deleted to check that the directory is writable. A power failure may leave it behind.
@@ -52,101 +52,6 @@ pub struct DataDirectory {
     /// The marker file at the start.
     marker: Marker,
     _lock: FileLock,
-}
-
-/// Why a data directory cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error(
-        "{} holds data of etcd, which MetaStore does not touch: restore a snapshot of that etcd into a new data \
-         directory with `metastore snapshot restore`, or follow it with `metastore migrate` while it runs",
-        .0.display()
-    )]
-    Etcd(PathBuf),
-    #[error(
-        "{} was made with --storage-engine={recorded} and cannot be used with --storage-engine={requested}: start with \
-         the same engine, or bring the data over with `metastore snapshot restore` or `metastore migrate`",
-        .path.display()
-    )]
-    EngineMismatch {
-        path: PathBuf,
-        recorded: String,
-        requested: &'static str,
-    },
-    #[error(
-        "{} has format {format}, and this version of MetaStore knows format {FORMAT}: start the version that made \
-         it, or bring the data over with `metastore snapshot restore` or `metastore migrate`",
-        .path.display()
-    )]
-    NewerFormat { path: PathBuf, format: u32 },
-    #[error("{} cannot be understood: {reason}", .path.display())]
-    CorruptMarker { path: PathBuf, reason: String },
-    #[error(
-        "{} holds files that MetaStore did not write ({names:?}) and is not touched: choose another data \
-         directory; data of etcd comes over with `metastore snapshot restore` or `metastore migrate`",
-        .path.display()
-    )]
-    UnexpectedFiles { path: PathBuf, names: Vec<String> },
-    #[error(
-        "{} has been left unfinished by a restore that was broken off: restore again",
-        .0.display()
-    )]
-    Unfinished(PathBuf),
-    #[error(
-        "{} holds no log, but the member had one: is --wal-dir as before, and its volume mounted? If the log is lost for \
-         good, let the member join its cluster anew with another data directory",
-        .0.display()
-    )]
-    LogMissing(PathBuf),
-    #[error(
-        "{} is gone, but the member's state is not: let it join its cluster anew with an empty data directory, or \
-         restore a backup if it was alone",
-        .0.display()
-    )]
-    LogLost(PathBuf),
-    #[error(
-        "the log of this member was last in {}, and there still is one: start with --wal-dir={}, or with --wal-dir={} if \
-         the whole log has been brought there since",
-        .former.display(),
-        .former.display(),
-        .log.display()
-    )]
-    LogMoved { log: PathBuf, former: PathBuf },
-    #[error(
-        "{} holds the log of another member, or that from before a restore: the directory member and the --wal-dir belong \
-         together, so delete, copy or restore both",
-        .0.display()
-    )]
-    OtherLog(PathBuf),
-    #[error(
-        "{} and {} both hold data that were imported from etcd: move away the one that the member has not used last",
-        .0.display(),
-        .1.display()
-    )]
-    TwoImports(PathBuf, PathBuf),
-    #[error("{} holds no data of MetaStore", .0.display())]
-    Missing(PathBuf),
-    #[error("{} is in use by another process", .0.display())]
-    InUse(PathBuf),
-    #[error("{}", go_errors::path_error(.operation, .path, .error))]
-    Io {
-        operation: &'static str,
-        path: PathBuf,
-        error: io::Error,
-    },
-}
-
-impl Error {
-    /// Returns whether the files of a member are corrupt, so that opening them again does not help. Data of another
-    /// program, engine or version is intact and must not be deleted.
-    pub fn is_corruption(&self) -> bool {
-        match self {
-            Self::CorruptMarker { .. } | Self::LogLost(_) => true,
-            // Only the marker file is missing.
-            Self::UnexpectedFiles { names, .. } => names.iter().any(|name| name == identity::FILE),
-            _ => false,
-        }
-    }
 }
 
 impl DataDirectory {
@@ -186,20 +91,13 @@ impl DataDirectory {
         log_path::check_log_path(&log, location.log_directory.is_some(), &member, &marker)?;
         create_private_dir(&log)?;
         create_private_dir(&state)?;
-        let directory = location.directory.display().to_string();
-        if is_new {
-            tracing::info!(
-                data_dir = directory,
-                dir_type = "empty",
-                "initializing the data directory"
-            );
+        let data_dir = location.directory.display().to_string();
+        let (dir_type, message) = if is_new {
+            ("empty", "initializing the data directory")
         } else {
-            tracing::info!(
-                data_dir = directory,
-                dir_type = "member",
-                "server has already been initialized"
-            );
-        }
+            ("member", "server has already been initialized")
+        };
+        tracing::info!(data_dir, dir_type, "{message}");
         Ok(Self {
             log,
             state,
@@ -325,13 +223,8 @@ pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
     };
     let mut names = Vec::new();
     for entry in entries {
-        names.push(
-            entry
-                .map_err(failure("open", directory))?
-                .file_name()
-                .to_string_lossy()
-                .into_owned(),
-        );
+        let name = entry.map_err(failure("open", directory))?.file_name();
+        names.push(name.to_string_lossy().into_owned());
     }
     names.sort();
     Ok(names)
@@ -446,167 +339,4 @@ fn warn_unexpected_files(directory: &Path) {
 }
 
 #[cfg(test)]
-mod tests {
-    use tempfile::TempDir;
-
-    use super::marker::MARKER_TEMPORARY;
-    use super::*;
-
-    pub(super) fn data(folder: &TempDir, engine: Kind) -> Location {
-        Location {
-            directory: folder.path().join("a.etcd"),
-            log_directory: None,
-            engine,
-        }
-    }
-
-    pub(super) fn folder() -> TempDir {
-        tempfile::tempdir().expect("a folder")
-    }
-
-    fn open_error(data: &Location) -> String {
-        DataDirectory::open(data)
-            .expect_err("a refusal")
-            .to_string()
-    }
-
-    #[test]
-    fn new_directory_is_private_and_can_be_reopened() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        let first = DataDirectory::open(&data).expect("a data directory");
-        assert_eq!(first.log(), data.directory.join("member/log"));
-        assert_eq!(first.state(), data.directory.join("member/state"));
-        for path in [
-            &data.directory,
-            &data.directory.join("member"),
-            first.log(),
-            first.state(),
-        ] {
-            assert_eq!(
-                fs::metadata(path).expect("a folder").permissions().mode() & 0o777,
-                0o700
-            );
-        }
-        drop(first);
-        DataDirectory::open(&data).expect("the same data directory");
-    }
-
-    #[test]
-    fn accepts_empty_directories_and_lost_and_found() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        fs::create_dir_all(data.directory.join("lost+found")).expect("made");
-        DataDirectory::open(&data).expect("a data directory");
-    }
-
-    #[test]
-    fn directory_is_locked_by_one_member() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        let _first = DataDirectory::open(&data).expect("a data directory");
-        assert!(open_error(&data).ends_with("a.etcd/member is in use by another process"));
-    }
-
-    #[test]
-    fn directory_of_etcd_is_rejected_unchanged() {
-        for name in ["member/snap", "member/wal", "proxy"] {
-            let folder = folder();
-            let data = data(&folder, Kind::RocksDb);
-            fs::create_dir_all(data.directory.join(name)).expect("made");
-            let before = names(&data.directory.join("member")).expect("names");
-            let text = open_error(&data);
-            assert!(
-                text.contains("metastore snapshot restore") && text.contains("metastore migrate"),
-                "{text}"
-            );
-            assert_eq!(
-                names(&data.directory.join("member")).expect("names"),
-                before
-            );
-        }
-    }
-
-    #[test]
-    fn log_directory_of_etcd_is_rejected() {
-        let folder = folder();
-        let log = folder.path().join("log");
-        fs::create_dir(&log).expect("made");
-        fs::write(log.join("0000000000000000-0000000000000000.wal"), "").expect("written");
-        let data = Location {
-            log_directory: Some(log),
-            ..data(&folder, Kind::RocksDb)
-        };
-        assert!(open_error(&data).contains("holds data of etcd"));
-        assert!(!data.directory.exists());
-    }
-
-    #[test]
-    fn separate_log_directory_can_be_reopened() {
-        let folder = folder();
-        let data = Location {
-            log_directory: Some(folder.path().join("log")),
-            ..data(&folder, Kind::Memory)
-        };
-        let first = DataDirectory::open(&data).expect("a data directory");
-        fs::write(first.log().join("0000000000000001.wal"), "").expect("written");
-        drop(first);
-        DataDirectory::open(&data).expect("the same data directory");
-    }
-
-    #[test]
-    fn other_engines_newer_formats_and_files_of_other_programs_are_rejected() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        let member = data.directory.join("member");
-        drop(DataDirectory::open(&data).expect("a data directory"));
-        let other_engine = Location {
-            engine: Kind::RocksDb,
-            ..data.clone()
-        };
-        assert!(
-            open_error(&other_engine).contains(
-                "--storage-engine=memory and cannot be used with --storage-engine=rocksdb"
-            )
-        );
-        fs::write(member.join(MARKER), "{\"format\":2,\"engine\":\"memory\"}").expect("written");
-        assert!(open_error(&data).contains("has format 2"));
-        fs::write(member.join(MARKER), "{").expect("written");
-        assert!(open_error(&data).contains("cannot be understood"));
-        fs::remove_file(member.join(MARKER)).expect("removed");
-        assert!(open_error(&data).contains("files that MetaStore did not write"));
-    }
-
-    #[test]
-    fn interrupted_creation_is_continued() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        let member = data.directory.join("member");
-        fs::create_dir_all(&member).expect("made");
-        fs::write(member.join(LOCK), "").expect("written");
-        fs::write(member.join(MARKER_TEMPORARY), "{").expect("written");
-        fs::write(member.join(WRITE_TEST_FILE), "").expect("written");
-        DataDirectory::open(&data).expect("a data directory");
-    }
-
-    #[test]
-    fn file_instead_of_the_data_directory_is_an_error() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        fs::write(&data.directory, "").expect("written");
-        assert!(
-            open_error(&data).ends_with("not a directory"),
-            "{}",
-            open_error(&data)
-        );
-    }
-
-    #[test]
-    fn unfinished_restore_is_rejected() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
-        fs::create_dir_all(data.directory.join("restoring/member")).expect("made");
-        assert!(open_error(&data).contains("restore again"));
-        assert!(!data.directory.join("member").exists());
-    }
-}
+pub(crate) mod tests;

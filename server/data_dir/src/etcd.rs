@@ -3,7 +3,7 @@
 //! ```text
 //! <data-dir>/member/snap/db                etcd's database
 //! <data-dir>/member/wal                    etcd's log, unless --wal-dir puts it elsewhere
-//! <data-dir>/member/metastore              the data directory of MetaStore; see `layout`
+//! <data-dir>/member/metastore              the data directory of MetaStore; see `import_layout`
 //! <data-dir>/member/metastore/member/ETCD  the state of etcd's files when they were imported
 //! <wal-dir>/metastore                      the log of MetaStore, with --wal-dir
 //! ```

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use metastore_engine::Kind;
 use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
-use metastore_state_machine::membership::identity::InitialMember;
 
 use crate::etcd::fuzzing::{read_fingerprint, write_fingerprint};
 use crate::{DataDirectory, Identity, Location};
@@ -51,18 +50,7 @@ fn write_files() -> Vec<u8> {
     let files = directory();
     let data_directory = DataDirectory::open(&location(files.path())).expect("a data directory");
     data_directory.record_log_path().expect("written");
-    let member = InitialMember {
-        id: 8,
-        name: "m1".to_owned(),
-        peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
-    };
-    let identity = Identity {
-        cluster_id: 7,
-        member_id: 8,
-        members: vec![member],
-        joins: true,
-    };
-    identity.save(files.path()).expect("written");
+    Identity::example(8).save(files.path()).expect("written");
     let member = files.path().join("member");
     let read = |name: &str| fs::read(member.join(name)).expect("the file exists");
     let [marker, identity] = FILES.map(read);

@@ -26,7 +26,6 @@ pub struct Identity {
     pub joins: bool,
 }
 
-/// Why the identity cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {error}", .path.display())]
 pub struct IdentityError {
@@ -35,7 +34,6 @@ pub struct IdentityError {
 }
 
 impl IdentityError {
-    /// Returns whether the file exists and is corrupt.
     pub fn is_corruption(&self) -> bool {
         self.error.kind() == io::ErrorKind::InvalidData
     }
@@ -85,7 +83,25 @@ impl Identity {
     /// Deletes the identity of a member without data. It may get another id.
     pub fn remove(data_dir: &Path) {
         if let Err(error) = fs::remove_file(path_in(data_dir)) {
-            tracing::warn!(%error, "the identity of a refused member could not be removed");
+            tracing::warn!(%error, "failed to remove the identity of a rejected member");
+        }
+    }
+}
+
+#[cfg(any(test, feature = "fuzzing"))]
+impl Identity {
+    /// Returns the identity of the only member of a cluster.
+    pub(crate) fn example(member_id: u64) -> Self {
+        let member = InitialMember {
+            id: member_id,
+            name: "m1".to_owned(),
+            peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
+        };
+        Self {
+            cluster_id: 7,
+            member_id,
+            members: vec![member],
+            joins: true,
         }
     }
 }
@@ -148,21 +164,11 @@ mod tests {
 
     #[test]
     fn identity_file_preserves_ids_and_initial_members() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join(FILE);
-        let member = InitialMember {
-            id: u64::MAX,
-            name: "m1".to_owned(),
-            peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
-        };
-        let identity = Identity {
-            cluster_id: 7,
-            member_id: u64::MAX,
-            members: vec![member],
-            joins: true,
-        };
+        let root = tempfile::tempdir().expect("a directory");
+        let path = root.path().join(FILE);
+        let identity = Identity::example(u64::MAX);
         write(&path, &identity).expect("written");
-        let stored = read(&path).expect("read").expect("there");
+        let stored = read(&path).expect("read").expect("present");
         assert_eq!((stored.cluster_id, stored.member_id), (7, u64::MAX));
         assert_eq!(stored.members, identity.members);
         assert!(stored.joins);
@@ -170,10 +176,10 @@ mod tests {
 
     #[test]
     fn identity_without_members_is_readable() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join(FILE);
+        let root = tempfile::tempdir().expect("a directory");
+        let path = root.path().join(FILE);
         fs::write(&path, r#"{"cluster_id":"7","member_id":"8"}"#).expect("written");
-        let stored = read(&path).expect("read").expect("there");
+        let stored = read(&path).expect("read").expect("present");
         assert_eq!((stored.cluster_id, stored.member_id), (7, 8));
         assert!(stored.members.is_empty());
     }

@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 
 use crate::builder::check_free_space;
 pub(crate) use changes::WatchedChanges;
-pub use source::{SourceAccess, SourceCluster};
+pub use source::SourceCluster;
 
 /// Interval between two checks of whether to stop, while no change arrives.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -58,6 +58,16 @@ pub enum MigrationControl {
     /// The clients have been stopped: copy the rest and finish.
     Finish,
     Abort,
+}
+
+impl MigrationControl {
+    /// Returns whether a step that cannot be finished early continues.
+    fn control_flow(self) -> ControlFlow<()> {
+        match self {
+            Self::Abort => ControlFlow::Break(()),
+            Self::Continue | Self::Finish => ControlFlow::Continue(()),
+        }
+    }
 }
 
 /// Called regularly with the progress. Returns what to do.
@@ -94,12 +104,8 @@ pub fn migrate(
         fetch(runtime, source, &file, 2, observe)
     })?;
     let mut users = read_auth(&snapshot)?;
-    let imported = import(&snapshot, &**engine, None, &mut |progress| match observe(
-        Stage::Importing(progress),
-    ) {
-        MigrationControl::Abort => ControlFlow::Break(()),
-        MigrationControl::Continue | MigrationControl::Finish => ControlFlow::Continue(()),
-    })?;
+    let mut report_progress = |progress| observe(Stage::Importing(progress)).control_flow();
+    let imported = import(&snapshot, &**engine, None, &mut report_progress)?;
     drop(snapshot);
     let mut changes = WatchedChanges::after(imported.revision);
     let (hash, leases) = loop {
@@ -169,15 +175,8 @@ fn fetch(
     file.sync_all()?;
     // The download is complete. The user can cancel while it is verified.
     let observe = RefCell::new(observe);
-    let report_progress = |_| match (observe.borrow_mut())(Stage::Downloading(fetched)) {
-        MigrationControl::Abort => ControlFlow::Break(()),
-        MigrationControl::Finish | MigrationControl::Continue => ControlFlow::Continue(()),
-    };
-    Ok(SnapshotFile::open(
-        path,
-        Integrity::Required,
-        &report_progress,
-    )?)
+    let report = |_| (observe.borrow_mut())(Stage::Downloading(fetched)).control_flow();
+    Ok(SnapshotFile::open(path, Integrity::Required, &report)?)
 }
 
 /// Returns the disk space for `factor` times the snapshot that begins with `first`.
@@ -280,7 +279,7 @@ fn call_any_member<T>(
     }
 }
 
-/// Counts the errors of one request that waiting does not mend.
+/// Counts the errors of one request that a retry cannot fix.
 #[derive(Default)]
 struct Retries {
     permanent_errors: usize,
@@ -369,16 +368,14 @@ mod tests {
 
     #[test]
     fn only_errors_of_an_unavailable_source_are_retried_without_a_limit() {
-        let with_context = |status: Status| anyhow::Error::new(status).context("fetch a snapshot");
-        assert!(is_transient(&with_context(Status::unavailable(
-            "no leader"
-        ))));
-        assert!(!is_transient(&with_context(Status::unimplemented(
-            "unknown method"
-        ))));
-        assert!(!is_transient(&with_context(Status::permission_denied(
-            "no root"
-        ))));
+        for (code, expected) in [
+            (Code::Unavailable, true),
+            (Code::Unimplemented, false),
+            (Code::PermissionDenied, false),
+        ] {
+            let error = anyhow::Error::new(Status::new(code, "")).context("fetch a snapshot");
+            assert_eq!(is_transient(&error), expected, "{code:?}");
+        }
         let full_disk = std::io::Error::from(std::io::ErrorKind::StorageFull);
         assert!(!is_transient(&full_disk.into()));
     }

@@ -21,7 +21,6 @@ pub enum RestoreStage {
     Replaying(i64),
     /// All changes up to the target have been applied.
     Replayed {
-        /// The revision of the snapshot.
         snapshot: i64,
         /// The newest revision.
         newest: i64,

@@ -16,7 +16,6 @@ use metastore_state_machine::StateMachine;
 use crate::directory::{DataDirectory, create_private_dir};
 use crate::snapshot::write_file;
 
-/// What a saved snapshot contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SavedMember {
     /// The newest revision.

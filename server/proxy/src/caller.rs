@@ -1,11 +1,11 @@
-//! What the members have to know about a client: its token and its demands.
+//! The metadata of a client that is forwarded to the members.
 
 use tonic::Request;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 /// The metadata with which a request requires a leader.
 pub(crate) const REQUIRE_LEADER: &str = "hasleader";
-/// Metadata that a request of a client takes along: its token, whether it requires a leader, and its timeout.
+/// The forwarded metadata of a request: its token, whether it requires a leader, and its timeout.
 pub(crate) const FORWARDED_METADATA: [&str; 3] = ["token", REQUIRE_LEADER, "grpc-timeout"];
 
 /// Creates the request for a member from the message and the metadata of a client's request.

@@ -17,7 +17,6 @@ pub(crate) const FORWARDED_SERVICES: [&str; 4] = [
     "v3lockpb.Lock",
     "v3electionpb.Election",
 ];
-/// Headers that describe the encoding of the messages.
 const ENCODING_HEADERS: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
 
 /// Sends a request to a member, and returns its response as it arrives.

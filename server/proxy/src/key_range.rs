@@ -32,7 +32,6 @@ impl KeyRange {
         self.end.is_empty() || self.end == NO_END || self.end > self.key
     }
 
-    /// Returns whether a key can be in both ranges.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.starts_before_end_of(other) && other.starts_before_end_of(self)
     }

@@ -34,7 +34,6 @@ use pool::{ReservedStream, SendError};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How to connect to the members.
 #[derive(Clone, Default)]
 pub struct MemberAccess {
     /// Their client endpoints: URLs, or `host:port`.
@@ -48,7 +47,7 @@ pub struct MemberAccess {
     pub pings_while_idle: bool,
 }
 
-/// The way to the members. A clone is another handle.
+/// A channel to the members. A clone is another handle.
 #[derive(Clone)]
 pub(crate) struct MemberChannel {
     members: Arc<Members>,

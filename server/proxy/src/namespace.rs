@@ -170,7 +170,8 @@ pub(crate) fn ranges_of_txn(txn: &TxnRequest, ranges: &mut Vec<KeyRange>) {
 
 #[cfg(test)]
 mod tests {
-    use metastore_proto::etcdserverpb::{Compare, PutRequest, RangeRequest};
+    use metastore_proto::etcdserverpb::Compare;
+    use metastore_proto::requests::{IntoOp, get, put, txn};
 
     use super::*;
 
@@ -216,27 +217,12 @@ mod tests {
 
     #[test]
     fn adds_the_prefix_to_all_keys_of_a_transaction() {
-        let operation = |request| RequestOp {
-            request: Some(request),
+        let compare = Compare {
+            key: "a".into(),
+            ..Compare::default()
         };
-        let inner = TxnRequest {
-            success: vec![operation(Request::RequestPut(PutRequest {
-                key: "b".into(),
-                ..PutRequest::default()
-            }))],
-            ..TxnRequest::default()
-        };
-        let mut txn = TxnRequest {
-            compare: vec![Compare {
-                key: "a".into(),
-                ..Compare::default()
-            }],
-            success: vec![operation(Request::RequestTxn(inner))],
-            failure: vec![operation(Request::RequestRange(RangeRequest {
-                key: "c".into(),
-                ..RangeRequest::default()
-            }))],
-        };
+        let inner = txn([], [put("b", "").op()], []);
+        let mut txn = txn([compare], [inner.op()], [get("c").op()]);
         let mut ranges = Vec::new();
         ranges_of_txn(&txn, &mut ranges);
         let expected = ["a", "b"].map(|key| KeyRange::single(&key.into()));

@@ -1,4 +1,4 @@
-//! The HTTP pages: health and metrics of a member, and of the proxy itself (`server/proxy/grpcproxy/{health,metrics}.go`).
+//! The HTTP endpoints: health and metrics of a member, and of the proxy itself (`server/proxy/grpcproxy/{health,metrics}.go`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,6 @@ use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::watch::Watches;
 
-/// The key that health checks read.
 const HEALTH_KEY: Bytes = Bytes::from_static(b"a");
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +34,6 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_METRICS_BYTES: usize = 16 << 20;
 const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
-/// What the pages show.
 pub(crate) struct Pages {
     pub(crate) members: MemberChannel,
     pub(crate) kv: KvProxy,

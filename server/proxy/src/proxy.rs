@@ -47,7 +47,6 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct Options {
-    /// How to connect to the members.
     pub members: MemberAccess,
     /// Interval at which the endpoints are replaced by the client URLs of all members; `None` for never.
     pub sync_interval: Option<Duration>,
@@ -156,7 +155,7 @@ impl Proxy {
         self.router.clone()
     }
 
-    /// Returns the routes of a port that only serves the pages for health and metrics.
+    /// Returns the routes of a port that only serves the endpoints for health and metrics.
     pub fn pages(&self) -> Router {
         self.pages.clone()
     }
@@ -234,7 +233,7 @@ async fn unknown(request: Request) -> Response {
     status.into_http::<Body>().map(axum::body::Body::new)
 }
 
-/// Replaces the endpoints by the client URLs of the members, again and again (`--endpoints-auto-sync-interval`).
+/// Replaces the endpoints by the client URLs of the members at each interval (`--endpoints-auto-sync-interval`).
 async fn sync_endpoints(members: MemberChannel, interval: Duration) {
     let mut cluster = ClusterClient::new(members.clone());
     loop {

@@ -64,7 +64,7 @@ pub(crate) struct RegistryState {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Endpoint {
-    /// 0 for a present endpoint.
+    /// 0 adds the endpoint.
     op: u8,
     addr: String,
     /// JSON with the name of the host.
@@ -78,7 +78,7 @@ struct Host {
 }
 
 impl Registry {
-    /// Registers this proxy, again and again if its lease expires. Never returns.
+    /// Registers this proxy, and again whenever its lease expires. Never returns.
     pub(crate) async fn register(&self) {
         loop {
             match self.register_once().await {

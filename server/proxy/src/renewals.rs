@@ -22,7 +22,7 @@ use crate::member_channel::{MemberChannel, is_permanent};
 /// a member if there is only one client.
 const REUSED_PART: u32 = 4;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of leases from which on expired ones are removed.
+/// Minimum number of leases at which expired ones are removed.
 const MIN_CLEANUP: usize = 1024;
 
 /// The last renewal of each lease.

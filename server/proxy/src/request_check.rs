@@ -37,7 +37,6 @@ const PREFIX_BYTES: usize = 5;
 /// Maximum time between the start and the end of a message.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reads the messages of a request.
 struct MessageReader {
     chunks: BodyDataStream,
     received: BytesMut,
@@ -194,8 +193,8 @@ mod tests {
     use flate2::Compression;
     use flate2::write::GzEncoder;
     use metastore_proto::description::Described;
-    use metastore_proto::etcdserverpb::request_op::Request;
-    use metastore_proto::etcdserverpb::{RequestOp, TxnRequest};
+    use metastore_proto::etcdserverpb::TxnRequest;
+    use metastore_proto::requests::{IntoOp, txn};
     use prost::Message as _;
 
     use super::*;
@@ -206,15 +205,9 @@ mod tests {
     }
 
     fn nested(levels: usize) -> Vec<u8> {
-        let mut txn = TxnRequest::default();
-        for _ in 0..levels {
-            let request = Some(Request::RequestTxn(txn));
-            txn = TxnRequest {
-                success: vec![RequestOp { request }],
-                ..TxnRequest::default()
-            };
-        }
-        framed(&txn.encode_to_vec())
+        let nest = |inner: TxnRequest, _| txn([], [inner.op()], []);
+        let request = (0..levels).fold(TxnRequest::default(), nest);
+        framed(&request.encode_to_vec())
     }
 
     /// Returns a message with gzip data instead of its content.

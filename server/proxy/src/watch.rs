@@ -115,7 +115,7 @@ impl Watches {
         Ok(shared)
     }
 
-    /// Checks that a user may read a range. Returns the header of the member's response, with its present revision.
+    /// Checks that a user may read a range. Returns the header of the member's response, with its current revision.
     async fn check_permission(
         &self,
         range: &KeyRange,

@@ -11,7 +11,7 @@ use metastore_data_dir::change_archive::{self, ArchiveDirectory, ArchiveProgress
 use metastore_data_dir::migrate::SourceCluster;
 
 use super::cluster::ClusterArgs;
-use super::print::{self, EXIT_ERROR};
+use super::print;
 use super::progress::ProgressPrinter;
 use super::write_line;
 
@@ -40,15 +40,14 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    let arguments: Arguments = match print::parse("archive-changes", arguments, EXIT_ERROR) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-    match archive_changes(&arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) if error.is::<HistoryLost>() => print::fail(EXIT_HISTORY_LOST, &error),
-        Err(error) => print::fail(EXIT_ERROR, &error),
-    }
+    print::run(
+        "archive-changes",
+        arguments,
+        |arguments| match archive_changes(arguments) {
+            Err(error) if error.is::<HistoryLost>() => print::fail(EXIT_HISTORY_LOST, &error),
+            result => print::exit_code(result),
+        },
+    )
 }
 
 fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {

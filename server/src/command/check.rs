@@ -7,18 +7,17 @@ use anyhow::{Context, ensure};
 use clap::Parser;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
-use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
-};
-use metastore_transport::remote::{self, ClusterClient};
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
+use metastore_proto::requests::{get, put};
+use metastore_transport::remote::ClusterClient;
 
 use super::cluster::ClusterArgs;
-use super::print::{self, EXIT_ERROR};
+use super::print::{self, exit_code};
 use super::write_line;
 
-/// Prefix of the key. The lease id follows, so that several probes can run at the same time.
+/// Prefix of the key. The lease id follows, so that several checks can run at the same time.
 const PREFIX: &str = "metastore-probe/";
-/// Seconds after which the key expires if the probe was interrupted.
+/// Seconds after which the key expires if the check was interrupted.
 const KEY_TTL_SECONDS: i64 = 60;
 
 /// Check that a cluster serves requests: put a key, read it and delete it.
@@ -32,22 +31,15 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    let arguments: Arguments = match print::parse("check", arguments, EXIT_ERROR) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-    match probe(&arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::fail(EXIT_ERROR, &error),
-    }
+    print::run("check", arguments, |arguments| exit_code(check(arguments)))
 }
 
-fn probe(arguments: &Arguments) -> anyhow::Result<()> {
+fn check(arguments: &Arguments) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let _runtime_context = runtime.enter();
-    let access = remote::ClusterAccess::from(arguments.cluster.access()?);
+    let access = arguments.cluster.access()?;
     let urls = access.endpoints.clone();
     let mut remote = ClusterClient::new(access)?;
     for url in urls {
@@ -77,26 +69,18 @@ async fn put_and_get(remote: &ClusterClient) -> anyhow::Result<i64> {
     let lease = granted.into_inner().id;
     let key = format!("{PREFIX}{lease:x}");
     let put = PutRequest {
-        key: key.clone().into(),
-        value: "1".into(),
         lease,
-        ..PutRequest::default()
+        ..put(key.clone(), "1")
     };
     keys.put(remote.unary_request(&token, put)).await?;
-    let get = RangeRequest {
-        key: key.into(),
-        ..RangeRequest::default()
-    };
-    let read = keys
-        .range(remote.unary_request(&token, get))
-        .await?
-        .into_inner();
-    ensure!(read.count == 1, "the key that was put is not there");
+    let read = keys.range(remote.unary_request(&token, get(key))).await?;
+    let read = read.into_inner();
+    ensure!(read.count == 1, "the key that was just written is missing");
     // The key is deleted with its lease.
     let revoke = LeaseRevokeRequest { id: lease };
     leases
         .lease_revoke(remote.unary_request(&token, revoke))
         .await?;
-    let header = read.header.context("an answer without a header")?;
+    let header = read.header.context("a response without a header")?;
     Ok(header.revision)
 }

@@ -22,7 +22,6 @@ pub(super) struct ClientDiscovery<'a> {
 /// A member that a record names.
 pub(super) struct DiscoveredEndpoint {
     pub(super) endpoint: Endpoint,
-    /// Whether the member requires TLS.
     pub(super) is_secure: bool,
 }
 

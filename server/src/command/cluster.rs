@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use metastore_data_dir::migrate::SourceAccess;
+use metastore_transport::remote::{ClientTimeouts, ClusterAccess};
+use metastore_transport::tls::TlsOptions;
 
 /// A running cluster of etcd or MetaStore.
 #[derive(Args)]
@@ -28,7 +29,7 @@ pub(super) struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    pub(super) fn access(&self) -> anyhow::Result<SourceAccess> {
+    pub(super) fn access(&self) -> anyhow::Result<ClusterAccess> {
         let user = self.user.as_ref().map(|user| {
             let (name, password) = user.split_once(':').context("--user is name:password")?;
             anyhow::Ok((name.to_owned(), password.to_owned()))
@@ -40,10 +41,15 @@ impl ClusterArgs {
                 format!("http://{url}")
             }
         };
-        Ok(SourceAccess {
+        Ok(ClusterAccess {
             endpoints: self.from.iter().map(with_scheme).collect(),
-            authority: self.cacert.clone(),
-            certificate: self.cert.clone().zip(self.key.clone()),
+            tls: TlsOptions {
+                cert_file: self.cert.clone(),
+                key_file: self.key.clone(),
+                trusted_ca_file: self.cacert.clone(),
+                ..TlsOptions::default()
+            },
+            timeouts: ClientTimeouts::default(),
             user: user.transpose()?,
         })
     }

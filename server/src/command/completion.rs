@@ -1,4 +1,4 @@
-//! `metastore completion`: prints the script with which a shell completes the program's flags and commands.
+//! `metastore completion`: prints the script with which a shell completes flags and commands.
 
 use std::io;
 use std::process::ExitCode;
@@ -7,7 +7,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Parser, ValueHint};
 use clap_complete::Shell;
 
-use super::print::{self, EXIT_ERROR};
+use super::print;
 use super::{COMMANDS, write_line};
 use crate::flag::table::FLAGS;
 use crate::flag::value::Kind;
@@ -24,22 +24,21 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    match print::parse::<Arguments>("completion", arguments, EXIT_ERROR) {
-        Ok(arguments) => print_script(arguments.shell, program()),
-        Err(code) => code,
-    }
+    print::run("completion", arguments, |arguments: &Arguments| {
+        print_script(arguments.shell, definition())
+    })
 }
 
-/// Prints the script for a program.
-pub(super) fn print_script(shell: Shell, program: clap::Command) -> ExitCode {
-    write_line(io::stdout(), &script(shell, program));
+/// Prints the script for a command.
+pub(super) fn print_script(shell: Shell, command: clap::Command) -> ExitCode {
+    write_line(io::stdout(), &script(shell, command));
     ExitCode::SUCCESS
 }
 
-fn script(shell: Shell, mut program: clap::Command) -> String {
-    let name = program.get_name().to_owned();
+fn script(shell: Shell, mut command: clap::Command) -> String {
+    let name = command.get_name().to_owned();
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut program, name, &mut script);
+    clap_complete::generate(shell, &mut command, name, &mut script);
     let script = String::from_utf8_lossy(&script);
     match shell {
         // While a flag lacks its value, fish cannot parse the command line. clap then offers nothing, and fish offers files.
@@ -49,7 +48,7 @@ fn script(shell: Shell, mut program: clap::Command) -> String {
 }
 
 /// Returns the definition of `metastore`: the flags of a member, and the commands.
-fn program() -> clap::Command {
+fn definition() -> clap::Command {
     let flags = FLAGS.iter().filter(|flag| flag.section != Section::Ignored);
     let commands = COMMANDS.iter().map(|command| {
         let definition = (command.definition)();
@@ -85,7 +84,7 @@ mod tests {
     #[test]
     fn each_shell_completes_every_flag_and_command() {
         for shell in Shell::value_variants() {
-            let script = script(*shell, program());
+            let script = script(*shell, definition());
             let flags = FLAGS.iter().filter(|flag| flag.section != Section::Ignored);
             for name in flags
                 .map(|flag| flag.name)
@@ -99,7 +98,7 @@ mod tests {
 
     #[test]
     fn fish_offers_the_values_of_a_flag_that_lacks_one() {
-        let script = script(Shell::Fish, program());
+        let script = script(Shell::Fish, definition());
         assert!(script.contains("-- $cmd 2>/dev/null\n    or return 0\n"));
         let engines = script.matches("-r -f -a \"rocksdb\\t''\nmemory\\t''\"");
         // The flag of a member, and those of `snapshot restore` and `migrate`.

@@ -9,7 +9,7 @@ use anyhow::Context;
 use clap::Parser;
 use metastore_raft::StateDirectory;
 
-use super::print::{self, EXIT_ERROR, GlobalArgs};
+use super::print::{self, GlobalArgs};
 use super::stopped_member;
 use crate::duration::GoDuration;
 
@@ -24,20 +24,14 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    match print::parse::<Arguments>("defrag", arguments, EXIT_ERROR) {
-        Ok(arguments) => execute(&arguments, None),
-        Err(code) => code,
-    }
+    print::run("defrag", arguments, |arguments| execute(arguments, None))
 }
 
 /// Runs the command. `timeout` replaces a missing `--timeout`.
 pub(super) fn execute(arguments: &Arguments, timeout: Option<GoDuration>) -> ExitCode {
     let data_dir = &arguments.data_dir;
     let result = defragment(data_dir, arguments.global.timeout.or(timeout));
-    match result.with_context(|| format!("failed to defragment {}", data_dir.display())) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::fail(EXIT_ERROR, &error),
-    }
+    print::exit_code(result.with_context(|| format!("failed to defragment {}", data_dir.display())))
 }
 
 fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! The program under the name `etcdutl`: the commands, flags, output and exit codes of etcd's tool (`etcdutl/ctl.go`).
+//! The binary under the name `etcdutl`: the commands, flags, output and exit codes of etcd's tool (`etcdutl/ctl.go`).
 //!
 //! It does not change data of etcd.
 
@@ -21,7 +21,6 @@ use super::{completion, defrag, hash_kv, snapshot, write_line};
 use crate::duration::GoDuration;
 use crate::version;
 
-/// The name of the program.
 pub(super) const NAME: &str = "etcdutl";
 
 /// The default of `--timeout`.
@@ -43,7 +42,7 @@ enum Command {
     Hashkv(hash_kv::Arguments),
     Defrag(defrag::Arguments),
     Migrate(migrate::Arguments),
-    /// Print the version of etcd that this program implements.
+    /// Print the version of etcd that this binary implements.
     Version,
     Completion(completion::Arguments),
     /// Print this message or the help of a command.
@@ -53,7 +52,7 @@ enum Command {
     },
 }
 
-/// Runs the command with the arguments after the program's name.
+/// Runs the command with the arguments after the binary's name.
 pub(super) fn run(arguments: &[String]) -> ExitCode {
     let command = match parse(arguments) {
         Ok(command) => command,
@@ -177,7 +176,7 @@ fn print_parse_error(arguments: &[String], error: &clap::Error) -> ExitCode {
     }
 }
 
-/// Returns whether the arguments, which are not valid, are those of `snapshot`.
+/// Returns whether a command line that failed to parse names the subcommand `snapshot`.
 fn is_snapshot_command(arguments: &[String]) -> bool {
     let lenient = definition().ignore_errors(true);
     let matches = lenient.try_get_matches_from(command_line(arguments));

@@ -51,14 +51,9 @@ pub(super) struct Start {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    let Gateway::Start(start) = match print::parse("gateway", arguments, print::EXIT_ERROR) {
-        Ok(gateway) => gateway,
-        Err(code) => return code,
-    };
-    match serve(&start) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::fail(print::EXIT_ERROR, &error),
-    }
+    print::run("gateway", arguments, |Gateway::Start(start)| {
+        print::exit_code(serve(start))
+    })
 }
 
 /// Parses Go's notation; zero means etcd's default interval.

@@ -33,14 +33,9 @@ pub(super) enum GrpcProxy {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    let GrpcProxy::Start(start) = match print::parse("grpc-proxy", arguments, print::EXIT_ERROR) {
-        Ok(proxy) => proxy,
-        Err(code) => return code,
-    };
-    match start.check().and_then(|()| serve(&start)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::fail(print::EXIT_ERROR, &error),
-    }
+    print::run("grpc-proxy", arguments, |GrpcProxy::Start(start)| {
+        print::exit_code(start.check().and_then(|()| serve(start)))
+    })
 }
 
 fn serve(start: &Start) -> anyhow::Result<()> {

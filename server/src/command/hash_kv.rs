@@ -8,7 +8,8 @@ use metastore_snapshot::{HashKv, Integrity, hash_kv};
 
 use super::print::{self, GlobalArgs};
 use super::progress::ProgressPrinter;
-use super::{snapshot_file, values};
+use super::snapshot_file;
+use crate::flag::number::parse_signed;
 
 /// Print the hash of the keys in a snapshot file. Members with the same keys have the same hash.
 #[derive(Parser)]
@@ -16,20 +17,16 @@ pub(super) struct Arguments {
     /// The file.
     filename: PathBuf,
     /// The newest revision to hash; 0 for all.
-    #[arg(long, default_value_t = 0, allow_hyphen_values = true, value_parser = values::signed)]
+    #[arg(long, default_value_t = 0, allow_hyphen_values = true, value_parser = parse_signed)]
     rev: i64,
     #[command(flatten)]
     global: GlobalArgs,
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    match print::parse::<Arguments>("hashkv", arguments, print::EXIT_ERROR) {
-        Ok(arguments) => execute(&arguments),
-        Err(code) => code,
-    }
+    print::run("hashkv", arguments, execute)
 }
 
-/// Runs the command.
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     print::print_result(arguments.global.write_out, || {
         hash(&arguments.filename, arguments.rev)

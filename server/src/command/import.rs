@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 use metastore_data_dir::etcd::{finish_import, revert_import};
 
-use super::print::{self, EXIT_ERROR};
+use super::print;
 use super::write_line;
 
 /// Delete the files of etcd after a member has imported them, or return to them.
@@ -38,28 +38,27 @@ struct Directories {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    let arguments: Arguments = match print::parse("import", arguments, EXIT_ERROR) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-    let (paths, action) = match arguments.command {
+    print::run("import", arguments, |arguments| {
+        print::exit_code(import(arguments))
+    })
+}
+
+fn import(arguments: &Arguments) -> anyhow::Result<()> {
+    let (paths, action) = match &arguments.command {
         Command::Finish(given) => (
-            finish_import(&given.data_dir, given.wal_dir.as_deref()),
+            finish_import(&given.data_dir, given.wal_dir.as_deref())?,
             "deleted",
         ),
         Command::Revert(given) => (
-            revert_import(&given.data_dir, given.wal_dir.as_deref()),
+            revert_import(&given.data_dir, given.wal_dir.as_deref())?,
             "moved data of MetaStore to",
         ),
     };
-    match paths {
-        Ok(paths) if paths.is_empty() => write_line(io::stdout(), "nothing was left to do\n"),
-        Ok(paths) => {
-            for path in paths {
-                write_line(io::stdout(), &format!("{action} {}\n", path.display()));
-            }
-        }
-        Err(error) => return print::fail(EXIT_ERROR, &error),
+    if paths.is_empty() {
+        write_line(io::stdout(), "nothing was left to do\n");
     }
-    ExitCode::SUCCESS
+    for path in paths {
+        write_line(io::stdout(), &format!("{action} {}\n", path.display()));
+    }
+    Ok(())
 }

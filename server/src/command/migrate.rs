@@ -13,19 +13,19 @@ use serde_json::json;
 use super::auth_override::AuthOverrideArgs;
 use super::cluster::ClusterArgs;
 use super::membership::MemberArgs;
-use super::print::{self, EXIT_ERROR, size};
+use super::print::{self, size};
 use super::progress::ProgressPrinter;
 
 /// Copy the data of a running cluster of etcd or MetaStore, which remains in use.
 ///
 /// Downloads a snapshot, and then replicates every change. After the clients of the source are stopped, send Ctrl-C (SIGINT) or
-/// SIGTERM: the program downloads the remaining changes, compares the hashes of both and creates the data directory. A second
+/// SIGTERM: the command downloads the remaining changes, compares the hashes of both and creates the data directory. A second
 /// signal cancels the migration. Instead of sending a signal, a program can write to the file of --until.
 #[derive(Parser)]
 pub(super) struct Arguments {
     #[command(flatten)]
     source: ClusterArgs,
-    /// Copy the present data only, and do not wait for changes. For a source whose clients are already stopped.
+    /// Copy only the current data, and do not wait for changes. For a source whose clients are already stopped.
     #[arg(long)]
     once: bool,
     /// Finish as with Ctrl-C as soon as this file is not empty. It does not have to exist before.
@@ -44,14 +44,9 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {
-    let arguments: Arguments = match print::parse("migrate", arguments, EXIT_ERROR) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-    match migrate(&arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::fail(EXIT_ERROR, &error),
-    }
+    print::run("migrate", arguments, |arguments| {
+        print::exit_code(migrate(arguments))
+    })
 }
 
 fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
@@ -130,7 +125,7 @@ fn describe(stage: Stage) -> String {
             )
         }
         Stage::SourceUnreachable(error) => {
-            format!("the source does not answer and is asked again: {error}")
+            format!("the source does not respond; retrying: {error}")
         }
         Stage::SourceStillWritten(revision) => {
             format!(

@@ -29,13 +29,11 @@ pub(super) enum Format {
     Simple,
     /// A line for each value, with its name.
     Fields,
-    /// JSON.
     Json,
-    /// A table.
     Table,
 }
 
-/// The format for a result. `etcdutl` accepts an unknown one, which is none, and reports it when it prints the result.
+/// The format for a result; `None` for an unknown one, which `etcdutl` reports only when it prints the result.
 pub(super) type RequestedFormat = Option<Format>;
 
 /// The flags that all of etcdutl's commands have (`etcdutl/ctl.go`).
@@ -105,8 +103,8 @@ pub(super) fn parse<T: Parser>(
     arguments: &[String],
     count_error_code: u8,
 ) -> Result<T, ExitCode> {
-    let program = format!("metastore {name}");
-    let arguments = std::iter::once(&program).chain(arguments);
+    let full_name = format!("metastore {name}");
+    let arguments = std::iter::once(&full_name).chain(arguments);
     let mut command = T::command().args_override_self(true);
     if command.get_arguments().any(|arg| arg.get_id() == "timeout") {
         command = command.mut_arg("timeout", |arg| arg.value_parser(values::timeout));
@@ -130,6 +128,18 @@ pub(super) fn parse<T: Parser>(
     })
 }
 
+/// Parses a subcommand's arguments as [`parse`] does, and executes it.
+pub(super) fn run<T: Parser>(
+    name: &str,
+    arguments: &[String],
+    execute: fn(&T) -> ExitCode,
+) -> ExitCode {
+    match parse(name, arguments, EXIT_ERROR) {
+        Ok(arguments) => execute(&arguments),
+        Err(code) => code,
+    }
+}
+
 /// Returns whether an argument is missing, or is one too many.
 pub(super) fn is_wrong_argument_count(error: &clap::Error) -> bool {
     match (error.kind(), error.get(ContextKind::InvalidArg)) {
@@ -150,16 +160,17 @@ pub(super) fn print_result<P: Printable>(
         let error = anyhow!("unsupported output format: use simple, fields, json or table");
         return fail(EXIT_BAD_FEATURE, &error);
     };
-    match compute() {
-        Ok(result) => {
-            write_line(io::stdout(), &text(format, &result));
-            ExitCode::SUCCESS
-        }
+    exit_code(compute().map(|result| write_line(io::stdout(), &text(format, &result))))
+}
+
+/// Returns the exit code for a command's result, and prints its error.
+pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(EXIT_ERROR, &error),
     }
 }
 
-/// Prints an error and returns the exit code.
 pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
     write_line(io::stderr(), &format!("Error: {error:#}\n"));
     ExitCode::from(code)

@@ -16,9 +16,10 @@ use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
 
 use super::auth_override::AuthOverrideArgs;
 use super::membership::MemberArgs;
-use super::print::{self, EXIT_BAD_ARGS, EXIT_ERROR, GlobalArgs, size};
+use super::print::{self, EXIT_BAD_ARGS, GlobalArgs, size};
 use super::progress::ProgressPrinter;
 use super::{snapshot_file, stopped_member, values, write_line};
+use crate::flag::number::parse_bool;
 
 /// Print information about snapshot files, restore them, and save the data of a stopped member.
 #[derive(Parser)]
@@ -63,7 +64,7 @@ struct Restore {
     #[command(flatten)]
     membership: MemberArgs,
     /// Accept a file without a checksum or with a wrong one. A file that was copied from a data directory has none.
-    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = values::boolean)]
+    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     skip_hash_check: bool,
     /// Number by which the newest revision is raised, so that no client sees a revision twice with different content.
     #[arg(long, default_value_t = 0, value_parser = values::unsigned)]
@@ -91,7 +92,7 @@ struct Restore {
     #[arg(long, value_name = "TIME", requires = "changes", value_parser = time)]
     until_time: Option<i64>,
     /// Mark all revisions up to the raised one as compacted, so that watches restart. Required with --bump-revision.
-    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = values::boolean)]
+    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     mark_compacted: bool,
     #[command(flatten)]
     auth_override: AuthOverrideArgs,
@@ -107,7 +108,6 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
     }
 }
 
-/// Runs the command.
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     match &arguments.act {
         SnapshotCommand::Status { filename } => {
@@ -118,15 +118,9 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
                 let error = anyhow::anyhow!("--mark-compacted required if --bump-revision > 0");
                 return print::fail(EXIT_BAD_ARGS, &error);
             }
-            match restore_snapshot(options) {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(error) => print::fail(EXIT_ERROR, &error),
-            }
+            print::exit_code(restore_snapshot(options))
         }
-        SnapshotCommand::Save(options) => match save(options, &arguments.global) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => print::fail(EXIT_ERROR, &error),
-        },
+        SnapshotCommand::Save(options) => print::exit_code(save(options, &arguments.global)),
     }
 }
 
@@ -234,13 +228,14 @@ fn describe(stage: RestoreStage, bytes: u64) -> String {
         }
         RestoreStage::Replaying(revision) => format!("restored changes up to {revision}"),
         RestoreStage::Replayed { snapshot, newest } => format!(
-            "the snapshot has revision {snapshot}, and the changes behind it go up to {newest}"
+            "the snapshot has revision {snapshot}, and the archived changes go up to {newest}"
         ),
-        RestoreStage::Compacting => "removing what is compacted".to_owned(),
+        RestoreStage::Compacting => "removing compacted revisions".to_owned(),
     }
 }
 
-/// Parses a time and returns its seconds since 1970.
+/// Parses a time and returns it as Unix time.
 fn time(text: &str) -> Result<i64, String> {
-    parse_time(text).ok_or_else(|| "it is to be in UTC, such as 2026-11-23T20:40:52Z".to_owned())
+    parse_time(text)
+        .ok_or_else(|| "expected a time in UTC, such as 2026-11-23T20:40:52Z".to_owned())
 }

@@ -10,7 +10,6 @@ use metastore_engine::Kind;
 
 use crate::duration::GoDuration;
 
-/// Pause between two attempts to lock the directory.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Opens and locks the directory. While another process uses it, retries until the `timeout`: 0 means no limit, and
@@ -54,9 +53,9 @@ mod tests {
 
     #[test]
     fn a_directory_in_use_is_opened_when_it_is_free() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         let location = Location {
-            directory: folder.path().join("a.etcd"),
+            directory: root.path().join("a.etcd"),
             log_directory: None,
             engine: Kind::Memory,
         };
@@ -77,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_directory_of_etcd_is_not_changed() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         assert!(error(directory.path(), None).contains("holds no data of MetaStore"));
         let member = directory.path().join("member");
         fs::create_dir_all(member.join("snap")).expect("created");

@@ -67,11 +67,8 @@ fn resolve_with(
     let mut initial_cluster = values.text("initial-cluster").to_owned();
     if name != DEFAULT_NAME && initial_cluster == DEFAULT_CLUSTER {
         let name = if name.is_empty() { DEFAULT_NAME } else { name };
-        initial_cluster = peer
-            .iter()
-            .map(|url| format!("{name}={url}"))
-            .collect::<Vec<_>>()
-            .join(",");
+        let pairs: Vec<_> = peer.iter().map(|url| format!("{name}={url}")).collect();
+        initial_cluster = pairs.join(",");
     }
     Addresses {
         advertise: Advertise { peer, client },
@@ -117,35 +114,21 @@ pub(super) fn local_address(
 mod tests {
     use super::*;
     use crate::flag::command_line;
+    use crate::logging::messages;
 
     fn resolve(
         arguments: &[&str],
         address: io::Result<&str>,
     ) -> (Vec<String>, String, Vec<String>) {
-        let arguments: Vec<String> = arguments.iter().map(|&a| a.to_owned()).collect();
-        let values = command_line::parse(&arguments)
-            .expect("a command line")
-            .values;
+        let values = command_line::values(arguments);
         let mut events = Vec::new();
         let addresses = resolve_with(&values, &mut events, || match &address {
             Ok(address) => Ok(address.parse().expect("an address")),
             Err(error) => Err(io::Error::from(error.kind())),
         });
-        let urls = addresses
-            .advertise
-            .peer
-            .iter()
-            .chain(&addresses.advertise.client)
-            .map(Url::to_string)
-            .collect();
-        (
-            urls,
-            addresses.initial_cluster,
-            events
-                .iter()
-                .map(|event| event.message().to_owned())
-                .collect(),
-        )
+        let Advertise { peer, client } = addresses.advertise;
+        let urls = peer.iter().chain(&client).map(Url::to_string).collect();
+        (urls, addresses.initial_cluster, messages(&events))
     }
 
     #[test]
@@ -159,10 +142,8 @@ mod tests {
             Ok("10.0.0.7"),
         );
         assert_eq!(urls, ["http://10.0.0.7:12380", "http://10.0.0.7:12379"]);
-        assert_eq!(
-            (cluster.as_str(), events.len()),
-            ("a=http://10.0.0.7:12380", 1)
-        );
+        assert_eq!(cluster, "a=http://10.0.0.7:12380");
+        assert_eq!(events.len(), 1);
     }
 
     #[test]
@@ -185,13 +166,8 @@ mod tests {
             Err(unreachable),
         );
         assert_eq!(urls, ["http://localhost:2380", "http://localhost:2379"]);
-        assert_eq!(
-            (cluster.as_str(), events),
-            (
-                "a=http://localhost:2380",
-                vec!["failed to detect default host".to_owned()]
-            )
-        );
+        assert_eq!(cluster, "a=http://localhost:2380");
+        assert_eq!(events, ["failed to detect default host"]);
     }
 
     #[test]

@@ -91,22 +91,10 @@ mod tests {
 
     #[test]
     fn a_cost_outside_of_bcrypt_becomes_the_default() {
-        let mut events = Vec::new();
-        assert_eq!(
-            (
-                bcrypt_cost(4, &mut events),
-                bcrypt_cost(31, &mut events),
-                events.len()
-            ),
-            (4, 31, 0)
-        );
-        assert_eq!(
-            (
-                bcrypt_cost(1, &mut events),
-                bcrypt_cost(32, &mut events),
-                events.len()
-            ),
-            (10, 10, 2)
-        );
+        for (given, cost, warnings) in [(4, 4, 0), (31, 31, 0), (1, 10, 1), (32, 10, 1)] {
+            let mut events = Vec::new();
+            assert_eq!(bcrypt_cost(given, &mut events), cost, "{given}");
+            assert_eq!(events.len(), warnings, "{given}");
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use metastore_data_dir::Identity;
 use metastore_state_machine::membership::identity::{InitialMember, cluster_id, member_id};
 use metastore_transport::go_errors;
-use metastore_transport::url::Url;
+use metastore_transport::url::{self, Url};
 
 use super::{ClusterState, Config, ConfigError, Discovery, Members};
 use crate::logging::DeferredEvent;
@@ -51,8 +51,7 @@ impl Config {
         let members: Vec<InitialMember> = members
             .iter()
             .map(|(name, urls)| {
-                let peer_urls: Vec<String> =
-                    urls.iter().map(|url| url.as_str().to_owned()).collect();
+                let peer_urls = url::to_strings(urls);
                 let id = member_id(&peer_urls, &self.cluster.token, None);
                 InitialMember {
                     id,
@@ -133,33 +132,30 @@ fn compare(
         Ok(()) => return Ok(()),
         Err(reason) => reason,
     };
-    let join = |urls: &mut dyn Iterator<Item = &Url>, prefix: &str| {
-        urls.map(|url| format!("{prefix}{url}"))
-            .collect::<Vec<_>>()
-            .join(",")
+    let missing_from = |urls: &[Url], others: &[Url]| -> Vec<Url> {
+        let missing = urls.iter().filter(|url| !others.contains(url));
+        missing.cloned().collect()
+    };
+    let join = |urls: &[Url], prefix: &str| {
+        let urls: Vec<_> = urls.iter().map(|url| format!("{prefix}{url}")).collect();
+        urls.join(",")
     };
     let prefix = format!("{name}=");
-    let cluster = join(&mut advertised.iter(), &prefix);
-    let missing = join(
-        &mut initial.iter().filter(|url| !advertised.contains(url)),
-        &prefix,
-    );
+    let cluster = join(advertised, &prefix);
+    let missing = join(&missing_from(initial, advertised), &prefix);
     if !missing.is_empty() {
         return Err(ConfigError::NotAdvertised {
             missing,
-            advertised: join(&mut advertised.iter(), ""),
+            advertised: join(advertised, ""),
             reason,
         });
     }
-    let missing = join(
-        &mut advertised.iter().filter(|url| !initial.contains(url)),
-        "",
-    );
+    let missing = join(&missing_from(advertised, initial), "");
     if !missing.is_empty() {
         return Err(ConfigError::NotInCluster { missing, cluster });
     }
     Err(ConfigError::NotResolved {
-        advertised: join(&mut advertised.iter(), ""),
+        advertised: join(advertised, ""),
         cluster,
         reason,
     })
@@ -190,22 +186,16 @@ fn url_lists_equal(
     if a.iter().zip(b).all(|(a, b)| urls_equal(a, b)) {
         return Ok(());
     }
+    let resolve_url = |url: &Url| match resolve(url) {
+        Ok(Some(address)) => {
+            let (host, port) = (address.ip().to_string(), address.port().to_string());
+            Ok(Url::tcp(url.scheme(), &host, &port))
+        }
+        Ok(None) => Ok(url.clone()),
+        Err(error) => Err(format!("failed to resolve {:?} ({error})", url.as_str())),
+    };
     let resolved = |urls: &[Url]| -> Result<Vec<Url>, String> {
-        let mut urls = urls
-            .iter()
-            .map(|url| {
-                match resolve(url)
-                    .map_err(|e| format!("failed to resolve {:?} ({e})", url.as_str()))?
-                {
-                    Some(at) => Ok(Url::tcp(
-                        url.scheme(),
-                        &at.ip().to_string(),
-                        &at.port().to_string(),
-                    )),
-                    None => Ok(url.clone()),
-                }
-            })
-            .collect::<Result<Vec<_>, String>>()?;
+        let mut urls: Vec<_> = urls.iter().map(resolve_url).collect::<Result<_, _>>()?;
         urls.sort();
         Ok(urls)
     };
@@ -220,7 +210,7 @@ fn url_lists_equal(
     }
 }
 
-/// Returns whether two URLs are equal, also if one uses a name and the other its address.
+/// Returns whether two URLs are equal, also if they write the same IP address differently.
 fn urls_equal(a: &Url, b: &Url) -> bool {
     let host = |url: &Url| {
         url.host()

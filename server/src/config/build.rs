@@ -1,5 +1,6 @@
 //! Builds the typed configuration from validated values.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ use metastore_transport::tls::{self, TlsOptions};
 
 use super::load::Source;
 use super::{
-    Advertise, AllowList, Auth, Cluster, ClusterState, Compaction, Config, ConfigError,
-    DataStorage, Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, PeerDial, Tracing,
-    advertise, auth, bootstrap, compaction, discovery,
+    Advertise, Auth, Cluster, ClusterState, Compaction, Config, ConfigError, DataStorage,
+    Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, PeerDial, Tracing, advertise, auth,
+    bootstrap, compaction, discovery,
 };
 use crate::flag::values::Values;
 use crate::logging::DeferredEvent;
@@ -107,7 +108,7 @@ fn data(values: &Values, name: &str, events: &mut Vec<DeferredEvent>) -> DataSto
             engine: values
                 .text("storage-engine")
                 .parse()
-                .expect("the table names the engines there are"),
+                .expect("the table lists only valid engines"),
         },
         value_cache_bytes: size(values, "value-cache-bytes"),
         engine_memory_bytes: size(values, "engine-memory-bytes"),
@@ -289,7 +290,6 @@ fn grpc(values: &Values) -> Grpc {
     let interval = values.duration("grpc-keepalive-interval").positive();
     let timeout = values.duration("grpc-keepalive-timeout").positive();
     Grpc {
-        keepalive_min_time: values.duration("grpc-keepalive-min-time").positive(),
         keepalive: interval
             .zip(timeout)
             .map(|(interval, timeout)| Keepalive { interval, timeout }),
@@ -298,11 +298,11 @@ fn grpc(values: &Values) -> Grpc {
 }
 
 fn http(values: &Values) -> Http {
-    let allowed = |names: &std::collections::BTreeSet<String>| {
+    let allowed = |names: &BTreeSet<String>| {
         if names.is_empty() || names.contains("*") {
-            AllowList::All
+            BTreeSet::from(["*".to_owned()])
         } else {
-            AllowList::Listed(names.clone())
+            names.clone()
         }
     };
     Http {

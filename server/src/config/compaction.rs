@@ -80,7 +80,7 @@ mod tests {
         ] {
             assert_eq!(
                 parse("periodic", retention)
-                    .expect_err("a refusal")
+                    .expect_err("rejected")
                     .to_string(),
                 error
             );

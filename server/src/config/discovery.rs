@@ -68,7 +68,6 @@ pub(super) fn has_initial_cluster(values: &Values, source: Source) -> bool {
     is_set("initial-cluster") && !is_discovered
 }
 
-/// Returns the requested discovery, if there is one.
 pub(super) fn read(values: &Values) -> Option<Discovery> {
     let text = |flag: &str| values.text(flag).to_owned();
     if !values.texts("discovery-endpoints").is_empty() {
@@ -92,7 +91,7 @@ fn access(values: &Values) -> ClusterAccess {
         cert_file: path("discovery-cert"),
         key_file: path("discovery-key"),
         trusted_ca_file: path("discovery-cacert"),
-        trusts_anybody: values.bool("discovery-insecure-skip-tls-verify"),
+        insecure_skip_verify: values.bool("discovery-insecure-skip-tls-verify"),
         ..TlsOptions::default()
     };
     let secure = !values.bool("discovery-insecure-transport") || tls != TlsOptions::default();
@@ -145,10 +144,8 @@ mod tests {
     use crate::flag::command_line;
 
     fn registry(arguments: &[&str]) -> Registry {
-        let mut all = vec!["--discovery-token=t".to_owned()];
-        all.extend(arguments.iter().map(|&argument| argument.to_owned()));
-        let line = command_line::parse(&all).expect("a command line");
-        match read(&line.values) {
+        let values = command_line::values(&[&["--discovery-token=t"], arguments].concat());
+        match read(&values) {
             Some(Discovery::Registry(registry)) => registry,
             other => panic!("{other:?}"),
         }

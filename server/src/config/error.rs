@@ -7,7 +7,6 @@ use crate::duration;
 use crate::flag::{environment, file};
 use crate::logging;
 
-/// Why a configuration is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("{0:?} is not a valid flag")]

@@ -93,16 +93,14 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::flag::Effect;
-    use crate::flag::command_line;
     use crate::flag::table::FLAGS;
     use crate::flag::value::Kind;
+    use crate::flag::{Effect, Flag, command_line};
 
     type Loaded = Result<(Config, LogOptions, Vec<DeferredEvent>), String>;
 
     fn load(arguments: &[&str]) -> Loaded {
-        let arguments: Vec<String> = arguments.iter().map(|&a| a.to_owned()).collect();
-        let line = command_line::parse(&arguments).map_err(|error| error.to_string())?;
+        let line = command_line::parse(arguments).map_err(|error| error.to_string())?;
         let mut events = Vec::new();
         let (config, log) =
             super::load(line, &[], &mut events).map_err(|error| error.invalid.to_string())?;
@@ -115,12 +113,12 @@ mod tests {
         load(&["--config-file", file.path().to_str().expect("UTF-8")])
     }
 
-    const TOLD: &str = "--advertise-client-urls=http://127.0.0.1:2379";
+    const ADVERTISE: &str = "--advertise-client-urls=http://127.0.0.1:2379";
 
     /// Messages of etcd 3.7.5 for the same arguments. The last ones occur when it opens its listeners.
     #[rustfmt::skip]
-    const REFUSALS: &[(&[&str], &str)] = &[
-        (&["--listen-client-urls=http://foo.bar:2379", TOLD], "expected IP in URL for binding (http://foo.bar:2379)"),
+    const REJECTIONS: &[(&[&str], &str)] = &[
+        (&["--listen-client-urls=http://foo.bar:2379", ADVERTISE], "expected IP in URL for binding (http://foo.bar:2379)"),
         (&["--listen-metrics-urls=http://foo:1"], "expected IP in URL for binding (http://foo:1)"),
         (&["--initial-advertise-peer-urls=http://:2380"], "--initial-advertise-peer-urls \"http://:2380\" must be \"host:port\" (unexpected empty host (http://:2380))"),
         (&["--advertise-client-urls=http://:2379"], "--advertise-client-urls \"http://:2379\" must be in the format \"host:port\", \"unix:/path/to/socket\" or \"unixs:/path/to/socket\" (unexpected empty host (http://:2379))"),
@@ -148,7 +146,7 @@ mod tests {
         (&["--cipher-suites=foo"], "unexpected TLS cipher suite \"foo\""),
         (&["--auto-tls", "--self-signed-cert-validity=0"], "selfSignedCertValidity is invalid,it should be greater than 0"),
         (&["--listen-peer-urls=https://127.0.0.1:22380"], "cannot listen on TLS for 127.0.0.1:22380: KeyFile and CertFile are not presented"),
-        (&["--listen-client-urls=https://127.0.0.1:2379", TOLD], "TLS key/cert (--cert-file, --key-file) must be provided for client url https://127.0.0.1:2379 with HTTPS scheme"),
+        (&["--listen-client-urls=https://127.0.0.1:2379", ADVERTISE], "TLS key/cert (--cert-file, --key-file) must be provided for client url https://127.0.0.1:2379 with HTTPS scheme"),
         (&["--listen-client-http-urls=http://localhost:2379"], "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url http://localhost:2379"),
         (&["--auto-compaction-retention=foo"], "error parsing CompactionRetention: time: invalid duration \"foo\""),
         (&["--listen-metrics-urls=https://127.0.0.1:1"], "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"),
@@ -157,7 +155,7 @@ mod tests {
 
     #[test]
     fn invalid_configurations_are_rejected_with_the_errors_of_etcd() {
-        for (arguments, error) in REFUSALS {
+        for (arguments, error) in REJECTIONS {
             assert_eq!(
                 load(arguments).map(|_| ()),
                 Err((*error).to_owned()),
@@ -191,7 +189,7 @@ mod tests {
         assert_eq!(
             config
                 .members_of_new_cluster()
-                .expect_err("a refusal")
+                .expect_err("rejected")
                 .to_string(),
             "discovery URL should not be set when joining existing initial cluster"
         );
@@ -200,28 +198,16 @@ mod tests {
     #[test]
     fn the_defaults_are_etcds() {
         let (config, _, events) = load(&[]).expect("a configuration");
-        assert_eq!(
-            (
-                config.name.as_str(),
-                config.data.location.directory.to_str()
-            ),
-            ("default", Some("default.etcd"))
-        );
+        assert_eq!(config.name, "default");
+        assert_eq!(config.data.location.directory, Path::new("default.etcd"));
         assert_eq!(config.cluster.initial, "default=http://localhost:2380");
         assert_eq!(config.limits.quota_backend_bytes, Some(2 << 30));
         assert_eq!(config.limits.max_request_bytes, 1_572_864);
-        assert_eq!(
-            (
-                config.raft.heartbeat.as_millis(),
-                config.raft.election.as_millis()
-            ),
-            (100, 1000)
-        );
+        assert_eq!(config.raft.heartbeat.as_millis(), 100);
+        assert_eq!(config.raft.election.as_millis(), 1000);
         assert_eq!(config.watch_progress_interval.as_secs(), 600);
-        assert_eq!(
-            (config.compaction.auto, config.compaction.batch_limit),
-            (None, None)
-        );
+        assert_eq!(config.compaction.auto, None);
+        assert_eq!(config.compaction.batch_limit, None);
         assert_eq!(config.checks.compactions, None);
         assert!(config.client_tls == config.peer_tls && !config.client_tls.has_files());
         let messages: Vec<_> = events
@@ -294,7 +280,7 @@ mod tests {
             ),
         ] {
             let (config, ..) = load(arguments).expect("a configuration");
-            let failure = config.members_of_new_cluster().expect_err("a refusal");
+            let failure = config.members_of_new_cluster().expect_err("rejected");
             assert_eq!(failure.to_string(), error, "{arguments:?}");
         }
         // A joining member has already registered its URLs with the cluster.
@@ -319,90 +305,49 @@ mod tests {
         assert_eq!(config.cluster.token, "a");
     }
 
-    fn other_value_of_discovery(name: &str, kind: Kind) -> Vec<String> {
-        let required = [
-            "--discovery-token=a",
-            "--discovery-endpoints=a:1",
-            "--discovery-user=a",
-            "--discovery-password=a",
-        ];
-        let value = match kind {
-            Kind::Duration => "7m",
-            Kind::Bool if name == "discovery-insecure-transport" => "false",
-            Kind::Bool => "true",
-            _ => "other",
-        };
-        let mut arguments: Vec<String> = required.map(str::to_owned).to_vec();
-        arguments.push(format!("--{name}={value}"));
-        arguments
+    /// Returns the other flags without which a flag has no effect.
+    fn required_flags(name: &str) -> &'static [&'static str] {
+        match name {
+            "listen-client-urls" => &["--advertise-client-urls=http://localhost:2379"],
+            "compact-hash-check-time" => &["--feature-gates=CompactHashCheck=true"],
+            "auto-compaction-mode" => &["--auto-compaction-retention=7"],
+            "enable-log-rotation" => &["--log-outputs=/a"],
+            "log-rotation-config-json" => &["--log-outputs=/a", "--enable-log-rotation"],
+            "discovery-srv" => &[],
+            "discovery-srv-name" => &["--discovery-srv=a"],
+            _ if name.starts_with("discovery-") => &[
+                "--discovery-token=a",
+                "--discovery-endpoints=a:1",
+                "--discovery-user=a",
+                "--discovery-password=a",
+            ],
+            _ if name.starts_with("distributed-tracing-") => &["--enable-distributed-tracing"],
+            _ => &[],
+        }
     }
 
-    /// Returns a value that differs from the default, with the other flags that it requires.
-    fn other_value(name: &str, kind: Kind) -> Vec<String> {
-        let text = |value: &str| vec![format!("--{name}={value}")];
-        match name {
-            "listen-peer-urls" | "listen-client-http-urls" | "listen-metrics-urls" => {
-                text("http://127.0.0.1:7")
-            }
-            "listen-client-urls" => vec![
-                "--advertise-client-urls=http://localhost:2379".to_owned(),
-                text("http://127.0.0.1:7").remove(0),
-            ],
-            "compact-hash-check-time" => vec![
-                "--feature-gates=CompactHashCheck=true".to_owned(),
-                text("7m").remove(0),
-            ],
-            "raft-read-timeout" | "raft-write-timeout" => text("7m"),
-            "discovery-srv" => text("other"),
-            "discovery-srv-name" => vec!["--discovery-srv=a".to_owned(), text("other").remove(0)],
-            _ if name.starts_with("discovery-") => other_value_of_discovery(name, kind),
-            "feature-gates" => text("LeaseCheckpoint=true"),
-            "heartbeat-interval" => text("70"),
-            "election-timeout" => text("7000"),
-            "auto-compaction-mode" => vec![
-                "--auto-compaction-retention=7".to_owned(),
-                text("revision").remove(0),
-            ],
-            "auto-compaction-retention" => text("7"),
-            "tls-min-version" | "tls-max-version" => text("TLS1.3"),
-            "cipher-suites" => text("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
-            "auth-token" => text("jwt,sign-method=HS256"),
-            "metrics" => text("extensive"),
-            "log-level" => text("debug"),
-            "log-format" => text("console"),
-            "enable-log-rotation" => vec!["--log-outputs=/a".to_owned(), text("true").remove(0)],
-            "log-rotation-config-json" => vec![
-                "--log-outputs=/a".to_owned(),
-                "--enable-log-rotation".to_owned(),
-                text("{\"maxsize\":7}").remove(0),
-            ],
-            "v2-deprecation" => text("gone"),
-            "distributed-tracing-sampling-rate" => {
-                vec![
-                    "--enable-distributed-tracing".to_owned(),
-                    text("7").remove(0),
-                ]
-            }
-            "distributed-tracing-address"
-            | "distributed-tracing-service-name"
-            | "distributed-tracing-instance-id" => {
-                vec![
-                    "--enable-distributed-tracing".to_owned(),
-                    text("other").remove(0),
-                ]
-            }
-            _ => match kind {
-                Kind::Bool => text(if crate::flag::values::Values::default().bool(name) {
-                    "false"
-                } else {
-                    "true"
-                }),
-                Kind::Signed(_) | Kind::Unsigned(_) | Kind::Unsigned32 => text("7"),
-                Kind::Duration => text("7m"),
-                Kind::Urls(_) => text("http://elsewhere:7"),
-                Kind::OneOf(values) => text(values[1]),
-                _ => text("other"),
-            },
+    /// Returns a valid value that differs from the default.
+    fn other_value(flag: &Flag) -> &'static str {
+        match (flag.name, flag.kind) {
+            ("feature-gates", _) => "LeaseCheckpoint=true",
+            ("heartbeat-interval", _) => "70",
+            ("election-timeout", _) => "7000",
+            ("auto-compaction-mode", _) => "revision",
+            ("auto-compaction-retention", _) => "7",
+            ("tls-min-version" | "tls-max-version", _) => "TLS1.3",
+            ("cipher-suites", _) => "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+            ("auth-token", _) => "jwt,sign-method=HS256",
+            ("metrics", _) => "extensive",
+            ("log-level", _) => "debug",
+            ("log-format", _) => "console",
+            ("log-rotation-config-json", _) => "{\"maxsize\":7}",
+            (_, Kind::Bool) if flag.default == "true" => "false",
+            (_, Kind::Bool) => "true",
+            (_, Kind::Signed(_) | Kind::Unsigned(_) | Kind::Unsigned32) => "7",
+            (_, Kind::Duration) => "7m",
+            (_, Kind::Urls(_)) => "http://127.0.0.1:7",
+            (_, Kind::OneOf(values)) => values[1],
+            _ => "other",
         }
     }
 
@@ -414,18 +359,14 @@ mod tests {
             if ["config-file", "version", "logger"].contains(&flag.name) {
                 continue;
             }
-            let arguments = other_value(flag.name, flag.kind);
-            let required: Vec<&str> = arguments[..arguments.len() - 1]
-                .iter()
-                .map(String::as_str)
-                .collect();
-            let all: Vec<&str> = arguments.iter().map(String::as_str).collect();
+            let argument = format!("--{}={}", flag.name, other_value(flag));
+            let required = required_flags(flag.name);
+            let all = [required, &[&argument]].concat();
             let config_text = |arguments: &[&str]| {
-                let (config, log, _) =
-                    load(arguments).unwrap_or_else(|error| panic!("{}: {error}", flag.name));
+                let (config, log, _) = load(arguments).expect(&argument);
                 format!("{config:?} {log:?}")
             };
-            assert_ne!(config_text(&all), config_text(&required), "--{}", flag.name);
+            assert_ne!(config_text(&all), config_text(required), "{argument}");
         }
     }
 }

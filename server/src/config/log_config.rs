@@ -1,6 +1,6 @@
 //! Logs the configuration at the start, as etcd's `print` in `server/embed/etcd.go`.
 
-use metastore_transport::url::Url;
+use metastore_transport::url::to_strings;
 
 use super::{Config, Discovery, Listen};
 use crate::duration::GoDuration;
@@ -17,6 +17,9 @@ impl Config {
             metrics,
             ..
         } = &self.listen;
+        let location = &self.data.location;
+        let wal_dir = location.log_directory.clone().unwrap_or_default();
+        let discovery = self.cluster.discovery.as_ref();
         let quota = self
             .limits
             .quota_backend_bytes
@@ -26,20 +29,9 @@ impl Config {
             .with("etcd-version", version::ETCD)
             .with("member-initialized", member_initialized)
             .with("name", self.name.as_str())
-            .with(
-                "data-dir",
-                self.data.location.directory.display().to_string(),
-            )
-            .with(
-                "wal-dir",
-                self.data
-                    .location
-                    .log_directory
-                    .as_ref()
-                    .map(|path| path.display().to_string())
-                    .unwrap_or_default(),
-            )
-            .with("storage-engine", self.data.location.engine.name())
+            .with("data-dir", location.directory.display().to_string())
+            .with("wal-dir", wal_dir.display().to_string())
+            .with("storage-engine", location.engine.name())
             .with("fsync", self.raft.fsync)
             .with("force-new-cluster", self.cluster.force_new)
             .with("heartbeat-interval", text(self.raft.heartbeat))
@@ -48,22 +40,16 @@ impl Config {
             .with("pre-vote", self.raft.pre_vote)
             .with(
                 "initial-advertise-peer-urls",
-                url_strings(&self.advertise.peer),
+                to_strings(&self.advertise.peer),
             )
-            .with("listen-peer-urls", url_strings(peer))
-            .with("advertise-client-urls", url_strings(&self.advertise.client))
-            .with("listen-client-urls", url_strings(client))
-            .with("listen-client-http-urls", url_strings(client_http))
-            .with("listen-metrics-urls", url_strings(metrics))
+            .with("listen-peer-urls", to_strings(peer))
+            .with("advertise-client-urls", to_strings(&self.advertise.client))
+            .with("listen-client-urls", to_strings(client))
+            .with("listen-client-http-urls", to_strings(client_http))
+            .with("listen-metrics-urls", to_strings(metrics))
             .with("initial-cluster", self.cluster.initial.as_str())
             .with("initial-cluster-token", self.cluster.token.as_str())
-            .with(
-                "discovery",
-                self.cluster
-                    .discovery
-                    .as_ref()
-                    .map_or("none", Discovery::name),
-            )
+            .with("discovery", discovery.map_or("none", Discovery::name))
             .with("quota-backend-bytes", quota)
             .with("max-request-bytes", self.limits.max_request_bytes)
             .with("max-concurrent-streams", self.limits.max_concurrent_streams)
@@ -74,8 +60,4 @@ impl Config {
 
 fn text(duration: std::time::Duration) -> String {
     GoDuration(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)).to_string()
-}
-
-fn url_strings(urls: &[Url]) -> Vec<&str> {
-    urls.iter().map(Url::as_str).collect()
 }

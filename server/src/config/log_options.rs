@@ -8,9 +8,8 @@ use crate::flag::values::Values;
 use crate::logging::{Error, Format, Level, LogOptions, OutputOption, RotationOptions};
 
 /// The options of Go's lumberjack that have an effect.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "lowercase", default)]
-#[derive(Default)]
 struct RotationJson {
     maxsize: u64,
     maxage: u64,
@@ -129,9 +128,7 @@ mod tests {
     use crate::flag::command_line;
 
     fn options(arguments: &[&str]) -> Result<LogOptions, String> {
-        let arguments: Vec<String> = arguments.iter().map(|&a| a.to_owned()).collect();
-        let line = command_line::parse(&arguments).expect("a command line");
-        LogOptions::from_values(&line.values).map_err(|error| error.to_string())
+        LogOptions::from_values(&command_line::values(arguments)).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -150,14 +147,9 @@ mod tests {
         ])
         .expect("options");
         let file = OutputOption::File("/a.log".into());
-        assert_eq!(
-            (options.level, options.format, options.outputs),
-            (
-                Level::Warn,
-                Format::Console,
-                vec![file, OutputOption::Stdout]
-            )
-        );
+        assert_eq!(options.level, Level::Warn);
+        assert_eq!(options.format, Format::Console);
+        assert_eq!(options.outputs, [file, OutputOption::Stdout]);
         let rotation = RotationOptions {
             max_bytes: 7 << 20,
             max_age_days: 8,
@@ -207,7 +199,7 @@ mod tests {
             ("{\"maxsize\":\"x\"}", "invalid log rotation config: "),
         ] {
             let json = format!("--log-rotation-config-json={json}");
-            let error = options(&["--enable-log-rotation", file, &json]).expect_err("a refusal");
+            let error = options(&["--enable-log-rotation", file, &json]).expect_err("rejected");
             assert!(error.starts_with(start), "{error}");
         }
     }

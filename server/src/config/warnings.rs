@@ -85,7 +85,6 @@ fn without_effect(values: &Values) -> Vec<String> {
     flags.chain(gates).collect()
 }
 
-/// Adds warnings about TLS options of listeners without TLS.
 fn warn_ignored_tls(config: &Config, events: &mut Vec<DeferredEvent>) {
     for url in config
         .listen

@@ -62,7 +62,6 @@ pub(super) struct RegisteredMember {
     urls: String,
 }
 
-/// The members that have registered so far.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct RegisteredMembers {
     pub(super) size: usize,
@@ -186,16 +185,10 @@ mod tests {
 
     #[test]
     fn the_first_registered_members_belong_to_the_cluster() {
-        let registered_members = registered_members("2", 0xa).expect("a registered member");
-        assert!(registered_members.is_complete());
-        assert_eq!(
-            (
-                registered_members.members.len(),
-                registered_members.revision
-            ),
-            (3, 9)
-        );
-        let members = registered_members.initial_cluster();
+        let registered = registered_members("2", 0xa).expect("a registered member");
+        assert!(registered.is_complete());
+        assert_eq!((registered.members.len(), registered.revision), (3, 9));
+        let members = registered.initial_cluster();
         assert_eq!(members, Ok("m3=http://c:1,m1=http://a:1".to_owned()));
     }
 
@@ -203,14 +196,8 @@ mod tests {
     fn members_beyond_the_cluster_size_are_rejected() {
         assert_eq!(registered_members("2", 0xd), Err(DiscoveryError::Full));
         assert_eq!(registered_members("3", 0x7), Err(DiscoveryError::Full));
-        assert!(
-            registered_members("3", 0xd)
-                .is_ok_and(|registered_members| registered_members.is_complete())
-        );
-        assert!(
-            registered_members("4", 0x7)
-                .is_ok_and(|registered_members| !registered_members.is_complete())
-        );
+        assert!(registered_members("3", 0xd).is_ok_and(|members| members.is_complete()));
+        assert!(registered_members("4", 0x7).is_ok_and(|members| !members.is_complete()));
     }
 
     #[test]

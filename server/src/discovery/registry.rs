@@ -15,9 +15,7 @@ use tonic::{Code, Status};
 use super::registered_members::{DiscoveryError, RegisteredMembers, RegistryKeys};
 use crate::config::Registry;
 
-/// Pause before the next endpoint of the registry is tried.
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(100);
-/// Pause after an interrupted watch.
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Number of failures after which the pauses stop growing, at 256 seconds.
 const MAX_BACKOFF_DOUBLINGS: u32 = 8;
@@ -179,7 +177,7 @@ impl RegistryClient {
         };
         if let Err(error) = change.await {
             let error = text_of(&error);
-            tracing::warn!(error, "the discovery service no longer tells who registers");
+            tracing::warn!(error, "the watch on the discovery service has failed");
             self.remote.use_next_endpoint();
             tokio::time::sleep(WATCH_RETRY_DELAY).await;
         }

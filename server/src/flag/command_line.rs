@@ -22,10 +22,8 @@ pub enum Error {
     /// The name is missing.
     #[error("bad flag syntax: {0}")]
     Syntax(String),
-    /// The flag does not exist.
     #[error("flag provided but not defined: -{0}")]
     Unknown(String),
-    /// A value is missing.
     #[error("flag needs an argument: -{0}")]
     NoArgument(String),
     #[error("invalid value {value:?} for flag -{name}: {error}")]
@@ -34,7 +32,6 @@ pub enum Error {
         value: String,
         error: super::value::Error,
     },
-    /// The value is not a boolean.
     #[error("invalid boolean value {value:?} for -{name}: {error}")]
     Bool {
         name: String,
@@ -43,19 +40,19 @@ pub enum Error {
     },
 }
 
-/// Parses the arguments after the program's name.
+/// Parses the arguments after the binary's name.
 ///
 /// # Errors
 /// The first invalid argument, with Go's message.
-pub fn parse(arguments: &[String]) -> Result<CommandLine, Error> {
+pub fn parse(arguments: &[impl AsRef<str>]) -> Result<CommandLine, Error> {
     let mut line = CommandLine::default();
-    let mut arguments = arguments.iter();
+    let mut arguments = arguments.iter().map(AsRef::as_ref);
     while let Some(argument) = arguments.next() {
         let Some(name) = flag_in(argument)? else {
             if argument != "--" {
-                line.rest.push(argument.clone());
+                line.rest.push(argument.to_owned());
             }
-            line.rest.extend(arguments.cloned());
+            line.rest.extend(arguments.map(str::to_owned));
             break;
         };
         let (name, value) = match name.split_once('=') {
@@ -76,9 +73,8 @@ pub fn parse(arguments: &[String]) -> Result<CommandLine, Error> {
                 .read(position, &value)
                 .map_err(|error| Error::Bool { name, value, error })?;
         } else {
-            let value = match value.or_else(|| arguments.next().cloned()) {
-                Some(value) => value,
-                None => return Err(Error::NoArgument(name)),
+            let Some(value) = value.or_else(|| arguments.next().map(str::to_owned)) else {
+                return Err(Error::NoArgument(name));
             };
             line.values
                 .read(position, &value)
@@ -103,14 +99,15 @@ fn flag_in(argument: &str) -> Result<Option<&str>, Error> {
     Ok(Some(name))
 }
 
+/// Returns the values of a valid command line.
+#[cfg(test)]
+pub(crate) fn values(arguments: &[&str]) -> Values {
+    parse(arguments).expect("a command line").values
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn parse(arguments: &[&str]) -> Result<CommandLine, String> {
-        let arguments: Vec<String> = arguments.iter().map(|&a| a.to_owned()).collect();
-        super::parse(&arguments).map_err(|error| error.to_string())
-    }
 
     #[test]
     fn every_form_of_go_is_understood() {
@@ -121,14 +118,7 @@ mod tests {
             &["-name", "a"],
             &["--name=b", "--name", "a"],
         ] {
-            assert_eq!(
-                parse(arguments)
-                    .expect("a command line")
-                    .values
-                    .text("name"),
-                "a",
-                "{arguments:?}"
-            );
+            assert_eq!(values(arguments).text("name"), "a", "{arguments:?}");
         }
         for (arguments, value) in [
             (&["--pre-vote"][..], true),
@@ -136,14 +126,7 @@ mod tests {
             (&["--pre-vote=F"], false),
             (&["--pre-vote=false", "-pre-vote"], true),
         ] {
-            assert_eq!(
-                parse(arguments)
-                    .expect("a command line")
-                    .values
-                    .bool("pre-vote"),
-                value,
-                "{arguments:?}"
-            );
+            assert_eq!(values(arguments).bool("pre-vote"), value, "{arguments:?}");
         }
     }
 
@@ -156,16 +139,11 @@ mod tests {
 
     #[test]
     fn flags_end_at_two_dashes_and_at_the_first_other_argument() {
-        assert_eq!(
-            parse(&["--", "--name=a"]).expect("a command line").rest,
-            ["--name=a"]
-        );
-        assert_eq!(
-            parse(&["foo", "--name=a"]).expect("a command line").rest,
-            ["foo", "--name=a"]
-        );
-        assert_eq!(parse(&["-"]).expect("a command line").rest, ["-"]);
-        assert_eq!(parse(&[""]).expect("a command line").rest, [""]);
+        let rest = |arguments: &[&str]| parse(arguments).expect("a command line").rest;
+        assert_eq!(rest(&["--", "--name=a"]), ["--name=a"]);
+        assert_eq!(rest(&["foo", "--name=a"]), ["foo", "--name=a"]);
+        assert_eq!(rest(&["-"]), ["-"]);
+        assert_eq!(rest(&[""]), [""]);
     }
 
     /// Messages of etcd 3.7.5 for the same arguments.
@@ -221,11 +199,8 @@ mod tests {
             (&["-h"], "help requested"),
             (&["--help"], "help requested"),
         ] {
-            assert_eq!(
-                parse(arguments).map(|_| ()),
-                Err(error.to_owned()),
-                "{arguments:?}"
-            );
+            let actual = parse(arguments).expect_err(error);
+            assert_eq!(actual.to_string(), error, "{arguments:?}");
         }
     }
 

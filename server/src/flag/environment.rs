@@ -19,7 +19,6 @@ use crate::logging::DeferredEvent;
 /// Why the environment prevents the start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The value is invalid for the flag.
     #[error("invalid value {value:?} for {variable}: {error}")]
     Value {
         variable: String,
@@ -115,15 +114,13 @@ pub fn apply(
 mod tests {
     use super::*;
     use crate::flag::command_line;
+    use crate::logging::messages;
 
     fn apply(
         arguments: &[&str],
         environment: &[(&str, &str)],
     ) -> (Values, Vec<String>, Result<(), String>) {
-        let arguments: Vec<String> = arguments.iter().map(|&a| a.to_owned()).collect();
-        let mut values = command_line::parse(&arguments)
-            .expect("a command line")
-            .values;
+        let mut values = command_line::values(arguments);
         let environment: Vec<_> = environment
             .iter()
             .map(|&(k, v)| (k.to_owned(), v.to_owned()))
@@ -131,14 +128,7 @@ mod tests {
         let mut events = Vec::new();
         let result =
             super::apply(&mut values, &environment, &mut events).map_err(|error| error.to_string());
-        (
-            values,
-            events
-                .iter()
-                .map(|event| event.message().to_owned())
-                .collect(),
-            result,
-        )
+        (values, messages(&events), result)
     }
 
     #[test]

@@ -118,7 +118,6 @@ pub enum Error {
         "invalid value of {gate}={value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax"
     )]
     InvalidValue { gate: String, value: String },
-    /// The gate does not exist.
     #[error("unrecognized feature gate: {0}")]
     Unrecognized(String),
 }
@@ -167,7 +166,7 @@ impl FeatureGates {
     /// # Panics
     /// `name` is not one of [`GATES`].
     pub fn enabled(&self, name: &str) -> bool {
-        let gate = find(name).expect("the name is one of the table's");
+        let gate = find(name).expect("the name is in the table");
         self.set.get(name).copied().unwrap_or(gate.default)
     }
 

@@ -38,13 +38,10 @@ const MAX_EXPANSION_FACTOR: usize = 4;
 /// A short document may be larger by this size.
 const EXPANSION_RESERVE: usize = 4 << 10;
 
-/// Why the file is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file cannot be read.
     #[error("{}", go_errors::path_error(operation_of(.error), .path, .error))]
     Read { path: PathBuf, error: io::Error },
-    /// The file is not YAML.
     #[error("error converting YAML to JSON: yaml: {0}")]
     Yaml(serde_yaml::Error),
     /// A value has the wrong type.
@@ -58,7 +55,6 @@ pub enum Error {
     },
     #[error("invalid peer-transport-security")]
     EmptySection,
-    /// The value is not allowed.
     #[error("invalid value {value:?} for {key}: {error}")]
     Value {
         key: &'static str,
@@ -115,13 +111,12 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
         else {
             continue;
         };
-        match (Field {
+        let field = Field {
             flag,
             yaml_path,
             node,
-        })
-        .read(values.get(flag.name))
-        {
+        };
+        match field.read(values.get(flag.name)) {
             Ok(Some(value)) => values.put(*position, value),
             Ok(None) => {}
             // Go checks all types before any value.
@@ -160,7 +155,7 @@ pub(crate) fn parse(bytes: &[u8], events: &mut Vec<DeferredEvent>) -> Result<Val
     if !unknown_keys.is_empty() {
         events.push(
             DeferredEvent::warn(
-                "passing over keys of the configuration file that etcd does not know either",
+                "ignoring keys of the configuration file that etcd does not know either",
             )
             .with("keys", unknown_keys.join(",")),
         );
@@ -220,7 +215,7 @@ fn check_section(root: &Map, section: &Section) -> Result<(), Error> {
 
 /// Sets the values that etcd uses if the file contains none.
 fn fill(values: &mut Values) {
-    let position = |name| table::position(name).expect("the name is one of the table's");
+    let position = |name| table::position(name).expect("the name is in the table");
     if values.unsigned("self-signed-cert-validity") == 0 {
         values.put(position("self-signed-cert-validity"), Value::Unsigned(1));
     }
@@ -252,6 +247,10 @@ mod tests {
         let values =
             super::parse(text.as_bytes(), &mut events).map_err(|error| error.to_string())?;
         Ok((values, events))
+    }
+
+    fn error(text: &str) -> String {
+        parse(text).expect_err(text)
     }
 
     fn values(text: &str) -> Values {
@@ -451,12 +450,8 @@ mod tests {
     #[test]
     fn a_value_of_the_wrong_type_is_rejected_with_the_error_of_go() {
         let prefix = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ";
-        for (text, error) in MISMATCHES {
-            assert_eq!(
-                parse(text).map(|_| ()),
-                Err(format!("{prefix}{error}")),
-                "{text}"
-            );
+        for (text, expected) in MISMATCHES {
+            assert_eq!(error(text), format!("{prefix}{expected}"), "{text}");
         }
     }
 
@@ -469,20 +464,13 @@ mod tests {
             ("storage-engine: bbolt", "invalid value \"bbolt\" for storage-engine: invalid value"),
             ("peer-transport-security:", "invalid peer-transport-security"),
         ];
-        for (text, error) in invalid_files {
-            assert_eq!(parse(text).map(|_| ()), Err(error.to_owned()), "{text}");
+        for (text, expected) in invalid_files {
+            assert_eq!(error(text), expected, "{text}");
         }
-        assert!(
-            parse("a: [1")
-                .map(|_| ())
-                .unwrap_err()
-                .starts_with("error converting YAML to JSON: yaml: ")
-        );
+        assert!(error("a: [1").starts_with("error converting YAML to JSON: yaml: "));
         let load_error = |path: &str| {
-            load(Path::new(path), &mut Vec::new())
-                .map(|_| ())
-                .unwrap_err()
-                .to_string()
+            let result = load(Path::new(path), &mut Vec::new());
+            result.expect_err(path).to_string()
         };
         assert_eq!(
             load_error("nope.yaml"),
@@ -499,7 +487,7 @@ mod tests {
             (keys, "invalid map key"),
             (aliases, "document contains excessive aliasing"),
         ] {
-            let error = parse(&text).map(|_| ()).expect_err("rejected");
+            let error = error(&text);
             assert!(error.contains(reason), "{error}");
         }
         let (values, _) = parse("a: &a b\nname: *a").expect("a file");

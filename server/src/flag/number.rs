@@ -2,11 +2,12 @@
 //!
 //! Returns the same values and the same two errors, syntax and range.
 
-/// Why a string is not a valid value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why a string is not a valid value, with the messages of `strconv`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
+    #[error("invalid syntax")]
     Syntax,
-    /// Valid syntax, but outside the type's range.
+    #[error("value out of range")]
     Range,
 }
 

@@ -1,4 +1,4 @@
-//! Redacts the values of flags that contain passwords, in the log and on HTTP pages.
+//! Redacts the values of flags that contain passwords, in the log and in HTTP responses.
 
 /// Replaces a secret value.
 const REDACTED: &str = "********";
@@ -14,7 +14,7 @@ pub(super) fn redact_value<'a>(flag: &str, value: &'a str) -> &'a str {
     }
 }
 
-/// Returns the program's arguments for display.
+/// Returns the command line for display.
 pub fn redact_arguments(arguments: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut hides_next = false;
     let redact_next = |argument: String| {

@@ -30,7 +30,6 @@ const V2_STAGES: &[&str] = &[
     "gone",
 ];
 
-/// Creates one row of the table.
 const fn flag(
     section: Section,
     name: &'static str,
@@ -228,22 +227,16 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::flag::values::Values;
 
     #[test]
     fn names_are_unique_and_defaults_are_valid() {
         let mut names = BTreeSet::new();
         for flag in FLAGS {
-            assert!(names.insert(flag.name), "{} stands twice", flag.name);
-            let list = matches!(
-                flag.kind,
-                Kind::Urls(_) | Kind::List | Kind::Set | Kind::SomeOf(_)
-            );
-            if flag.kind != Kind::Ignored && !(list && flag.default.is_empty()) {
-                flag.kind
-                    .read(flag.default, &flag.kind.empty())
-                    .unwrap_or_else(|e| panic!("{}: {e}", flag.name));
-            }
+            assert!(names.insert(flag.name), "{} is defined twice", flag.name);
         }
+        // Panics at an invalid default.
+        Values::default();
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::feature_gates::{GATES, Stage};
+use super::feature_gates::GATES;
 use super::table::FLAGS;
 use super::value::Kind;
 use super::{Effect, Flag, Section};
@@ -28,7 +28,6 @@ Usage:
     Durations in it are integers in nanoseconds (600000000000 for 10m).
 ";
 
-/// The sections of the flags, in order.
 pub const SECTIONS: [Section; 10] = [
     Section::Member,
     Section::MetaStore,
@@ -74,15 +73,12 @@ pub fn flags_text() -> String {
                 "  --{} '{}'\n    {}",
                 flag.name, flag.default, flag.doc
             );
-            match flag.effect {
-                Effect::Effective => {}
-                Effect::NoEffect(reason) => {
-                    let _ = writeln!(text, "    Accepted without effect: {reason}.");
-                }
+            if let Effect::NoEffect(reason) = flag.effect {
+                let _ = writeln!(text, "    Accepted without effect: {reason}.");
             }
             if flag.kind == Kind::Gates {
                 for gate in GATES {
-                    let stage = stage(gate.stage);
+                    let stage = gate.stage.name();
                     let _ = writeln!(
                         text,
                         "    {}=true|false ({stage} - default={})",
@@ -96,13 +92,6 @@ pub fn flags_text() -> String {
     text
 }
 
-fn stage(stage: Stage) -> &'static str {
-    match stage {
-        Stage::Alpha => "ALPHA",
-        Stage::Beta => "BETA",
-    }
-}
-
 /// Returns the tables of flags in `docs/en/configuration.md`, one for each section.
 pub fn markdown() -> String {
     let mut text = String::new();
@@ -113,11 +102,7 @@ pub fn markdown() -> String {
             heading(section)
         );
         for flag in of_section(section) {
-            let default = if flag.default.is_empty() {
-                String::new()
-            } else {
-                format!("`{}`", flag.default)
-            };
+            let default = markdown_default(flag);
             let effect = match flag.effect {
                 Effect::Effective => String::new(),
                 Effect::NoEffect(reason) => format!(" **Without effect**: {reason}."),
@@ -142,11 +127,18 @@ pub fn markdown() -> String {
             text,
             "| `{}` | {} | {} | {status} |",
             gate.name,
-            stage(gate.stage),
+            gate.stage.name(),
             gate.default
         );
     }
     text
+}
+
+fn markdown_default(flag: &Flag) -> String {
+    match flag.default {
+        "" => String::new(),
+        default => format!("`{default}`"),
+    }
 }
 
 /// Returns the list of flags without effect in `docs/en/limitations.md`, each with the reason.
@@ -181,8 +173,8 @@ mod tests {
     /// Compares the text between two markers of a document. With `METASTORE_UPDATE_DOCS=1`, updates it instead.
     fn compare(name: &str, document: &str, markers: (&str, &str), expected: &str) {
         let (start, end) = (format!("{}\n\n", markers.0), format!("\n{}", markers.1));
-        let (before, rest) = document.split_once(&start).expect("the mark before");
-        let (actual, after) = rest.split_once(&end).expect("the mark behind");
+        let (before, rest) = document.split_once(&start).expect("the start marker");
+        let (actual, after) = rest.split_once(&end).expect("the end marker");
         if std::env::var_os("METASTORE_UPDATE_DOCS").is_some() {
             let path = format!("{}/../docs/{name}", env!("CARGO_MANIFEST_DIR"));
             std::fs::write(path, format!("{before}{start}{expected}{end}{after}"))
@@ -231,11 +223,7 @@ mod tests {
                 .lines()
                 .find(|line| line.starts_with(&name))
                 .unwrap_or_else(|| panic!("{name} is missing"));
-            let default = if flag.default.is_empty() {
-                String::new()
-            } else {
-                format!("`{}`", flag.default)
-            };
+            let default = markdown_default(flag);
             assert!(
                 line.starts_with(&format!("{name}{default} | ")),
                 "the default in: {line}"

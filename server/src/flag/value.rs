@@ -15,7 +15,6 @@ use crate::duration::GoDuration;
 pub enum Kind {
     /// `true` or `false`; without a value it means `true`.
     Bool,
-    /// Any string.
     Text,
     /// Go's `int` or `int64`. The name of the type occurs in messages about the file.
     Signed(&'static str),
@@ -25,7 +24,7 @@ pub enum Kind {
     Unsigned32,
     /// Go's `time.Duration`.
     Duration,
-    /// URLs, sorted and without duplicates. This one string is accepted besides URLs, and stands for none.
+    /// URLs, sorted and without duplicates. The given string is accepted too, and means no URL.
     Urls(&'static str),
     /// Comma-separated strings, in their order.
     List,
@@ -48,21 +47,15 @@ pub enum Value {
     Bool(bool),
     /// Of [`Kind::Text`] and [`Kind::OneOf`].
     Text(String),
-    /// Of [`Kind::Signed`].
     Signed(i64),
     /// Of [`Kind::Unsigned`] and [`Kind::Unsigned32`].
     Unsigned(u64),
-    /// Of [`Kind::Duration`].
     Duration(GoDuration),
-    /// Of [`Kind::Urls`].
     Urls(UrlSet),
     /// Of [`Kind::List`] and [`Kind::SomeOf`].
     List(Vec<String>),
-    /// Of [`Kind::Set`].
     Set(BTreeSet<String>),
-    /// Of [`Kind::Gates`].
     Gates(FeatureGates),
-    /// Of [`Kind::Ignored`].
     Ignored,
 }
 
@@ -86,11 +79,7 @@ pub enum Error {
     Range,
     /// The message of `strconv.ParseUint`, which etcd's 32-bit type passes on.
     #[error("strconv.ParseUint: parsing {text:?}: {reason}")]
-    Unsigned32 {
-        text: String,
-        /// `invalid syntax` or `value out of range`.
-        reason: &'static str,
-    },
+    Unsigned32 { text: String, reason: Failure },
     #[error(transparent)]
     Url(#[from] url::Error),
     /// The value is not one of the allowed values.
@@ -130,16 +119,9 @@ impl Kind {
             Self::Signed(_) => Value::Signed(parse_signed(text)?),
             Self::Unsigned(_) => Value::Unsigned(parse_unsigned(text, u64::MAX)?),
             Self::Unsigned32 => {
-                Value::Unsigned(parse_unsigned(text, u32::MAX.into()).map_err(|failure| {
-                    let reason = match failure {
-                        Failure::Syntax => "invalid syntax",
-                        Failure::Range => "value out of range",
-                    };
-                    Error::Unsigned32 {
-                        text: text.to_owned(),
-                        reason,
-                    }
-                })?)
+                let number = parse_unsigned(text, u32::MAX.into());
+                let text = text.to_owned();
+                Value::Unsigned(number.map_err(|reason| Error::Unsigned32 { text, reason })?)
             }
             Self::Duration => Value::Duration(GoDuration::parse(text).map_err(|_| Error::Parse)?),
             Self::Urls(instead) => Value::Urls(read_urls(text, instead, current)?),

@@ -38,7 +38,7 @@ fn default_of(flag: &Flag) -> Value {
     }
     flag.kind
         .read(flag.default, &empty)
-        .expect("a test reads every default of the table")
+        .unwrap_or_else(|error| panic!("the default of --{}: {error}", flag.name))
 }
 
 impl Values {
@@ -63,7 +63,6 @@ impl Values {
         self.set[flag_index(name)]
     }
 
-    /// Returns the flags that were set.
     pub fn set_flags(&self) -> impl Iterator<Item = &'static Flag> {
         FLAGS
             .iter()
@@ -154,5 +153,5 @@ fn flag_index(name: &str) -> usize {
 }
 
 fn panic_wrong_kind(name: &str, value: &Value) -> ! {
-    panic!("--{name} is asked for as another kind than {value:?}")
+    panic!("--{name} is read as the wrong kind; its value is {value:?}")
 }

@@ -19,20 +19,16 @@ pub enum Error {
     /// The options are invalid, for example an unknown method.
     #[error("auth: invalid auth options")]
     Options,
-    /// No key is given.
     #[error("auth: missing key data")]
     Missing,
-    /// The keys do not match.
     #[error("auth: public and private keys don't match")]
     Mismatch,
     /// Only the public key is given.
     #[error("auth: token signing attempted with verify-only key")]
     VerifyOnly,
-    /// A file cannot be read.
     #[error("open {}: {error}", .path.display())]
     File {
         path: PathBuf,
-        /// The operating system's error.
         error: std::io::Error,
     },
     /// The file contains no key for the method.

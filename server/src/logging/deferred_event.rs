@@ -33,13 +33,11 @@ impl DeferredEvent {
         }
     }
 
-    /// Creates an event of level `info`.
     #[track_caller]
     pub fn info(message: impl Into<String>) -> Self {
         Self::new(Level::Info, message)
     }
 
-    /// Creates an event of level `warn`.
     #[track_caller]
     pub fn warn(message: impl Into<String>) -> Self {
         Self::new(Level::Warn, message)
@@ -63,7 +61,6 @@ impl DeferredEvent {
         self
     }
 
-    /// Adds a field.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.fields.push((name.into(), value.into()));

@@ -69,10 +69,7 @@ impl Line<'_> {
         }
         text.push('\t');
         // A message cannot forge a second line.
-        text.extend(self.message.chars().flat_map(|c| {
-            let character = if c == '\n' || c == '\r' { ' ' } else { c };
-            std::iter::once(character)
-        }));
+        text.push_str(&self.message.replace(['\n', '\r'], " "));
         for (index, (name, value)) in self.fields.iter().enumerate() {
             text.push_str(if index == 0 { "\t{" } else { ", " });
             quote(text, name);

@@ -60,7 +60,6 @@ pub enum Error {
     /// A logger that etcd has removed.
     #[error("--logger=capnslog is removed in v3.5")]
     Capnslog,
-    /// The logger does not exist.
     #[error("unknown logger option {0:?}")]
     UnknownLogger(String),
     /// `default` cannot be combined with other outputs.
@@ -72,7 +71,6 @@ pub enum Error {
          override 'default' value with something else"
     )]
     JournalWithOthers(String),
-    /// The format does not exist.
     #[error("unknown log format: {0}, supported values json, console")]
     UnknownFormat(String),
     /// The level does not exist; etcd panics with this message.
@@ -86,10 +84,8 @@ pub enum Error {
     /// The JSON has another structure.
     #[error("invalid log rotation config: {0}")]
     RotationShape(String),
-    /// An output cannot be opened.
     #[error("open sink {name:?}: {reason}")]
     Sink { name: String, reason: String },
-    /// The journal is not available.
     #[error("can't find journal (dial unixgram /run/systemd/journal/socket: connect: {0})")]
     NoJournal(String),
 }

@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_file_is_appended_to() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a.log");
         for line in ["a\n", "b\n"] {
             open(&options(&path)).expect("an output")[0].write(Level::Info, "", line);

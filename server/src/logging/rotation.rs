@@ -187,7 +187,6 @@ fn compress(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the name of a compressed file.
 fn compressed(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(COMPRESSED);
@@ -217,15 +216,21 @@ mod tests {
 
     use super::*;
 
+    /// Files with room for one line, which are all kept as they are.
+    const SMALL: RotationOptions = RotationOptions {
+        max_bytes: 8,
+        max_age_days: 0,
+        max_backups: 0,
+        compress: false,
+    };
+
     #[test]
     fn rotated_log_files_keep_the_permissions_of_the_first_one() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a.log");
         let options = RotationOptions {
-            max_bytes: 8,
-            max_age_days: 0,
-            max_backups: 0,
             compress: true,
+            ..SMALL
         };
         let mut file = RotatingFile::open(&path, options).expect("the file");
         // As root the file now has another owner; otherwise it keeps its own.
@@ -238,7 +243,7 @@ mod tests {
         let original = permissions(&path);
         file.write(b"12345\n").expect("written");
         file.write(b"12345\n").expect("written, in a new file");
-        let compressing = file.compressing.take().expect("at work");
+        let compressing = file.compressing.take().expect("a thread");
         compressing.join().expect("done");
         let old = file.old_files().expect("old files");
         assert!(old[0].to_string_lossy().ends_with(COMPRESSED), "{old:?}");
@@ -248,37 +253,31 @@ mod tests {
 
     #[test]
     fn no_line_is_lost_if_an_old_file_cannot_be_removed() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a.log");
         let options = RotationOptions {
-            max_bytes: 8,
             max_age_days: 1,
             max_backups: 1,
             compress: true,
+            ..SMALL
         };
         let mut file = RotatingFile::open(&path, options).expect("the file");
         let undeletable = directory.path().join("a-2020-01-01T00-00-00.000.log");
-        fs::create_dir(&undeletable).expect("a folder with the name of an old file");
+        fs::create_dir(&undeletable).expect("a directory with the name of an old file");
         for line in ["first\n", "second\n"] {
             file.write(line.as_bytes()).expect("written");
         }
         assert_eq!(fs::read_to_string(&path).expect("the file"), "second\n");
-        fs::remove_file(&path).expect("taken away");
+        fs::remove_file(&path).expect("deleted");
         file.write(b"third\n").expect("written");
         assert_eq!(fs::read_to_string(&path).expect("the file"), "third\n");
     }
 
     #[test]
     fn files_that_are_full_at_the_same_time_are_all_kept() {
-        let directory = tempfile::tempdir().expect("a folder");
-        let options = RotationOptions {
-            max_bytes: 8,
-            max_age_days: 0,
-            max_backups: 0,
-            compress: false,
-        };
+        let directory = tempfile::tempdir().expect("a directory");
         let mut file =
-            RotatingFile::open(&directory.path().join("a.log"), options).expect("the file");
+            RotatingFile::open(&directory.path().join("a.log"), SMALL).expect("the file");
         for _ in 0..3 {
             file.write(b"12345\n").expect("written");
             file.rotate(SystemTime::UNIX_EPOCH).expect("rotated");
@@ -292,13 +291,11 @@ mod tests {
 
     #[test]
     fn a_full_log_file_is_renamed_and_the_oldest_ones_are_deleted() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("logs/a.log");
         let options = RotationOptions {
-            max_bytes: 8,
-            max_age_days: 0,
             max_backups: 2,
-            compress: false,
+            ..SMALL
         };
         let mut file = RotatingFile::open(&path, options).expect("the file");
         fs::write(directory.path().join("logs/a-notes.log"), "kept").expect("another file");
@@ -316,12 +313,11 @@ mod tests {
 
     #[test]
     fn old_files_are_compressed_and_still_counted() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let options = RotationOptions {
-            max_bytes: 8,
-            max_age_days: 0,
             max_backups: 2,
             compress: true,
+            ..SMALL
         };
         let mut file =
             RotatingFile::open(&directory.path().join("a.log"), options).expect("the file");
@@ -329,7 +325,7 @@ mod tests {
             file.write(b"12345\n").expect("written");
             file.rotate(SystemTime::UNIX_EPOCH + Duration::from_secs(second))
                 .expect("rotated");
-            let compressing = file.compressing.take().expect("at work");
+            let compressing = file.compressing.take().expect("a thread");
             compressing.join().expect("done");
         }
         let old = file.old_files().expect("old files");
@@ -341,18 +337,18 @@ mod tests {
             std::io::Read::read_to_string(&mut decoder, &mut text).expect("a compressed text");
             assert_eq!(text, "12345\n");
         }
-        let files = fs::read_dir(directory.path()).expect("the folder").count();
+        let files = fs::read_dir(directory.path())
+            .expect("the directory")
+            .count();
         assert_eq!(files, 3, "nothing else is left behind");
     }
 
     #[test]
     fn old_files_are_deleted_by_age() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let options = RotationOptions {
-            max_bytes: 8,
             max_age_days: 1,
-            max_backups: 0,
-            compress: false,
+            ..SMALL
         };
         let mut file = RotatingFile::open(&directory.path().join("a"), options).expect("the file");
         let now = SystemTime::now();

@@ -14,9 +14,8 @@ use super::{LOGGER, Level, timestamp};
 
 /// Longer texts of a field are shortened.
 const MAX_FIELD_BYTES: usize = 4096;
-/// The field with the text of an event.
 const MESSAGE_FIELD: &str = "message";
-/// `tracing` has no type for times, so this field is given in microseconds since 1970.
+/// `tracing` has no type for times, so this field is given in microseconds since the Unix epoch.
 const TIME_FIELD: &str = "start time";
 
 /// Logs events of `level` and above.

@@ -22,15 +22,10 @@ pub(super) fn append(text: &mut String, time: SystemTime) {
 
 /// Returns the time in the name of a rotated file: `2026-11-23T20-40-52.419`.
 pub(super) fn of_file(time: SystemTime) -> String {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    let (year, month, day, second) = civil(since.as_secs());
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}-{:02}-{:02}.{:03}",
-        second / 3600,
-        second / 60 % 60,
-        second % 60,
-        since.subsec_millis()
-    )
+    let mut text = String::new();
+    append(&mut text, time);
+    text.truncate(text.len() - "000Z".len());
+    text.replace(':', "-")
 }
 
 /// Returns year, month and day of the Gregorian calendar, and the second of that day.

@@ -1,6 +1,6 @@
 //! Converts a heap dump of jemalloc to a profile in pprof's format.
 //!
-//! The crates for this purpose remove prost's limit for nested messages, for all decoders of the program. Then one short
+//! The crates for this purpose remove prost's limit for nested messages, for all decoders of the binary. Then one short
 //! message of another member would overflow the stack.
 
 use std::collections::HashMap;

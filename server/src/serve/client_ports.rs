@@ -11,12 +11,12 @@ use metastore_node::Node;
 use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::listen::{self, BoundListener, BoundSocket, SocketFileGuard};
 use metastore_transport::tls::{self, ServerTls};
-use metastore_transport::url::Url;
+use metastore_transport::url::{self, Url};
 use rustls_pki_types::CertificateDer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{AllowList, AuthToken, Config};
+use crate::config::{AuthToken, Config};
 use crate::file_budget::FileBudget;
 use crate::flag::feature_gates::{GATES, GATES_OF_3_8, Gate};
 use crate::flag::redaction::redact_arguments;
@@ -87,8 +87,7 @@ pub(super) async fn serve_clients(
         }
     };
     serve(bound_ports.metrics, ListenerRole::Metrics);
-    let advertised = config.advertise.client.iter();
-    let advertised: Vec<String> = advertised.map(|url| url.as_str().to_owned()).collect();
+    let advertised = url::to_strings(&config.advertise.client);
     node.wait_ready(&config.name, &advertised).await;
     let split = !bound_ports.client_http.is_empty();
     let calls = if split {
@@ -215,10 +214,6 @@ fn client_api_options(
     tokens: TokenProvider,
     trace_exporter: Option<&TraceExporter>,
 ) -> metastore_api::Options {
-    let names = |allowed: &AllowList| match allowed {
-        AllowList::All => ["*".to_owned()].into(),
-        AllowList::Listed(names) => names.iter().cloned().collect(),
-    };
     metastore_api::Options {
         registry: prometheus::Registry::new(),
         extensive_metrics: config.http.extensive_metrics,
@@ -229,8 +224,8 @@ fn client_api_options(
         watch_progress_interval: config.watch_progress_interval,
         snapshot_read_timeout: SNAPSHOT_CLIENT_TIMEOUT,
         access: AccessControl {
-            hosts: names(&config.http.hosts),
-            origins: names(&config.http.origins),
+            hosts: config.http.hosts.iter().cloned().collect(),
+            origins: config.http.origins.iter().cloned().collect(),
         },
         read_peer_urls,
         gateway: config.grpc.gateway,
@@ -261,5 +256,5 @@ fn read_peer_urls(texts: &[String]) -> Option<Vec<String>> {
     let urls: Result<Vec<Url>, _> = texts.iter().map(|url| Url::parse(url)).collect();
     let mut urls = urls.ok().filter(|urls| !urls.is_empty())?;
     urls.sort();
-    Some(urls.iter().map(|url| url.as_str().to_owned()).collect())
+    Some(url::to_strings(&urls))
 }

@@ -7,7 +7,6 @@ use metastore_node::Connect;
 use super::joining;
 use crate::config::{ClusterState, Config, ConfigError};
 
-/// Why the identity cannot be determined.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
@@ -19,7 +18,6 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    /// Returns whether the stored identity is corrupt.
     pub(super) fn is_corruption(&self) -> bool {
         matches!(self, Self::File(error) if error.is_corruption())
     }

@@ -13,7 +13,6 @@ use crate::version;
 
 /// How long to wait for a leader. Without one, the cluster may not know the new member yet.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
-/// Pause before the next request to the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why a cluster cannot be joined, with etcd's messages.
@@ -58,8 +57,8 @@ pub(super) async fn join_existing_cluster(
         let existing = existing.ok_or(JoinError::NoResponse)?;
         match match_members(&config.name, &configured_members, &existing) {
             Ok(identity) => break (existing, identity),
-            Err(refusal) if existing.is_newest || started.elapsed() > LEADER_WAIT => {
-                return Err(refusal.into());
+            Err(error) if existing.is_newest || started.elapsed() > LEADER_WAIT => {
+                return Err(error.into());
             }
             Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
@@ -221,22 +220,16 @@ mod tests {
         let configured =
             configured_members(&[("a", "http://127.0.0.1:1"), ("b", "http://127.0.0.1:2")]);
         let existing = existing_cluster(&[(9, "http://127.0.0.1:1")]);
-        let refusal = match_members("b", &configured, &existing)
-            .err()
-            .expect("a refusal");
+        let rejection = |existing: &ExistingCluster| {
+            let result = match_members("b", &configured, existing);
+            result.err().expect("rejected").to_string()
+        };
         assert_eq!(
-            refusal.to_string(),
+            rejection(&existing),
             "error validating peerURLs {ClusterID:7 Members:[&{ID:9 RaftAttributes:{PeerURLs:[http://127.0.0.1:1] \
              IsLearner:false} Attributes:{Name: ClientURLs:[]}}] RemovedMemberIDs:[]}: member count is unequal"
         );
         let other_url = existing_cluster(&[(9, "http://127.0.0.1:1"), (5, "http://127.0.0.1:3")]);
-        let refusal = match_members("b", &configured, &other_url)
-            .err()
-            .expect("a refusal");
-        assert!(
-            refusal
-                .to_string()
-                .contains("no match found for existing member (5, ")
-        );
+        assert!(rejection(&other_url).contains("no match found for existing member (5, "));
     }
 }

@@ -7,7 +7,7 @@ use metastore_data_dir::DataDirectory;
 use metastore_node::{Limits, Options, PeerStream, Versions};
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::tls::PeerClientTls;
-use metastore_transport::url::Url;
+use metastore_transport::url::{self, Url};
 
 use super::identity::load_or_create_identity;
 use crate::config::{Compaction, Config};
@@ -30,18 +30,8 @@ pub(super) async fn node_options(
         member_id: identity.member_id,
         cluster_id: identity.cluster_id,
         name: config.name.clone(),
-        client_urls: config
-            .advertise
-            .client
-            .iter()
-            .map(|url| url.as_str().to_owned())
-            .collect(),
-        peer_urls: config
-            .advertise
-            .peer
-            .iter()
-            .map(|url| url.as_str().to_owned())
-            .collect(),
+        client_urls: url::to_strings(&config.advertise.client),
+        peer_urls: url::to_strings(&config.advertise.peer),
         initial_members: identity.members,
         joins: identity.joins,
         force_new: config.cluster.force_new,
@@ -129,16 +119,15 @@ fn connector(config: &Config) -> anyhow::Result<metastore_node::Connect> {
 mod tests {
     use std::path::Path;
 
-    use metastore_transport::stream::Stream;
-
     use metastore_node::Node;
+    use metastore_state_machine::Members;
+    use metastore_transport::stream::Stream;
 
     use super::*;
     use crate::flag::command_line;
 
     fn config(arguments: &[&str]) -> Config {
-        let arguments: Vec<String> = arguments.iter().map(|&a| a.to_owned()).collect();
-        let line = command_line::parse(&arguments).expect("a command line");
+        let line = command_line::parse(arguments).expect("a command line");
         let loaded = crate::config::load(line, &[], &mut Vec::new());
         loaded.expect("a configuration").0
     }
@@ -206,7 +195,7 @@ mod tests {
         }
         let data = format!("--data-dir={}", data.display());
         let config = config(&[&data, "--storage-engine=memory", flag]);
-        let directory = DataDirectory::open(&config.data.location).expect("a folder");
+        let directory = DataDirectory::open(&config.data.location).expect("a directory");
         let options = node_options(&config, &directory).await;
         let mut options = options.expect("options");
         options.versions.server = version.to_owned();
@@ -216,7 +205,7 @@ mod tests {
         node
     }
 
-    async fn wait_for(node: &Node, condition: impl Fn(&metastore_state_machine::Members) -> bool) {
+    async fn wait_for(node: &Node, condition: impl Fn(&Members) -> bool) {
         let started = std::time::Instant::now();
         while !condition(&node.view().members()) {
             assert!(started.elapsed() < Duration::from_secs(60));
@@ -226,7 +215,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_downgrade_ends_when_every_member_runs_the_older_version() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let data = |name| directory.path().join(name);
         let short_interval = "--downgrade-check-time=20ms";
         let newer = start("3.7.5", short_interval, &data("newer"), None).await;
@@ -235,8 +224,7 @@ mod tests {
         wait_for(&newer, |members| members.cluster_version() == Some("3.6.0")).await;
         // The member still runs the newer version.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        let is_downgrading =
-            |members: &metastore_state_machine::Members| members.downgrade_target().is_some();
+        let is_downgrading = |members: &Members| members.downgrade_target().is_some();
         assert!(is_downgrading(&newer.view().members()));
         newer.stop().await;
         let disabled = "--downgrade-check-time=0s";

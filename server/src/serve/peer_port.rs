@@ -37,7 +37,6 @@ const HTTP2_SETTINGS: ListenerSettings = ListenerSettings {
     keepalive_timeout: Duration::from_secs(20),
 };
 
-/// Returns the routes of the port.
 pub(super) fn router(node: &Node) -> Router {
     let (members, version) = (node.clone(), node.clone());
     node.peer_routes()
@@ -236,7 +235,7 @@ mod tests {
         stream
             .read_exact(&mut status_line)
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(&status_line, b"HTTP/1.1 200 OK");
     }
 

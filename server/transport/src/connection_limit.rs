@@ -25,7 +25,6 @@ const FREE_SHARE: usize = 10;
 /// See [`FREE_SHARE`].
 const RECOVERY_TIME: Duration = Duration::from_secs(1);
 
-/// The limit, and how many connections are open.
 pub struct ConnectionLimit {
     /// The kind of connections, for the log.
     kind: &'static str,
@@ -144,7 +143,7 @@ fn is_lasting(error: &io::Error) -> bool {
     )
 }
 
-/// One connection's share of the limit; given back when dropped.
+/// One connection's share of the limit; released when dropped.
 struct Slot {
     permit: Option<OwnedSemaphorePermit>,
     limit: Arc<ConnectionLimit>,
@@ -168,7 +167,7 @@ impl<T> Limited<T> {
         &self.stream
     }
 
-    /// Replaces the connection by one made of it, which counts instead.
+    /// Converts the connection, which keeps its slot.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Limited<U> {
         Limited {
             stream: change(self.stream),
@@ -243,7 +242,7 @@ mod tests {
         open.pop();
         assert!(limit.is_reached());
         open.truncate(17);
-        assert!(limit.is_reached(), "one has waited right before");
+        assert!(limit.is_reached(), "a connection has just waited");
         sleep(RECOVERY_TIME).await;
         assert!(!limit.is_reached());
     }

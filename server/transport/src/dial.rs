@@ -161,37 +161,23 @@ mod tests {
         let url = format!("unix://{}", path.display());
         let (stream, accepted) =
             tokio::join!(async { dialer().connect(&url).await }, listener.accept());
-        accepted
-            .expect("accepted")
-            .0
-            .write_all(b"x")
-            .await
-            .expect("written");
-        assert_eq!(
-            stream.expect("connected").read_u8().await.expect("read"),
-            b'x'
-        );
+        let (mut server, _) = accepted.expect("accepted");
+        server.write_all(b"x").await.expect("written");
+        let mut stream = stream.expect("connected");
+        assert_eq!(stream.read_u8().await.expect("read"), b'x');
     }
 
     #[tokio::test]
-    async fn https_urls_require_tls() {
-        let error = dialer()
-            .connect("https://127.0.0.1:1")
-            .await
-            .err()
-            .expect("an error");
-        assert_eq!(
-            error.to_string(),
-            "https://127.0.0.1:1 needs TLS, which is not set up"
-        );
-        let error = dialer()
-            .connect("ftp://127.0.0.1:1")
-            .await
-            .err()
-            .expect("an error");
-        assert!(
-            error.to_string().starts_with("URL scheme must be"),
-            "{error}"
-        );
+    async fn rejects_https_without_tls_and_unknown_schemes() {
+        for (url, expected) in [
+            (
+                "https://127.0.0.1:1",
+                "https://127.0.0.1:1 needs TLS, which is not set up",
+            ),
+            ("ftp://127.0.0.1:1", "URL scheme must be"),
+        ] {
+            let error = dialer().connect(url).await.err().expect(url).to_string();
+            assert!(error.starts_with(expected), "{error}");
+        }
     }
 }

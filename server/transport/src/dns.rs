@@ -41,17 +41,12 @@ pub struct Srv {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     name: String,
-    server: Option<SocketAddr>,
-    reason: String,
+    failure: Failure,
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            name,
-            server,
-            reason,
-        } = self;
+        let (name, Failure { server, reason }) = (&self.name, &self.failure);
         match server {
             Some(server) => write!(f, "lookup {name} on {server}: {reason}"),
             None => write!(f, "lookup {name}: {reason}"),
@@ -61,7 +56,6 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// The name servers, and the rules for names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolver {
     servers: Vec<SocketAddr>,
@@ -127,12 +121,7 @@ impl Resolver {
                 Err(error) => failure = error,
             }
         }
-        let Failure { server, reason } = failure;
-        Err(Error {
-            name,
-            server,
-            reason,
-        })
+        Err(Error { name, failure })
     }
 
     /// Returns all names of an address, without their trailing dots; none if it has no name or the lookup fails.
@@ -214,6 +203,7 @@ fn reverse(address: IpAddr) -> String {
     }
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Failure {
     server: Option<SocketAddr>,
     reason: String,

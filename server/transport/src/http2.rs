@@ -1,6 +1,6 @@
 //! The settings of HTTP/2 for all listeners, and for clients of other clusters.
 //!
-//! Guarantees: a busy client is slowed down by flow control before it reaches a limit at which h2 closes the connection,
+//! Guarantees: flow control applies backpressure to a busy client before it reaches a limit at which h2 closes the connection,
 //! and the memory for unread data of a connection is limited.
 //! `docs/decisions/0004-grpc-on-hyper.md` compares each limit with grpc-go's.
 
@@ -61,7 +61,6 @@ impl FlowControl {
 pub struct ListenerSettings {
     /// The windows for the requests.
     pub flow_control: FlowControl,
-    /// Maximum number of concurrent requests on one connection.
     pub max_concurrent_streams: u32,
     /// Idle time after which a client is pinged; `None` for never.
     pub keepalive_interval: Option<Duration>,

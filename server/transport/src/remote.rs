@@ -29,7 +29,6 @@ pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// The response of a cluster without authentication to a login.
 const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
-/// How to connect to the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterAccess {
     /// Client URLs of its members.

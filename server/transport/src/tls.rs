@@ -2,8 +2,7 @@
 //!
 //! Follows etcd's rules: a CA alone makes client certificates mandatory, and revoked certificates, names and hosts are
 //! checked as in `client/pkg/transport`. All files, certificates **and CAs**, are reloaded when they change, and the
-//! next handshake uses them. If the new files are invalid, the old ones stay in use and a warning is logged. Depends on
-//! HTTP only for the names of its versions.
+//! next handshake uses them. If the new files are invalid, the old ones stay in use and a warning is logged.
 
 mod alert;
 pub mod cipher;

@@ -31,20 +31,17 @@ pub struct Url {
 /// Why a URL is rejected, with the messages of etcd and of Go's `net/url`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Go cannot parse the URL.
     #[error("parse {url:?}: {reason}")]
     Parse {
         url: String,
         /// Go's reason.
         reason: String,
     },
-    /// etcd does not support the scheme.
     #[error("URL scheme must be http, https, unix, or unixs: {0}")]
     Scheme(String),
     /// The port is missing.
     #[error("URL address does not have the form \"host:port\": {0}")]
     Address(String),
-    /// There is a path after the port.
     #[error("URL must not contain a path: {0}")]
     Path(String),
 }
@@ -144,7 +141,6 @@ impl Url {
         self.scheme
     }
 
-    /// Returns whether the URL is a Unix socket.
     pub fn is_unix(&self) -> bool {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs)
     }
@@ -190,6 +186,10 @@ impl Scheme {
             Self::Unixs => "unixs",
         }
     }
+}
+
+pub fn to_strings(urls: &[Url]) -> Vec<String> {
+    urls.iter().map(Url::to_string).collect()
 }
 
 /// Returns the lower-case scheme and the rest after its colon; Go's `getScheme`.

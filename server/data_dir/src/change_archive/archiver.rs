@@ -23,7 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const WATCH_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the progress notification of a new watch, which may have nothing to report.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Size of pending changes that are written immediately.
 const MAX_PENDING_BYTES: usize = 1 << 20;
@@ -96,9 +95,7 @@ struct ChangeArchiver<'k> {
     end: ArchiveEnd,
     /// The newest revision that the cluster has reported.
     expected: i64,
-    /// When the last file was written.
     last_written: Option<Instant>,
-    /// When the last hash was received.
     last_hashed: Option<Instant>,
 }
 
@@ -195,7 +192,7 @@ impl ChangeArchiver<'_> {
         source: &SourceCluster,
         pending: &mut PendingChanges,
     ) -> anyhow::Result<ArchiveProgress> {
-        let requested_ms = milliseconds();
+        let requested_ms = unix_millis();
         let expected = source.revision().await?;
         if let Some(newest) = pending.newest().cloned() {
             let kv = newest.kv.as_ref().context("an event without a key")?;
@@ -229,7 +226,7 @@ impl ChangeArchiver<'_> {
 
     fn write(&mut self, revision: i64, pending: &mut PendingChanges) -> anyhow::Result<()> {
         let pieces = take(pending).pieces;
-        self.archive.write_file(revision, milliseconds(), &pieces)?;
+        self.archive.write_file(revision, unix_millis(), &pieces)?;
         self.last_written = Some(Instant::now());
         Ok(())
     }
@@ -300,7 +297,7 @@ impl PendingChanges {
         self.bytes += response.encoded_len();
         self.is_incomplete = response.fragment;
         self.pieces.push(Piece {
-            heard_ms: milliseconds(),
+            heard_ms: unix_millis(),
             changes: Some(response),
             ..Piece::default()
         });
@@ -342,14 +339,13 @@ async fn hash(source: &SourceCluster, delay: Duration) -> Option<Piece> {
     sleep(delay).await;
     let hash: HashKvResponse = source.hash_kv().await.ok()?;
     Some(Piece {
-        heard_ms: milliseconds(),
+        heard_ms: unix_millis(),
         hash: Some(hash),
         ..Piece::default()
     })
 }
 
-/// Returns the current time in milliseconds since 1970.
-fn milliseconds() -> i64 {
+fn unix_millis() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     i64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
@@ -380,9 +376,9 @@ mod tests {
     fn transactions_are_not_split_between_files() {
         let mut pending = PendingChanges::default();
         for (revision, fragment) in [(7, false), (8, true), (8, false)] {
-            pending.add(response(revision, fragment)).expect("taken");
+            pending.add(response(revision, fragment)).expect("added");
             // Notifications about the start of a watch or its progress.
-            pending.add(WatchResponse::default()).expect("taken");
+            pending.add(WatchResponse::default()).expect("added");
             assert_eq!(pending.is_incomplete, fragment);
         }
         assert_eq!(pending.pieces.len(), 3);
@@ -395,7 +391,7 @@ mod tests {
         let is_history_lost = |response: WatchResponse| {
             let error = PendingChanges::default()
                 .add(response)
-                .expect_err("refused");
+                .expect_err("rejected");
             error.is::<HistoryLost>()
         };
         let canceled = WatchResponse {

@@ -11,7 +11,6 @@ use metastore_proto::mvccpb::Event;
 use metastore_transport::remote::MAX_MESSAGE_BYTES;
 use prost::Message;
 
-/// The suffix of a complete file.
 const COMPLETE_SUFFIX: &str = ".changes";
 /// Upper limit of a piece: one message of a server, and its leases.
 const MAX_PIECE_BYTES: usize = 2 * MAX_MESSAGE_BYTES;
@@ -26,7 +25,7 @@ pub(super) struct ArchiveEnd {
 }
 
 /// A directory with files of changes. Their names sort in the order of the changes: the last revision in a file, and
-/// the time at which it was written, in milliseconds since 1970.
+/// the time at which it was written, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone)]
 pub struct ArchiveDirectory(pub PathBuf);
 
@@ -156,8 +155,8 @@ mod tests {
 
     #[test]
     fn archive_end_is_the_newest_revision_of_all_files() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let archived = ArchiveDirectory(folder.path().to_owned());
+        let root = tempfile::tempdir().expect("a directory");
+        let archived = ArchiveDirectory(root.path().to_owned());
         assert_eq!(archived.archive_end().expect("readable"), None);
         let newest = |revision| {
             let newest = Some(event(revision));
@@ -175,17 +174,17 @@ mod tests {
         archived.write_file(10, 7, &[unchanged]).expect("added");
         assert_eq!(archived.archive_end().expect("readable"), newest(10));
         // A file that a killed process has left is ignored.
-        fs::write(folder.path().join("99999999999999999999-1.part"), "").expect("written");
+        fs::write(root.path().join("99999999999999999999-1.part"), "").expect("written");
         assert_eq!(archived.archive_end().expect("readable"), newest(10));
     }
 
     #[test]
     fn empty_file_is_an_error() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let archived = ArchiveDirectory(folder.path().to_owned());
+        let root = tempfile::tempdir().expect("a directory");
+        let archived = ArchiveDirectory(root.path().to_owned());
         archived.write_file(9, 5, &[changes(&[9])]).expect("added");
         archived.write_file(10, 6, &[]).expect("added");
-        let error = archived.archive_end().expect_err("refused");
+        let error = archived.archive_end().expect_err("rejected");
         assert!(format!("{error:#}").contains("the file is empty"));
     }
 

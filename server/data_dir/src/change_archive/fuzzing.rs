@@ -19,8 +19,15 @@ pub const ARCHIVE: Decoder = Decoder {
         let files = directory();
         let engine = metastore_engine::open(Kind::Memory, files.path(), Options::default());
         let engine = engine.expect("an engine");
-        let proceed = &mut |_| ControlFlow::Continue(());
-        replay(&engine, EMPTY_REVISION, input, RecoveryTarget::End, proceed).is_ok()
+        let never_cancel = &mut |_| ControlFlow::Continue(());
+        replay(
+            &engine,
+            EMPTY_REVISION,
+            input,
+            RecoveryTarget::End,
+            never_cancel,
+        )
+        .is_ok()
     },
     // An empty event has two bytes.
     memory_factor: 400,

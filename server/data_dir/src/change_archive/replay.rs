@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use metastore_engine::{Batch, Engine};
-use metastore_mvcc::{Snapshot, Store};
+use metastore_mvcc::Store;
 use metastore_proto::changespb::Piece;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
@@ -18,6 +18,7 @@ use metastore_state_machine::exported_state::{for_each_lease, put_lease};
 
 use super::files::PieceReader;
 use super::timestamp::format_time;
+use crate::builder::state_of;
 use crate::migrate::{WatchedChanges, compare_hashes};
 
 const BATCH_BYTES: usize = 1 << 20;
@@ -31,7 +32,7 @@ pub enum RecoveryTarget {
     End,
     /// This revision, inclusive.
     Revision(i64),
-    /// This time, in seconds since 1970.
+    /// This time, in seconds since the Unix epoch.
     Time(i64),
 }
 
@@ -75,14 +76,9 @@ pub(crate) fn replay(
     Ok(newest)
 }
 
-/// Returns the leases of a state.
 fn leases_in(engine: &Arc<dyn Engine>) -> anyhow::Result<BTreeSet<i64>> {
-    let state = Snapshot {
-        view: engine.snapshot()?,
-        applied: None,
-    };
     let mut ids = BTreeSet::new();
-    for_each_lease(&state, &mut |lease| {
+    for_each_lease(&state_of(engine)?, &mut |lease| {
         ids.insert(lease.id);
         ControlFlow::Continue(())
     })?;
@@ -111,7 +107,7 @@ pub(crate) fn compact_replayed(
     store.on_compacted(store.compact_revision(), Box::new(notify));
     while let Err(RecvTimeoutError::Timeout) = receiver.recv_timeout(POLL_INTERVAL) {
         if let Some(error) = store.last_compaction_error() {
-            return Err(error).context("removing what is compacted");
+            return Err(error).context("remove compacted revisions");
         }
         ensure!(observe().is_continue(), "interrupted");
     }
@@ -130,7 +126,7 @@ struct ChangeReplay {
     /// The revision that the next piece may continue; 0 if there is none.
     partial_revision: i64,
     batch: Batch,
-    /// When the first and the last piece were received, in milliseconds since 1970.
+    /// When the first and the last piece were received, in milliseconds since the Unix epoch.
     received: Option<(i64, i64)>,
     hashes: Vec<HashKvResponse>,
     /// TTLs in seconds of the leases to which the next keys are attached; 0 if unknown.
@@ -277,7 +273,7 @@ fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-/// Formats milliseconds since 1970 for users.
+/// Formats milliseconds since the Unix epoch for users.
 fn text(milliseconds: i64) -> String {
     format_time(milliseconds / 1000)
 }

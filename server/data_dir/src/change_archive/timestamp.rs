@@ -3,14 +3,14 @@
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Formats seconds since 1970 in UTC.
+/// Formats a Unix time in UTC.
 pub(super) fn format_time(seconds: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
     time.and_then(|time| time.format(&Rfc3339).ok())
         .unwrap_or_else(|| format!("{seconds}s"))
 }
 
-/// Parses a time in UTC and returns its seconds since 1970; `None` for an earlier one, or another format.
+/// Parses a time in UTC and returns it as Unix time; `None` for one before the epoch, or another format.
 pub fn parse_time(text: &str) -> Option<i64> {
     let seconds = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp();
     (seconds >= 0 && format_time(seconds) == text).then_some(seconds)

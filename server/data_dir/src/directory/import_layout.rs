@@ -1,4 +1,4 @@
-//! Where the imported data are in a data directory of etcd.
+//! Where the imported data is in a data directory of etcd.
 //!
 //! ```text
 //! <data-dir>/member/metastore           the data directory of MetaStore, complete
@@ -26,7 +26,6 @@ pub(crate) const FINGERPRINT_FILE: &str = "ETCD";
 const MARK: &str = "metastore.imported";
 const LINK_TARGET: &str = "member/metastore";
 
-/// The paths in one data directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     pub(crate) data_dir: PathBuf,
@@ -81,7 +80,7 @@ impl Layout {
         (name == Path::new(SUBDIRECTORY) && self.has_link()) || name == Path::new(MARK)
     }
 
-    /// Moves the data that an earlier version has imported into `member`, if they are not there. Returns their directory,
+    /// Moves the data that an earlier version has imported into `member`, unless it is there. Returns its directory,
     /// which stays the same if it is a mount or a link.
     pub(crate) fn move_inside(&self) -> Result<&Path, Error> {
         if !self.has_data_outside() {
@@ -100,7 +99,7 @@ impl Layout {
             tracing::warn!(
                 %error,
                 directory = %self.outside.display(),
-                "failed to move the imported data into member; delete them too whenever you delete or replace member"
+                "failed to move the imported data into member; delete it too whenever you delete or replace member"
             );
             return Ok(&self.outside);
         }
@@ -128,7 +127,7 @@ impl Layout {
         }
     }
 
-    /// Removes what would bring back an import whose `member` was deleted or replaced. Data are only renamed.
+    /// Removes what would bring back an import whose `member` was deleted or replaced. Data is only renamed.
     pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
         if self.has_data_outside() {
             set_aside(&self.outside)?;

@@ -15,8 +15,8 @@ use super::{Error, names};
 /// The default directory of the log, in the directory `member`.
 pub(super) const DEFAULT_LOG_DIR: &str = "log";
 
-/// Rejects the log of another member, and a path without a log if the marker file of `member` records one. Without a flag for the path, also rejects
-/// any path but the former one while that still contains a log.
+/// Rejects the log of another member, and a path without a log if the marker file of `member` records one. Without
+/// `--wal-dir`, also rejects a new path while the former one still contains a log.
 pub(super) fn check_log_path(
     log: &Path,
     has_log_flag: bool,
@@ -93,14 +93,13 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
-    use metastore_engine::Kind;
     use metastore_raft::initial_log;
     use metastore_raft::log_store::LogStore;
     use tempfile::TempDir;
 
     use super::super::DataDirectory;
     use super::super::marker::{MARKER, MARKER_TEMPORARY};
-    use super::super::tests::{data, folder};
+    use super::super::tests::new_location;
     use super::*;
     use crate::Location;
 
@@ -109,12 +108,12 @@ mod tests {
     const EARLIER_MARKER: &str = r#"{"format":1,"engine":"memory"}"#;
 
     /// Returns a member with its log inside, and the same one with its log in the existing directory `log` beside it.
-    fn log_locations(folder: &TempDir) -> (Location, Location, PathBuf) {
-        let default_log = data(folder, Kind::Memory);
-        let log = folder.path().canonicalize().expect("a path").join("log");
-        fs::create_dir(&log).expect("made");
+    fn log_locations() -> (TempDir, Location, Location, PathBuf) {
+        let (root, default_log) = new_location();
+        let log = root.path().canonicalize().expect("a path").join("log");
+        fs::create_dir(&log).expect("created");
         let separate_log = with_flag(&default_log, &log);
-        (default_log, separate_log, log)
+        (root, default_log, separate_log, log)
     }
 
     fn with_flag(data: &Location, log: &Path) -> Location {
@@ -125,31 +124,30 @@ mod tests {
     }
 
     /// Creates an unreadable log in a directory.
-    fn put_log(folder: &Path) {
-        fs::create_dir_all(folder).expect("made");
-        fs::write(folder.join(SEGMENT), "").expect("written");
+    fn put_log(directory: &Path) {
+        fs::create_dir_all(directory).expect("created");
+        fs::write(directory.join(SEGMENT), "").expect("written");
     }
 
-    /// Does what a start does that can open its log.
+    /// Simulates a successful start.
     fn start(data: &Location) {
         let directory = DataDirectory::open(data).expect("a data directory");
         put_log(directory.log());
-        directory.record_log_path().expect("written down");
+        directory.record_log_path().expect("recorded");
     }
 
     fn open_error(data: &Location) -> Error {
-        DataDirectory::open(data).expect_err("a refusal")
+        DataDirectory::open(data).expect_err("rejected")
     }
 
     #[test]
     fn missing_log_at_the_default_path_is_corruption() {
-        let folder = folder();
-        let (default_log, separate_log, _) = log_locations(&folder);
+        let (_root, default_log, separate_log, _) = log_locations();
         start(&default_log);
         let log = default_log.directory.join("member/log");
         fs::remove_file(log.join(SEGMENT)).expect("removed");
         assert!(open_error(&default_log).is_corruption());
-        fs::remove_dir(&log).expect("nothing was begun in it");
+        fs::remove_dir(&log).expect("still empty");
         for _ in 0..2 {
             assert!(open_error(&default_log).is_corruption());
         }
@@ -159,8 +157,7 @@ mod tests {
 
     #[test]
     fn missing_flag_is_reported_while_the_former_log_exists() {
-        let folder = folder();
-        let (default_log, separate_log, log) = log_locations(&folder);
+        let (_root, default_log, separate_log, log) = log_locations();
         let default_path = default_log.directory.join("member/log");
         start(&separate_log);
         let check_error = || {
@@ -173,7 +170,7 @@ mod tests {
             assert!(!error.is_corruption(), "{text}");
         };
         check_error();
-        fs::create_dir(&default_path).expect("nothing was begun there");
+        fs::create_dir(&default_path).expect("not created by the start");
         check_error();
         put_log(&default_path);
         check_error();
@@ -183,8 +180,7 @@ mod tests {
 
     #[test]
     fn configured_log_path_takes_precedence() {
-        let folder = folder();
-        let (default_log, separate_log, log) = log_locations(&folder);
+        let (_root, default_log, separate_log, log) = log_locations();
         let default_path = default_log.directory.join("member/log");
         start(&default_log);
         // The log was copied and still exists at its former path.
@@ -197,26 +193,24 @@ mod tests {
 
     #[test]
     fn empty_log_at_the_former_path_is_ignored() {
-        let folder = folder();
-        let (default_log, separate_log, log) = log_locations(&folder);
+        let (_root, default_log, separate_log, log) = log_locations();
         start(&separate_log);
         fs::remove_file(log.join(SEGMENT)).expect("removed");
         put_log(&default_log.directory.join("member/log"));
-        drop(LogStore::open(wal::Options::new(log.clone())).expect("begun"));
+        drop(LogStore::open(wal::Options::new(log.clone())).expect("started"));
         assert!(log.join(SEGMENT).exists());
         drop(DataDirectory::open(&default_log).expect("a data directory"));
-        initial_log::create_initial_log(log, 7).expect("written on");
+        initial_log::create_initial_log(log, 7).expect("written");
         let error = open_error(&default_log);
         assert!(matches!(error, Error::LogMoved { .. }), "{error}");
     }
 
     #[test]
     fn log_of_a_replaced_member_is_rejected() {
-        let folder = folder();
-        let (_, data, log) = log_locations(&folder);
+        let (_root, _, data, log) = log_locations();
         let directory = DataDirectory::open(&data).expect("a data directory");
         initial_log::create_initial_log(log.clone(), 7).expect("a log");
-        directory.record_log_path().expect("written down");
+        directory.record_log_path().expect("recorded");
         drop(directory);
         drop(DataDirectory::open(&data).expect("the same log"));
         fs::remove_dir_all(&log).expect("removed");
@@ -227,8 +221,7 @@ mod tests {
 
     #[test]
     fn unreadable_former_path_matters_only_without_another_log() {
-        let folder = folder();
-        let (default_log, separate_log, log) = log_locations(&folder);
+        let (_root, default_log, separate_log, log) = log_locations();
         start(&separate_log);
         fs::remove_dir_all(&log).expect("removed");
         // Not a directory any more, so that even its entries cannot be read.
@@ -241,8 +234,7 @@ mod tests {
 
     #[test]
     fn missing_log_behind_a_symlink_is_not_corruption() {
-        let folder = folder();
-        let (data, _, disk) = log_locations(&folder);
+        let (_root, data, _, disk) = log_locations();
         start(&data);
         let log = data.directory.join("member/log");
         fs::remove_dir_all(&log).expect("removed");
@@ -273,8 +265,7 @@ mod tests {
         }
 
         // The marker file of a member whose log is on a disk that is not mounted.
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
+        let (_root, data) = new_location();
         start(&data);
         let member = data.directory.join("member");
         let log = member.canonicalize().expect("a path").join("log");
@@ -288,29 +279,27 @@ mod tests {
 
     #[test]
     fn log_can_leave_the_data_directory_only_if_its_path_is_recorded() {
-        let folder = folder();
-        let (default_log, separate_log, log) = log_locations(&folder);
+        let (_root, default_log, separate_log, log) = log_locations();
         start(&default_log);
         put_log(&log);
         // The marker file cannot be replaced.
         let obstacle = default_log.directory.join("member").join(MARKER_TEMPORARY);
-        fs::create_dir(&obstacle).expect("made");
+        fs::create_dir(&obstacle).expect("created");
         let directory = DataDirectory::open(&separate_log).expect("a data directory");
-        directory.record_log_path().expect_err("not written down");
+        directory.record_log_path().expect_err("not recorded");
         drop(directory);
         fs::remove_dir(&obstacle).expect("removed");
         start(&separate_log);
 
         // When the log returns to its default path, nothing depends on the marker file.
         fs::remove_dir_all(&log).expect("removed");
-        fs::create_dir(&obstacle).expect("made");
+        fs::create_dir(&obstacle).expect("created");
         start(&default_log);
     }
 
     #[test]
     fn unreadable_log_directory_is_not_reported_as_missing() {
-        let folder = folder();
-        let data = data(&folder, Kind::Memory);
+        let (_root, data) = new_location();
         start(&data);
         let log = data.directory.join("member/log");
         fs::remove_dir_all(&log).expect("removed");
@@ -323,8 +312,7 @@ mod tests {
 
     #[test]
     fn marker_of_an_earlier_version_without_a_log_path_is_accepted() {
-        let folder = folder();
-        let (data, _, disk) = log_locations(&folder);
+        let (_root, data, _, disk) = log_locations();
         start(&data);
         let member = data.directory.join("member");
         fs::write(member.join(MARKER), EARLIER_MARKER).expect("written");
@@ -332,7 +320,7 @@ mod tests {
         symlink(&disk, member.join("log")).expect("linked");
         // As on a full disk.
         let obstacle = member.join(MARKER_TEMPORARY);
-        fs::create_dir(&obstacle).expect("made");
+        fs::create_dir(&obstacle).expect("created");
         start(&data);
         let marker = fs::read_to_string(member.join(MARKER)).expect("a marker file");
         assert_eq!(marker, EARLIER_MARKER);

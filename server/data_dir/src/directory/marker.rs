@@ -41,7 +41,6 @@ impl Marker {
         Ok(marker)
     }
 
-    /// Returns the recorded path of the log.
     pub(super) fn log(&self, member: &Path) -> Option<PathBuf> {
         self.log.as_ref().map(|log| member.join(log))
     }
@@ -83,7 +82,7 @@ impl Marker {
             Err(error) if self.has_log_inside() && !updated.has_log_inside() => Err(error),
             // In all other cases a member must start even if the disk is full.
             Err(error) => {
-                tracing::warn!(%error, "the data directory does not say where the log is");
+                tracing::warn!(%error, "failed to record the path of the log in the data directory");
                 Ok(())
             }
             Ok(()) => Ok(()),

@@ -1,7 +1,7 @@
-//! Ends the time in which a data directory has the data of both programs: deletes those of etcd, or returns to them.
+//! Finishes an import by deleting etcd's files, or reverts to them.
 //!
-//! Guarantees that the data of one program are given up only while those of the other one exist. Both operations can be
-//! repeated after an interruption.
+//! Guarantees that the data of etcd is given up only while that of MetaStore exists, and vice versa. Both operations are
+//! idempotent, so they can be repeated after an interruption.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::directory::{DataDirectory, names, recorded_log};
 /// Deletes the files of etcd in a data directory that was imported. The member may be running. Returns what was deleted.
 ///
 /// # Errors
-/// There are no imported data, or etcd is running.
+/// There is no imported data, or etcd is running.
 pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
     let layout = Layout::of(data_dir);
     let imported = layout.find()?;
@@ -49,7 +49,7 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
     Ok(paths)
 }
 
-/// Renames the imported data of a stopped member, so that the directory is again as etcd has left it. Returns their new
+/// Renames the imported data of a stopped member, so that the directory is again as etcd has left it. Returns the new
 /// paths.
 ///
 /// # Errors

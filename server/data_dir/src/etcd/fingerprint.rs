@@ -34,7 +34,7 @@ pub(super) struct EtcdFingerprint {
     /// The last log entry that the database includes.
     term: u64,
     index: u64,
-    /// When a log was written that etcd has never used, in nanoseconds since 1970. This file gets the same time: if it has
+    /// When a log was written that etcd has never used, in nanoseconds since the Unix epoch. This file gets the same time: if it has
     /// another one, the directory was copied without its times.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored: Option<u64>,

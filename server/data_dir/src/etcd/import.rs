@@ -42,7 +42,6 @@ pub struct ImportedEtcd {
     pub entries: usize,
 }
 
-/// The state of a stopped etcd.
 pub(super) struct EtcdState {
     database: SnapshotFile,
     cluster: EtcdCluster,
@@ -228,7 +227,6 @@ fn log_position(term: u64, index: u64) -> LogPosition {
     }
 }
 
-/// Returns the rows that describe the cluster.
 fn cluster_rows(
     cluster: EtcdCluster,
     cluster_id: u64,

@@ -14,6 +14,7 @@ use metastore_state_machine::exported_state::{InitialCluster, put_initial_cluste
 use tempfile::TempDir;
 
 use super::*;
+use crate::directory::tests::new_location;
 use crate::{Identity, snapshot};
 
 const CLUSTER: u64 = 7;
@@ -33,12 +34,12 @@ const LOG: TestLog<'_> = TestLog {
 };
 
 /// Writes a database that includes the log up to `index`, as etcd counts.
-fn write_database(folder: &TempDir, index: u64, path: &Path) {
-    write_database_at(folder, (3, index), path);
+fn write_database(root: &TempDir, index: u64, path: &Path) {
+    write_database_at(root, (3, index), path);
 }
 
-fn write_database_at(folder: &TempDir, (term, index): (u64, u64), path: &Path) {
-    let engine = folder.path().join(format!("engine{term}-{index}"));
+fn write_database_at(root: &TempDir, (term, index): (u64, u64), path: &Path) {
+    let engine = root.path().join(format!("engine{term}-{index}"));
     let engine = metastore_engine::open(Kind::Memory, &engine, Options::default());
     let engine = engine.expect("an engine");
     let member = Member {
@@ -64,11 +65,11 @@ fn write_database_at(folder: &TempDir, (term, index): (u64, u64), path: &Path) {
 }
 
 /// Creates the directory of an etcd that has stored two entries more than it has applied.
-fn etcd(folder: &TempDir) -> Location {
-    let directory = folder.path().join("a.etcd");
+fn etcd(root: &TempDir) -> Location {
+    let directory = root.path().join("a.etcd");
     let snapshots = directory.join("member/snap");
-    fs::create_dir_all(&snapshots).expect("made");
-    write_database(folder, 10, &snapshots.join("db"));
+    fs::create_dir_all(&snapshots).expect("created");
+    write_database(root, 10, &snapshots.join("db"));
     LOG.write(&directory.join("member/wal"));
     Location {
         directory,
@@ -91,7 +92,7 @@ fn import_error(location: &Location) -> String {
         let mut directory = directory.context("no data of etcd")?;
         import(&mut directory)
     });
-    format!("{:#}", result.expect_err("a refusal"))
+    format!("{:#}", result.expect_err("rejected"))
 }
 
 fn log_file(location: &Location) -> PathBuf {
@@ -101,8 +102,8 @@ fn log_file(location: &Location) -> PathBuf {
 
 #[test]
 fn stopped_etcd_is_imported_once() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
     let before = fs::read(location.directory.join("member/snap/db")).expect("read");
     let mut directory = open(&location);
     assert!(!directory.is_imported());
@@ -121,8 +122,8 @@ fn stopped_etcd_is_imported_once() {
 
 #[test]
 fn received_database_is_used_if_etcd_has_not_installed_it() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
     let member = location.directory.join("member");
     let log = TestLog {
         hard_state: HardState {
@@ -136,16 +137,16 @@ fn received_database_is_used_if_etcd_has_not_installed_it() {
     log.write(&member.join("wal"));
     assert!(import_error(&location).contains("000000000000001e.snap.db"));
     let received = member.join("snap/000000000000001e.snap.db");
-    write_database(&folder, 30, &received);
+    write_database(&root, 30, &received);
     let imported = import(&mut open(&location)).expect("imported");
     assert_eq!((imported.applied_index, imported.entries), (30, 1));
 }
 
 #[test]
 fn separate_log_directory_is_used_for_both_logs() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut location = etcd(&folder);
-    let wal = folder.path().join("wal");
+    let root = tempfile::tempdir().expect("a directory");
+    let mut location = etcd(&root);
+    let wal = root.path().join("wal");
     fs::rename(location.directory.join("member/wal"), &wal).expect("moved");
     assert!(import_error(&location).contains("start with the --wal-dir of etcd"));
     location.log_directory = Some(wal.clone());
@@ -165,34 +166,34 @@ fn separate_log_directory_is_used_for_both_logs() {
 
 #[test]
 fn imported_data_is_rejected_after_etcd_has_run_again() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
     import(&mut open(&location)).expect("imported");
     let longer_log = TestLog {
         entries: &[(3, 10, "a"), (3, 11, "b"), (4, 12, "c"), (4, 13, "d")],
         ..LOG
     };
     longer_log.write(&location.directory.join("member/wal"));
-    let error = EtcdDirectory::open(&location).expect_err("a refusal");
+    let error = EtcdDirectory::open(&location).expect_err("rejected");
     assert!(error.to_string().contains("has written to"), "{error}");
     // A tool such as `etcdutl defrag` rewrites the database with the same entries.
     LOG.write(&location.directory.join("member/wal"));
-    write_database(&folder, 10, &location.directory.join("member/snap/db"));
+    write_database(&root, 10, &location.directory.join("member/snap/db"));
     assert!(open(&location).is_imported());
-    write_database(&folder, 11, &location.directory.join("member/snap/db"));
+    write_database(&root, 11, &location.directory.join("member/snap/db"));
     assert!(import_error(&location).contains("has written to"));
     // Without etcd's files there is nothing to compare.
     finish_import(&location.directory, None).expect("deleted");
     assert_eq!(open(&location).database(), None);
-    let error = revert_import(&location.directory, None).expect_err("a refusal");
+    let error = revert_import(&location.directory, None).expect_err("rejected");
     assert!(error.to_string().contains("no longer holds"), "{error}");
     assert!(open(&location).is_imported());
 }
 
 #[test]
 fn data_is_not_imported_again_after_it_was_deleted() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
     import(&mut open(&location)).expect("imported");
     fs::remove_dir_all(location.directory.join("member/metastore")).expect("deleted");
     assert!(import_error(&location).contains("replace the member"));
@@ -202,8 +203,8 @@ fn data_is_not_imported_again_after_it_was_deleted() {
 
 #[test]
 fn running_etcd_is_not_imported() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
     let database = File::open(location.directory.join("member/snap/db")).expect("opened");
     database.lock().expect("locked");
     assert!(import_error(&location).starts_with("etcd is running on"));
@@ -211,8 +212,8 @@ fn running_etcd_is_not_imported() {
 
 #[test]
 fn corrupt_log_is_rejected_without_leaving_files() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
     let mut bytes = fs::read(log_file(&location)).expect("read");
     bytes[60] ^= 1;
     fs::write(log_file(&location), bytes).expect("written");
@@ -223,8 +224,8 @@ fn corrupt_log_is_rejected_without_leaving_files() {
 
 #[test]
 fn failed_import_leaves_no_files() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut location = etcd(&folder);
+    let root = tempfile::tempdir().expect("a directory");
+    let mut location = etcd(&root);
     // The log's directory cannot be created.
     let wal = location.directory.join("member/wal");
     fs::write(wal.join("metastore.restoring"), "").expect("written");
@@ -236,12 +237,7 @@ fn failed_import_leaves_no_files() {
 
 #[test]
 fn other_directories_are_ignored() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = Location {
-        directory: folder.path().join("b.etcd"),
-        log_directory: None,
-        engine: Kind::Memory,
-    };
+    let (_root, location) = new_location();
     assert!(EtcdDirectory::open(&location).expect("opened").is_none());
     drop(DataDirectory::open(&location).expect("a data directory"));
     assert!(EtcdDirectory::open(&location).expect("opened").is_none());

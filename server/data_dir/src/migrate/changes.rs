@@ -51,7 +51,7 @@ impl WatchedChanges {
     ) -> anyhow::Result<()> {
         if response.compact_revision > 0 {
             bail!(
-                "the source has compacted revision {} before it was here: begin again, with a longer retention at the source",
+                "the source has compacted revision {} before it was copied: start again, with a longer retention at the source",
                 response.compact_revision - 1
             );
         }
@@ -119,28 +119,17 @@ mod tests {
     #[test]
     fn transaction_is_complete_with_its_last_fragment() {
         let mut changes = WatchedChanges::after(4);
-        let mut batch = Batch::new();
-        let mut apply = |changes: &mut WatchedChanges, revisions: &[i64], fragment| {
-            let result = changes.apply_response(&response(revisions, fragment), &mut batch);
-            result.expect("taken");
-            (changes.complete_through(), changes.next)
-        };
-        assert_eq!(
-            apply(&mut changes, &[5, 6, 6], true),
-            (4, Revision { main: 6, sub: 2 })
-        );
-        assert_eq!(
-            apply(&mut changes, &[6], false),
-            (6, Revision { main: 6, sub: 3 })
-        );
-        assert_eq!(
-            apply(&mut changes, &[], false),
-            (6, Revision { main: 6, sub: 3 })
-        );
-        assert_eq!(
-            apply(&mut changes, &[7], false),
-            (7, Revision { main: 7, sub: 1 })
-        );
+        for (revisions, fragment, complete, (main, sub)) in [
+            (&[5, 6, 6][..], true, 4, (6, 2)),
+            (&[6], false, 6, (6, 3)),
+            (&[], false, 6, (6, 3)),
+            (&[7], false, 7, (7, 1)),
+        ] {
+            let result = changes.apply_response(&response(revisions, fragment), &mut Batch::new());
+            result.expect("applied");
+            assert_eq!(changes.complete_through(), complete, "{revisions:?}");
+            assert_eq!(changes.next, Revision { main, sub }, "{revisions:?}");
+        }
     }
 
     #[test]
@@ -148,7 +137,7 @@ mod tests {
         for revision in [i64::MAX, -1] {
             let mut changes = WatchedChanges::after(4);
             let result = changes.apply_response(&response(&[revision], false), &mut Batch::new());
-            result.expect_err("refused");
+            result.expect_err("rejected");
             assert_eq!(changes.complete_through(), 4);
         }
     }
@@ -161,11 +150,7 @@ mod tests {
             ..WatchResponse::default()
         };
         let result = WatchedChanges::after(4).apply_response(&compacted, &mut Batch::new());
-        assert!(
-            result
-                .expect_err("refused")
-                .to_string()
-                .contains("compacted revision 8")
-        );
+        let error = result.expect_err("rejected").to_string();
+        assert!(error.contains("compacted revision 8"), "{error}");
     }
 }

@@ -1,6 +1,5 @@
 //! A client of the source cluster.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -15,9 +14,8 @@ use metastore_proto::etcdserverpb::{
 };
 use metastore_state_machine::Lease;
 use metastore_transport::remote::{
-    self, ClientTimeouts, ClusterClient, MAX_MESSAGE_BYTES, stream_request,
+    ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, stream_request,
 };
-use metastore_transport::tls::TlsOptions;
 use tokio::task::JoinSet;
 use tonic::{Code, Streaming};
 
@@ -27,36 +25,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_CONCURRENT_LEASE_REQUESTS: usize = 64;
 /// All keys, in etcd's encoding of ranges.
 const ALL_KEYS: &[u8] = b"\0";
-
-/// How to connect to the source.
-#[derive(Debug, Clone, Default)]
-pub struct SourceAccess {
-    /// Client URLs of its members.
-    pub endpoints: Vec<String>,
-    /// The CA certificates.
-    pub authority: Option<PathBuf>,
-    /// The client certificate and its key.
-    pub certificate: Option<(PathBuf, PathBuf)>,
-    /// Name and password of the user root, if authentication is enabled.
-    pub user: Option<(String, String)>,
-}
-
-impl From<SourceAccess> for remote::ClusterAccess {
-    fn from(access: SourceAccess) -> Self {
-        let (cert_file, key_file) = access.certificate.unzip();
-        Self {
-            endpoints: access.endpoints,
-            tls: TlsOptions {
-                cert_file,
-                key_file,
-                trusted_ca_file: access.authority,
-                ..TlsOptions::default()
-            },
-            user: access.user,
-            timeouts: ClientTimeouts::default(),
-        }
-    }
-}
 
 /// A client of one member of the source, which can switch to the next one.
 pub struct SourceCluster {
@@ -68,8 +36,7 @@ impl SourceCluster {
     ///
     /// # Errors
     /// There is no endpoint, or a TLS file is invalid.
-    pub fn new(access: SourceAccess) -> anyhow::Result<Self> {
-        let mut access = remote::ClusterAccess::from(access);
+    pub fn new(mut access: ClusterAccess) -> anyhow::Result<Self> {
         access.timeouts.request = REQUEST_TIMEOUT;
         let remote = ClusterClient::new(access)?;
         Ok(Self { remote })
@@ -98,7 +65,7 @@ impl SourceCluster {
             .range(self.remote.unary_request(&token, request))
             .await?;
         let header = response.into_inner().header;
-        Ok(header.context("an answer without a header")?.revision)
+        Ok(header.context("a response without a header")?.revision)
     }
 
     /// Returns the hash of everything up to the member's newest revision.
@@ -127,7 +94,7 @@ impl SourceCluster {
         Ok(Some((status.enabled, status.auth_revision)))
     }
 
-    /// Sends the requests that end a migration, so that they do not fail first when the clients are already stopped.
+    /// Sends the requests that end a migration, so that a problem shows before the clients are stopped.
     pub(super) async fn try_final_requests(&self) -> anyhow::Result<()> {
         self.leases()
             .await
@@ -235,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    fn answer(ttl: i64, granted_ttl: i64) -> LeaseTimeToLiveResponse {
+    fn response(ttl: i64, granted_ttl: i64) -> LeaseTimeToLiveResponse {
         LeaseTimeToLiveResponse {
             ttl,
             granted_ttl,
@@ -251,9 +218,9 @@ mod tests {
             remaining: 0,
         };
         for ttl in [59, 0, -3] {
-            assert_eq!(to_lease(7, &answer(ttl, 60)), Some(lease));
+            assert_eq!(to_lease(7, &response(ttl, 60)), Some(lease));
         }
-        assert_eq!(to_lease(7, &answer(-1, 0)), None);
+        assert_eq!(to_lease(7, &response(-1, 0)), None);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Checks the current member, and replaces it when another one is better.
 //!
-//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no other is faster. Does
-//! not depend on: whether clients send requests.
+//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no other is faster.  The
+//! checks also run while no client sends requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,6 @@ pub(super) struct Monitor {
     leader: LeaderState,
     /// The time of the first response without a leader since the last one with a leader.
     leaderless_since: Option<Instant>,
-    /// The endpoints and times of the recent warnings.
     warnings: Vec<(String, Instant)>,
 }
 
@@ -136,7 +135,7 @@ impl Monitor {
     }
 }
 
-/// Checks each member again and again, independently of the others.
+/// Checks each member repeatedly, independently of the others.
 fn check_all(members: Vec<Arc<Member>>) -> impl Stream<Item = (Arc<Member>, Health)> + Unpin {
     select_all(members.into_iter().map(|member| {
         let checks = unfold((member, Duration::ZERO), |(member, pause)| async move {

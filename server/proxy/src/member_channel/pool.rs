@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long sent data may stay unacknowledged before the connection counts as lost.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Without pings, a watch would never notice that its connection is broken. Go uses TCP's own ones for this.
+/// Without pings, a watch would never notice that its connection is broken. Go uses TCP keepalives for this.
 const DEFAULT_KEEPALIVE_TIME: Duration = Duration::from_secs(30);
 const MAX_CONNECTIONS: usize = 128;
 /// h2 ends a connection if its unread small frames count for more than half of this, at 256 bytes each.

@@ -3,10 +3,8 @@
 use bytes::BytesMut;
 use metastore_fuzzing::Decoder;
 use metastore_proto::description::Described;
-use metastore_proto::etcdserverpb::request_op::Request;
-use metastore_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
-};
+use metastore_proto::etcdserverpb::{Compare, TxnRequest};
+use metastore_proto::requests::{IntoOp, delete_range, put, txn};
 use prost::Message;
 use tonic::Status;
 
@@ -18,7 +16,7 @@ pub use crate::registry::fuzzing::REGISTRY;
 /// Checks the transactions in the body of a request, and moves their keys to a namespace.
 pub const REQUESTS: Decoder = Decoder {
     name: "proxy-requests",
-    generate: || vec![[framed(&txn()), framed(&TxnRequest::default())].concat()],
+    generate: || vec![[framed(&example()), framed(&TxnRequest::default())].concat()],
     decode: |input| read_txns(input).is_ok(),
     // An empty operation has two bytes.
     memory_factor: 500,
@@ -41,33 +39,13 @@ fn framed(txn: &TxnRequest) -> Vec<u8> {
     [&[0][..], &length.to_be_bytes(), &message].concat()
 }
 
-fn txn() -> TxnRequest {
-    let operation = |request| RequestOp {
-        request: Some(request),
-    };
-    let put = PutRequest {
-        key: "key".into(),
-        value: vec![7; 30].into(),
-        ..PutRequest::default()
-    };
-    let deletion = DeleteRangeRequest {
-        key: "a".into(),
-        range_end: "\0".into(),
-        ..DeleteRangeRequest::default()
-    };
-    let nested = TxnRequest {
-        success: vec![operation(Request::RequestPut(put))],
-        ..TxnRequest::default()
-    };
+fn example() -> TxnRequest {
     let compare = Compare {
         key: "key".into(),
         ..Compare::default()
     };
-    TxnRequest {
-        compare: vec![compare],
-        success: vec![operation(Request::RequestTxn(nested))],
-        failure: vec![operation(Request::RequestDeleteRange(deletion))],
-    }
+    let nested = txn([], [put("key", vec![7; 30]).op()], []);
+    txn([compare], [nested.op()], [delete_range("a", "\0").op()])
 }
 
 #[cfg(test)]

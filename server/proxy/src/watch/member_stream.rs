@@ -56,7 +56,6 @@ pub(super) struct MemberWatch {
     _stream: Arc<MemberStream>,
 }
 
-/// The writing end of the queue of a watch.
 struct Queue {
     responses: mpsc::UnboundedSender<Box<Queued>>,
     size: QueueSize,

@@ -1,6 +1,6 @@
 //! The responses that wait for a client's connection.
 //!
-//! Guarantees limited memory: while the client does not read, senders wait.
+//! Guarantees limited memory: a client that does not read applies backpressure to the senders.
 
 use std::sync::Arc;
 
@@ -12,7 +12,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Maximum number of waiting responses.
 const MAX_RESPONSES: usize = 16;
 /// Maximum size of all waiting responses. A larger one waits alone.
 const MAX_BYTES: usize = 1 << 20;

@@ -84,7 +84,6 @@ impl RecentResponses {
         self.changes.send_replace(());
     }
 
-    /// Drops the responses that are older than [`MAX_AGE`].
     pub(super) fn drop_old(&self) {
         self.trim(&mut self.state.lock());
     }

@@ -185,12 +185,9 @@ mod tests {
             cancel_reason: format!("rpc error: code = Unauthenticated desc = {reason}"),
             ..WatchResponse::default()
         };
-        assert!(has_invalid_token(&canceled(
-            "etcdserver: invalid auth token"
-        )));
-        assert!(!has_invalid_token(&canceled(
-            "etcdserver: permission denied"
-        )));
+        let expired = canceled("etcdserver: invalid auth token");
+        let denied = canceled("etcdserver: permission denied");
+        assert!(has_invalid_token(&expired) && !has_invalid_token(&denied));
         assert!(!has_invalid_token(&WatchResponse::default()));
     }
 }

@@ -12,9 +12,10 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clap::{ArgAction, Args};
 use metastore_snapshot::STORAGE_VERSION;
 
-use super::super::print::{self, EXIT_BAD_ARGS, EXIT_ERROR, GlobalArgs};
-use super::super::{stopped_member, values, write_line};
+use super::super::print::{self, EXIT_BAD_ARGS, GlobalArgs};
+use super::super::{stopped_member, write_line};
 use crate::duration::GoDuration;
+use crate::flag::number::parse_bool;
 
 /// The oldest release that etcdutl accepts.
 const OLDEST: (u32, u32) = (3, 5);
@@ -29,7 +30,7 @@ pub(super) struct Arguments {
     #[arg(long)]
     target_version: String,
     /// Without effect, because the storage version cannot be changed.
-    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = values::boolean)]
+    #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     force: bool,
     #[command(flatten)]
     global: GlobalArgs,
@@ -42,10 +43,7 @@ pub(super) fn execute(arguments: &Arguments, timeout: GoDuration) -> ExitCode {
         Err(error) => return print::fail(EXIT_BAD_ARGS, &error),
     };
     let timeout = arguments.global.timeout.unwrap_or(timeout);
-    match check(arguments, target, timeout) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::fail(EXIT_ERROR, &error),
-    }
+    print::exit_code(check(arguments, target, timeout))
 }
 
 fn check(arguments: &Arguments, target: (u32, u32), timeout: GoDuration) -> anyhow::Result<()> {

@@ -26,7 +26,7 @@ pub(in crate::command) struct Start {
     /// Suffix of the services in those records.
     #[arg(long, default_value = "")]
     pub(super) discovery_srv_name: String,
-    /// URL on which only the pages for metrics and health are served.
+    /// URL on which only the metrics and health endpoints are served.
     #[arg(long, default_value = "")]
     pub(super) metrics_addr: String,
     /// Also use the records of members without TLS, and of members that are unreachable at startup.
@@ -233,7 +233,7 @@ impl Start {
             cert_file: path(&self.cert),
             key_file: path(&self.key),
             trusted_ca_file: path(&self.cacert),
-            trusts_anybody: self.insecure_skip_tls_verify,
+            insecure_skip_verify: self.insecure_skip_tls_verify,
             ..TlsOptions::default()
         })
     }

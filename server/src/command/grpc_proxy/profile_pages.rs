@@ -9,7 +9,6 @@ use metastore_api::profile_page;
 
 use crate::profiles::ProcessProfiler;
 
-/// Returns the routes of the pages.
 pub(super) fn router() -> Router {
     Router::new()
         .route("/debug/pprof/", get(page))

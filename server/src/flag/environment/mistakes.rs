@@ -1,4 +1,4 @@
-//! What editors and people leave in a file of environment variables, and what systemd and Docker pass on.
+//! Detects common mistakes in files of environment variables, which systemd and Docker pass on as part of a value.
 //!
 //! Guarantees: names, paths and other free text are never changed, because a member may already use them as they are.
 //! A warning never contains the value, which can be a password.

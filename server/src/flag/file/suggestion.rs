@@ -1,5 +1,5 @@
-//! What to write instead of a value that has the wrong type. The error itself has the words of Go's JSON decoder, which do
-//! not say that.
+//! Suggests corrections for a configuration file. The errors themselves are those of Go's JSON decoder, which do not say
+//! what to write instead.
 
 use super::super::Flag;
 use super::super::number;

@@ -18,7 +18,6 @@ const FIRST_REQUEST_TIMEOUT_AT_LIMIT: Duration = Duration::from_secs(1);
 const OTHER_CLIENTS_TIMEOUT_AT_LIMIT: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The state of one connection.
 #[derive(Default)]
 pub(super) struct Usage {
     has_request: AtomicBool,

@@ -50,9 +50,9 @@ fn adds_the_search_domains_to_names() {
 }
 
 /// The response of a test's name server to a question.
-type Answer = fn(&mut Packet<'_>, &str);
+type Responder = fn(&mut Packet<'_>, &str);
 
-fn answer(question: &[u8], fill: Answer) -> Vec<u8> {
+fn answer(question: &[u8], fill: Responder) -> Vec<u8> {
     let question = Packet::parse(question).expect("a request");
     let name = question.questions[0].qname.to_string();
     let mut reply = Packet::new_reply(question.id());
@@ -77,7 +77,7 @@ fn push(reply: &mut Packet<'_>, priority: u16, host: &'static str) {
 }
 
 /// Starts a name server with one response for datagrams and one for streams.
-async fn serve(datagram: Answer, stream: Answer) -> SocketAddr {
+async fn serve(datagram: Responder, stream: Responder) -> SocketAddr {
     let (tcp, udp, address) = loop {
         let tcp = TcpListener::bind("127.0.0.1:0").await.expect("bound");
         let address = tcp.local_addr().expect("an address");
@@ -147,7 +147,7 @@ async fn hosts(resolver: &Resolver) -> Result<Vec<String>, String> {
 
 #[tokio::test]
 async fn sorts_records_by_priority_and_repeats_truncated_queries_over_tcp() {
-    for (datagram, stream) in [(two as Answer, nothing as Answer), (too_long, two)] {
+    for (datagram, stream) in [(two as Responder, nothing as Responder), (too_long, two)] {
         let server = serve(datagram, stream).await;
         let actual = hosts(&resolver(vec![server], &[], 1)).await;
         assert_eq!(
@@ -162,7 +162,7 @@ async fn skips_failed_name_servers_and_accepts_empty_responses() {
     let (failing, two) = (serve(broken, nothing).await, serve(two, nothing).await);
     let result = hosts(&resolver(vec![failing, two], &[], 1)).await;
     assert_eq!(result.map(|hosts| hosts.len()), Ok(2));
-    for without_records in [unknown as Answer, nothing] {
+    for without_records in [unknown as Responder, nothing] {
         let server = serve(without_records, nothing).await;
         let result = hosts(&resolver(vec![server, two], &[], 1)).await;
         let text = format!("lookup _s._tcp.x on {server}: no such host");

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
@@ -50,18 +50,9 @@ impl PeerClientTls {
         paths.extend(options.trusted_ca_file.clone());
         let server_name = options.server_name.clone();
         let options = options.clone();
-        let load = move || {
-            let pair = pair
-                .as_ref()
-                .map(|(cert, key)| (cert.as_path(), key.as_path()));
-            load_files(&options, pair)
-        };
+        let load = Box::new(move || load_files(&options, pair.as_ref()));
         Ok(Self {
-            loaded: Arc::new(ReloadedFiles::new(
-                "peer client TLS",
-                paths,
-                Box::new(load),
-            )?),
+            loaded: Arc::new(ReloadedFiles::new("peer client TLS", paths, load)?),
             server_name,
         })
     }
@@ -124,14 +115,15 @@ fn client_key_pair(options: &TlsOptions) -> Result<Option<(PathBuf, PathBuf)>, E
         .or(server_pair))
 }
 
-fn load_files(options: &TlsOptions, pair: Option<(&Path, &Path)>) -> Result<Loaded, Error> {
+fn load_files(options: &TlsOptions, pair: Option<&(PathBuf, PathBuf)>) -> Result<Loaded, Error> {
     let (provider, versions) = provider(options)?;
     let identity = pair
         .map(|(cert, key)| files::read_key_pair(cert, key, &provider))
         .transpose()?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)?;
-    let verifier = if options.is_self_signed() || options.trusts_anybody {
+    let algorithms = provider.signature_verification_algorithms;
+    let verifier = if options.is_self_signed() || options.insecure_skip_verify {
         None
     } else {
         let trusted = files::read_ca_certificates(options.trusted_ca_file.as_deref())?;
@@ -140,7 +132,7 @@ fn load_files(options: &TlsOptions, pair: Option<(&Path, &Path)>) -> Result<Load
             host: None,
             chain_rules: ChainRules {
                 trusted: trusted.certificates,
-                algorithms: provider.signature_verification_algorithms,
+                algorithms,
             },
             rule: AllowedNames::from_options(options)?,
         }))
@@ -149,7 +141,7 @@ fn load_files(options: &TlsOptions, pair: Option<(&Path, &Path)>) -> Result<Load
     let builder = match verifier.clone() {
         Some(verifier) => builder.with_custom_certificate_verifier(verifier),
         None => builder
-            .with_custom_certificate_verifier(Arc::new(NoCertificateVerification { provider })),
+            .with_custom_certificate_verifier(Arc::new(NoCertificateVerification { algorithms })),
     };
     let mut config = match identity {
         Some(identity) => {

@@ -11,10 +11,8 @@ use super::alert;
 use super::files::rfc3339;
 use crate::go_errors;
 
-/// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Only one file of the key pair is given.
     #[error("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]")]
     IncompleteKeyPair {
         /// `--key-file`.
@@ -22,7 +20,6 @@ pub enum Error {
         /// `--cert-file`.
         cert: String,
     },
-    /// Only one file of the client's key pair is given.
     #[error(
         "ClientKeyFile and ClientCertFile must both be present or both absent: key: {key}, cert: {cert}]"
     )]
@@ -37,21 +34,16 @@ pub enum Error {
         "AllowedCNs and AllowedHostnames are mutually exclusive (cns={cns:?}, hostnames={hostnames:?})"
     )]
     ConflictingNameRules {
-        /// Allowed common names.
         cns: Vec<String>,
-        /// Allowed host names.
         hostnames: Vec<String>,
     },
-    /// A file cannot be read or written.
     #[error("{}", go_errors::path_error(.operation, .path, .error))]
     File {
         /// `open`, `write`, `mkdir`.
         operation: &'static str,
         path: PathBuf,
-        /// The operating system's error.
         error: io::Error,
     },
-    /// The content of a file is invalid.
     #[error("{}: {reason}", .path.display())]
     Content { path: PathBuf, reason: String },
     /// The versions and suites cannot be combined.
@@ -60,10 +52,8 @@ pub enum Error {
     /// The CAs cannot be used.
     #[error("{0}")]
     Verifier(#[from] rustls::client::VerifierBuilderError),
-    /// No supported suite is left.
     #[error("none of the cipher suites {0:?} is supported with these versions of TLS")]
     NoCipherSuite(Vec<String>),
-    /// A certificate could not be created.
     #[error("cannot generate a certificate: {0}")]
     SelfSigned(#[from] rcgen::Error),
 }

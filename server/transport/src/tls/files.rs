@@ -137,7 +137,7 @@ pub(super) fn validity(certificate: &X509Certificate<'_>) -> (UnixTime, UnixTime
 pub(super) fn rfc3339(time: UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     let Ok(time) = ASN1Time::from_timestamp(seconds) else {
-        return format!("{seconds} seconds after 1970");
+        return format!("{seconds} seconds since the Unix epoch");
     };
     let time = time.to_datetime();
     format!(
@@ -236,7 +236,6 @@ impl RevocationList {
     }
 }
 
-/// Returns a number's bytes without leading zeros.
 fn strip_leading_zeros(serial: &[u8]) -> &[u8] {
     let zeros = serial.iter().take_while(|byte| **byte == 0).count();
     &serial[zeros..]

@@ -6,16 +6,11 @@ mod options;
 
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use metastore_harness::certificate::{CertificateContent, CertificateKey, KeyType, pem};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
-    SerialNumber,
-};
+use metastore_harness::{CertificateAuthority, Identity};
 use rustls::{ClientConfig, ProtocolVersion, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -23,125 +18,42 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio_rustls::TlsConnector;
 
-use super::{PeerClientTls, ServerTls, TlsOptions};
+use super::{PeerClientTls, ServerTls, TlsOptions, handshake_text};
 
-struct Authority {
-    issuer: CertifiedIssuer<'static, KeyPair>,
-}
-
-/// A certificate and its key, in files.
-#[derive(Clone)]
-struct Pair {
-    cert: PathBuf,
-    key: PathBuf,
-}
-
-impl Authority {
-    fn new(name: &str) -> Self {
-        let mut parameters = CertificateParams::default();
-        parameters.distinguished_name.push(DnType::CommonName, name);
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().expect("a key");
-        Self {
-            issuer: CertifiedIssuer::self_signed(parameters, key).expect("an authority"),
-        }
-    }
-
-    fn write(&self, path: &Path) {
-        fs::write(path, self.issuer.pem()).expect("written");
-    }
-
-    fn issue(&self, directory: &Path, name: &str, serial: u64, hosts: &[&str]) -> Pair {
-        let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
-        let mut parameters = CertificateParams::new(hosts).expect("hosts");
-        parameters.distinguished_name = rcgen::DistinguishedName::new();
-        parameters.distinguished_name.push(DnType::CommonName, name);
-        parameters.serial_number = Some(SerialNumber::from(serial));
-        parameters.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        let key = KeyPair::generate().expect("a key");
-        let certificate = parameters
-            .signed_by(&key, &self.issuer)
-            .expect("a certificate");
-        let pair = Pair {
-            cert: directory.join(format!("{name}.crt")),
-            key: directory.join(format!("{name}.key")),
-        };
-        fs::write(&pair.cert, certificate.pem()).expect("written");
-        fs::write(&pair.key, key.serialize_pem()).expect("written");
-        pair
-    }
-
-    fn revoke(&self, serial: u64) -> rcgen::CertificateRevocationList {
-        let now = std::time::SystemTime::now();
-        let day = std::time::Duration::from_secs(86_400);
-        let revoked = RevokedCertParams {
-            serial_number: SerialNumber::from(serial),
-            revocation_time: now.into(),
-            reason_code: None,
-            invalidity_date: None,
-        };
-        CertificateRevocationListParams {
-            this_update: now.into(),
-            next_update: (now + day).into(),
-            crl_number: SerialNumber::from(1),
-            issuing_distribution_point: None,
-            revoked_certs: vec![revoked],
-            key_identifier_method: KeyIdMethod::Sha256,
-        }
-        .signed_by(&self.issuer)
-        .expect("a list")
-    }
-}
+const HERE: &[&str] = &["localhost", "127.0.0.1"];
+const UNKNOWN_CA: &str = "x509: certificate signed by unknown authority";
 
 /// A directory with a CA, and a server whose certificate it has signed.
 struct TestPki {
     directory: TempDir,
-    authority: Authority,
-    ca: PathBuf,
-    server: Pair,
+    ca: CertificateAuthority,
+    server: Identity,
 }
 
 impl TestPki {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let authority = Authority::new("authority");
-        let ca = directory.path().join("ca.crt");
-        authority.write(&ca);
-        let server = authority.issue(directory.path(), "server", 1, &["localhost", "127.0.0.1"]);
+        let ca = CertificateAuthority::generate(directory.path()).expect("a CA");
         Self {
+            server: ca.issue("server", HERE).expect("issued"),
             directory,
-            authority,
             ca,
-            server,
         }
     }
 
-    fn issue(&self, name: &str, serial: u64) -> Pair {
-        self.authority.issue(
-            self.directory.path(),
-            name,
-            serial,
-            &["localhost", "127.0.0.1"],
-        )
+    fn issue(&self, name: &str, hosts: &[&str]) -> Identity {
+        self.ca.issue(name, hosts).expect("issued")
     }
 
     /// Returns the server's options without client certificates.
     fn options(&self) -> TlsOptions {
-        TlsOptions {
-            cert_file: Some(self.server.cert.clone()),
-            key_file: Some(self.server.key.clone()),
-            ..TlsOptions::default()
-        }
+        presenting(&self.server)
     }
 
     /// Returns the server's options with mandatory client certificates.
     fn mutual(&self) -> TlsOptions {
         TlsOptions {
-            trusted_ca_file: Some(self.ca.clone()),
+            trusted_ca_file: Some(self.ca.file()),
             ..self.options()
         }
     }
@@ -154,39 +66,42 @@ impl TestPki {
         let result = ServerTls::open("test", options, &[], self.directory.path());
         result.err().expect("an error").to_string()
     }
+
+    /// Performs a handshake from the loopback address, as a client that trusts this CA.
+    async fn connect(&self, server: &ServerTls, identity: Option<&Identity>) -> HandshakeResult {
+        handshake(server, client(&self.ca, identity), "127.0.0.1").await
+    }
 }
 
-/// Returns a client that trusts the CAs in `ca` and presents `pair`.
-fn client(ca: &Path, pair: Option<&Pair>) -> ClientConfig {
+fn presenting(identity: &Identity) -> TlsOptions {
+    TlsOptions {
+        cert_file: Some(identity.certificate_file.clone()),
+        key_file: Some(identity.key_file.clone()),
+        ..TlsOptions::default()
+    }
+}
+
+fn dialer(options: &TlsOptions) -> PeerClientTls {
+    PeerClientTls::open(options).expect("TLS of the client")
+}
+
+/// Returns a client that trusts `ca` and presents `identity`.
+fn client(ca: &CertificateAuthority, identity: Option<&Identity>) -> ClientConfig {
+    let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(
-        CertificateDer::pem_file_iter(ca)
-            .expect("CA certificates")
-            .flatten(),
-    );
+    roots.add(certificate(ca.pem())).expect("a CA");
     let provider = Arc::new(super::cipher::provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_root_certificates(roots);
-    match pair {
-        Some(pair) => {
-            let chain = CertificateDer::pem_file_iter(&pair.cert)
-                .expect("a chain")
-                .flatten()
-                .collect();
-            let key = PrivateKeyDer::from_pem_file(&pair.key).expect("a key");
-            builder.with_client_auth_cert(chain, key).expect("a pair")
-        }
-        None => builder.with_no_client_auth(),
-    }
+    let Some(identity) = identity else {
+        return builder.with_no_client_auth();
+    };
+    let chain = vec![certificate(&identity.certificate)];
+    let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).expect("a key");
+    builder.with_client_auth_cert(chain, key).expect("a pair")
 }
-
-fn from(address: &str) -> SocketAddr {
-    format!("{address}:1").parse().expect("an address")
-}
-
-const UNKNOWN_CA: &str = "x509: certificate signed by unknown authority";
 
 type HandshakeResult = Result<ProtocolVersion, String>;
 
@@ -205,7 +120,7 @@ async fn handshake(server: &ServerTls, client: ClientConfig, remote: &str) -> Ha
     let connected = connecting.await.expect("no panic");
     match (accepted, connected) {
         (Ok(version), Ok(_)) => Ok(version),
-        (Err(error), _) => Err(super::error::handshake_text(&error)),
+        (Err(error), _) => Err(handshake_text(&error)),
         (Ok(_), Err(error)) => Err(format!("client: {error}")),
     }
 }
@@ -215,15 +130,13 @@ async fn accept(
     socket: DuplexStream,
     remote: &str,
 ) -> io::Result<ProtocolVersion> {
-    let mut stream = server.accept_peer(socket, from(remote)).await?;
+    let remote = format!("{remote}:1").parse().expect("an address");
+    let mut stream = server.accept_peer(socket, remote).await?;
     stream.read_u8().await?;
     stream.write_all(b"y").await?;
     stream.shutdown().await?;
-    Ok(stream
-        .get_ref()
-        .1
-        .protocol_version()
-        .expect("a finished handshake"))
+    let (_, connection) = stream.get_ref();
+    Ok(connection.protocol_version().expect("a finished handshake"))
 }
 
 /// Connects one member to another. Returns the connecting member's error.
@@ -237,28 +150,27 @@ async fn join(server: &ServerTls, dialer: &PeerClientTls, host: &str) -> Result<
         stream.read_u8().await
     });
     let _ = accept(server, server_stream, "127.0.0.1").await;
-    connecting
-        .await
-        .expect("no panic")
-        .map(|_| ())
-        .map_err(|error| super::handshake_text(&error))
+    let connected = connecting.await.expect("no panic");
+    connected.map(drop).map_err(|error| handshake_text(&error))
 }
 
 /// Writes a certificate of `content`, which signs itself unless there is an issuer.
-fn write_pair(
+fn write_identity(
     directory: &Path,
     content: &CertificateContent,
     issuer: Option<&CertificateKey>,
-) -> Pair {
+) -> Identity {
     let key = CertificateKey::generate(KeyType::P256).expect("a key");
     let issuer = issuer.unwrap_or(&key);
     let certificate = content.sign(&key, "issuer", issuer).expect("signed");
-    let pair = Pair {
-        cert: directory.join(format!("{}.crt", content.name)),
-        key: directory.join(format!("{}.key", content.name)),
+    let identity = Identity {
+        certificate: pem("CERTIFICATE", &certificate),
+        key: pem("PRIVATE KEY", &key.pkcs8().expect("a key")),
+        certificate_file: directory.join(format!("{}.crt", content.name)),
+        key_file: directory.join(format!("{}.key", content.name)),
+        serial: 0,
     };
-    fs::write(&pair.cert, pem("CERTIFICATE", &certificate)).expect("written");
-    let key = key.pkcs8().expect("a key");
-    fs::write(&pair.key, pem("PRIVATE KEY", &key)).expect("written");
-    pair
+    fs::write(&identity.certificate_file, &identity.certificate).expect("written");
+    fs::write(&identity.key_file, &identity.key).expect("written");
+    identity
 }

@@ -1,7 +1,7 @@
 //! Decides whether a certificate is valid for a host, by the rules of `VerifyHostname` in Go's `crypto/x509`.
 //!
 //! Guarantees: only alternative names count, an address matches only addresses, and a wildcard stands for exactly one
-//! label. Does not depend on: whether the certificate is trusted.
+//! label.
 
 use std::net::IpAddr;
 

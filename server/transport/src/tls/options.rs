@@ -7,11 +7,9 @@ use std::path::PathBuf;
 pub struct TlsOptions {
     /// The certificate of the port. Also presented to other members unless `client_cert_file` is set.
     pub cert_file: Option<PathBuf>,
-    /// Its key.
     pub key_file: Option<PathBuf>,
     /// The certificate that is presented to other members.
     pub client_cert_file: Option<PathBuf>,
-    /// Its key.
     pub client_key_file: Option<PathBuf>,
     /// Whether client certificates are mandatory.
     pub client_cert_auth: bool,
@@ -28,7 +26,7 @@ pub struct TlsOptions {
     /// For outgoing connections: the expected name in the server's certificate, if it is not the host.
     pub server_name: Option<String>,
     /// For outgoing connections: whether every server certificate is accepted.
-    pub trusts_anybody: bool,
+    pub insecure_skip_verify: bool,
     /// Whether a certificate is generated if none is given.
     pub auto: bool,
     /// Its validity in years.
@@ -71,7 +69,6 @@ impl TlsOptions {
         self.auto && !self.has_files()
     }
 
-    /// Returns whether `version` is enabled.
     pub(super) fn allows(&self, version: Version) -> bool {
         self.min_version.is_none_or(|min| version >= min)
             && self.max_version.is_none_or(|max| version <= max)

@@ -1,8 +1,8 @@
 //! Go's rules for certificate paths (`crypto/x509/verify.go`), which decide in etcd whose certificate is accepted.
 //!
 //! Guarantees: a certificate is accepted only if it is itself trusted, or if valid signatures of CAs lead from it to a
-//! trusted certificate, and if each certificate of this path is valid at the time and for the usage. Does not depend on
-//! files, clocks and connections. Host names and revocations are checked elsewhere.
+//! trusted certificate, and if each certificate of this path is valid at the time and for the usage.  Host names and
+//! revocations are checked elsewhere.
 
 use rustls::CertificateError;
 use rustls_pki_types::{
@@ -21,7 +21,7 @@ use super::{extensions, files};
 /// The limit of signature checks for one certificate, as in Go (`maxChainSignatureChecks`).
 const MAX_SIGNATURE_CHECKS: usize = 100;
 
-/// What the owner of a certificate is in the connection.
+/// The role of a certificate's owner in the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
     Client,
@@ -58,7 +58,7 @@ pub(super) struct PathRules<'a> {
 
 type Path<'c> = Vec<&'c X509Certificate<'c>>;
 
-/// How far a candidate for an issuer has come.
+/// The check at which a candidate for an issuer has failed.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Stage {
     /// It has not signed the certificate.
@@ -342,7 +342,7 @@ fn basic_constraints<'c>(
     Ok(extension.map(|extension| extension.value))
 }
 
-/// Returns whether the path has a certificate with the same names and key, so that it would go in a circle.
+/// Returns whether the path has a certificate with the same names and key, so that it would form a cycle.
 fn is_in_path(candidate: &X509Certificate<'_>, path: &[&X509Certificate<'_>]) -> bool {
     let names = extensions::value(candidate, &OID_X509_EXT_SUBJECT_ALT_NAME);
     path.iter().any(|certificate| {

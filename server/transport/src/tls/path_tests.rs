@@ -59,14 +59,10 @@ struct Verification {
     days_from_now: u32,
 }
 
-impl Default for Verification {
-    fn default() -> Self {
-        Self {
-            usage: Usage::Client,
-            days_from_now: 0,
-        }
-    }
-}
+const AS_CLIENT: Verification = Verification {
+    usage: Usage::Client,
+    days_from_now: 0,
+};
 
 impl Verification {
     /// Verifies the first certificate of `chain`. Returns the reason for a rejection.
@@ -93,7 +89,7 @@ impl Verification {
 }
 
 fn verify(chain: &[&Certified], trusted: &Certified) -> Result<(), String> {
-    Verification::default().run(chain, &[trusted])
+    AS_CLIENT.run(chain, &[trusted])
 }
 
 /// Fails unless the reason is or contains `part`.
@@ -108,6 +104,12 @@ const CANNOT_SIGN: &str = "parent certificate cannot sign this kind of certifica
 const NO_CA: &str = "not authorized to sign other certificates";
 const DATES: &str = "has expired or is not yet valid";
 const USAGE: &str = "incompatible key usage";
+
+/// Returns the content with another validity, in days from today.
+fn days(content: Content, from: i64, to: i64) -> Content {
+    let days = (from, to);
+    Content { days, ..content }
+}
 
 fn version_1(name: &str) -> Content {
     Content {
@@ -205,10 +207,6 @@ fn an_issuer_that_is_no_ca_is_rejected() {
 
 #[test]
 fn checks_the_dates_of_every_certificate() {
-    let days = |content: Content, from, to| Content {
-        days: (from, to),
-        ..content
-    };
     let ca = Certified::root(&Content::ca("ca"));
     for (from, to) in [(-9, -2), (2, 9)] {
         let leaf = ca.issue(&days(version_1("a"), from, to));
@@ -223,21 +221,18 @@ fn checks_the_dates_of_every_certificate() {
     let leaf = ca.issue(&Content::ca("a"));
     let later = Verification {
         days_from_now: 31,
-        ..Verification::default()
+        ..AS_CLIENT
     };
     assert_rejected(later.run(&[&leaf], &[&ca]), DATES);
 }
 
 #[test]
 fn reports_an_expired_issuer_despite_a_ca_with_the_same_name() {
-    let expired = Certified::root(&Content {
-        days: (-9, -2),
-        ..Content::ca("ca")
-    });
+    let expired = Certified::root(&days(Content::ca("ca"), -9, -2));
     let renewed = Certified::root(&Content::ca("ca"));
     let leaf = expired.issue(&Content::new("a"));
     for trusted in [[&expired, &renewed], [&renewed, &expired]] {
-        assert_rejected(Verification::default().run(&[&leaf], &trusted), DATES);
+        assert_rejected(AS_CLIENT.run(&[&leaf], &trusted), DATES);
     }
 }
 
@@ -250,16 +245,12 @@ fn checks_the_usages_of_every_certificate() {
     assert_rejected(verify(&[&leaf], &leaf), USAGE);
     let as_server = Verification {
         usage: Usage::Server,
-        ..Verification::default()
+        ..AS_CLIENT
     };
     assert_eq!(as_server.run(&[&leaf], &[&ca]), Ok(()));
     let root = Certified::root(&purposes(Content::ca("root"), CLIENT_AUTH));
     let leaf = root.issue(&Content::ca("a"));
     assert_eq!(verify(&[&leaf], &root), Ok(()));
-    let as_server = Verification {
-        usage: Usage::Server,
-        ..Verification::default()
-    };
     assert_rejected(as_server.run(&[&leaf], &[&root]), USAGE);
     let any = ca.issue(&Content::new("a").with(extension::any_purpose()));
     assert_eq!(verify(&[&any], &ca), Ok(()));
@@ -292,7 +283,7 @@ fn unknown_critical_extensions_are_rejected() {
         let root = Certified::root(&Content::ca("root").with(extension));
         assert_rejected(verify(&[&root.issue(&version_1("a"))], &root), reason);
     }
-    // Version 1 has no extensions. Some programs would ignore them.
+    // Version 1 has no extensions. Some implementations would ignore them.
     let mut content = version_1("a");
     content.extensions = vec![extension::basic_constraints(false, None)];
     assert_rejected(verify(&[&ca.issue(&content)], &ca), "BadEncoding");
@@ -301,15 +292,12 @@ fn unknown_critical_extensions_are_rejected() {
 #[test]
 fn applies_name_constraints_of_the_valid_path() {
     let constraints = extension::permitted_domain("allowed.example");
-    let expired = Certified::root(&Content {
-        days: (-9, -2),
-        ..Content::ca("ca")
-    });
+    let expired = Certified::root(&days(Content::ca("ca"), -9, -2));
     let renewed = expired.issue_for_itself(&Content::ca("ca").with(constraints));
     let trusted = [&expired, &renewed];
     let verify_host = |content: Content, host| {
         let leaf = expired.issue(&content.with(extension::hosts(&[host])));
-        Verification::default().run(&[&leaf], &trusted)
+        AS_CLIENT.run(&[&leaf], &trusted)
     };
     let allowed = "a.allowed.example";
     assert_eq!(verify_host(Content::new("a"), allowed), Ok(()));

@@ -14,7 +14,6 @@ use crate::dns::Resolver;
 pub(super) struct Mismatch {
     /// etcd's message.
     pub(super) reason: String,
-    /// The names.
     pub(super) names: Vec<String>,
 }
 
@@ -35,37 +34,19 @@ pub(super) async fn check(
     if (names.addresses.is_empty() && names.hosts.is_empty()) || names.addresses.contains(&remote) {
         return Ok(());
     }
-    let all_names = || {
-        names
-            .addresses
-            .iter()
-            .map(IpAddr::to_string)
-            .chain(names.hosts.iter().cloned())
-            .collect()
-    };
-    if names.hosts.is_empty() {
-        let valid: Vec<_> = names.addresses.iter().map(IpAddr::to_string).collect();
-        let reason = format!(
-            "x509: certificate is valid for {}, not {remote}",
-            valid.join(", ")
-        );
-        return Err(Mismatch {
-            reason,
-            names: all_names(),
-        });
-    }
-    if matches_dns_names(remote, &names.hosts).await {
+    let addresses: Vec<_> = names.addresses.iter().map(IpAddr::to_string).collect();
+    let reason = if names.hosts.is_empty() {
+        let valid = addresses.join(", ");
+        format!("x509: certificate is valid for {valid}, not {remote}")
+    } else if matches_dns_names(remote, &names.hosts).await {
         return Ok(());
-    }
-    let quoted: Vec<_> = names.hosts.iter().map(|host| format!("{host:?}")).collect();
-    let reason = format!(
-        "tls: \"{remote}\" does not match any of DNSNames [{}]",
-        quoted.join(" ")
-    );
-    Err(Mismatch {
-        reason,
-        names: all_names(),
-    })
+    } else {
+        let quoted: Vec<_> = names.hosts.iter().map(|host| format!("{host:?}")).collect();
+        let quoted = quoted.join(" ");
+        format!("tls: \"{remote}\" does not match any of DNSNames [{quoted}]")
+    };
+    let names = [addresses, names.hosts].concat();
+    Err(Mismatch { reason, names })
 }
 
 pub(super) fn names_of(certificate: &CertificateDer<'_>) -> Result<Names, Mismatch> {
@@ -112,8 +93,8 @@ async fn matches_dns_names(remote: IpAddr, hosts: &[String]) -> bool {
         return true;
     }
     let hosts = hosts.to_vec();
-    let leads_there = move || hosts.iter().any(|host| resolves_to(host, remote));
-    tokio::task::spawn_blocking(leads_there)
+    let any_resolves = move || hosts.iter().any(|host| resolves_to(host, remote));
+    tokio::task::spawn_blocking(any_resolves)
         .await
         .unwrap_or(false)
 }

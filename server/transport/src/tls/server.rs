@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
+use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -90,25 +90,17 @@ impl ServerTls {
         let stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
-                log_refusal(remote, "", &handshake_text(&error), &[]);
+                log_rejection(remote, "", &handshake_text(&error), &[]);
                 return Err(error);
             }
         };
-        let leaf = stream
-            .get_ref()
-            .1
-            .peer_certificates()
-            .and_then(<[_]>::first);
+        let (_, connection) = stream.get_ref();
+        let leaf = connection.peer_certificates().and_then(<[_]>::first);
         if let Some(leaf) = leaf.filter(|_| self.check_san)
             && let Err(mismatch) = san::check(leaf, remote.ip()).await
         {
-            let name = stream
-                .get_ref()
-                .1
-                .server_name()
-                .unwrap_or_default()
-                .to_owned();
-            log_refusal(remote, &name, &mismatch.reason, &mismatch.names);
+            let name = connection.server_name().unwrap_or_default();
+            log_rejection(remote, name, &mismatch.reason, &mismatch.names);
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
                 mismatch.reason,
@@ -118,7 +110,7 @@ impl ServerTls {
     }
 }
 
-fn log_refusal(remote: SocketAddr, server_name: &str, error: &str, names: &[String]) {
+fn log_rejection(remote: SocketAddr, server_name: &str, error: &str, names: &[String]) {
     if error == "unexpected eof" || error == "tls handshake eof" {
         tracing::debug!(remote_addr = %remote, error, "rejected connection on peer endpoint");
     } else {
@@ -165,13 +157,7 @@ pub(super) fn display_path(path: &Option<PathBuf>) -> String {
 /// Returns the ciphers and versions of the options.
 pub(super) fn provider(
     options: &TlsOptions,
-) -> Result<
-    (
-        Arc<CryptoProvider>,
-        Vec<&'static rustls::SupportedProtocolVersion>,
-    ),
-    Error,
-> {
+) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), Error> {
     let cipher_suites = cipher::suites(&options.cipher_suites);
     let is_supported = |version| {
         let tls13 = version == Version::Tls13;

@@ -11,7 +11,6 @@ use webpki::RawPublicKeyEntity;
 
 use super::files;
 
-/// Verifies the signature of a TLS 1.2 handshake.
 pub(super) fn verify_tls12(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -27,7 +26,6 @@ pub(super) fn verify_tls12(
     }
 }
 
-/// Verifies the signature of a TLS 1.3 handshake.
 pub(super) fn verify_tls13(
     message: &[u8],
     certificate: &CertificateDer<'_>,

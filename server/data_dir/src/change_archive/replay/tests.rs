@@ -11,9 +11,9 @@ use super::*;
 
 const LEASE: i64 = 7;
 
-fn engine(folder: &TempDir, name: &str) -> Arc<dyn Engine> {
+fn engine(root: &TempDir, name: &str) -> Arc<dyn Engine> {
     let options = metastore_engine::Options::default();
-    metastore_engine::open(Kind::Memory, &folder.path().join(name), options).expect("an engine")
+    metastore_engine::open(Kind::Memory, &root.path().join(name), options).expect("an engine")
 }
 
 fn open(engine: &Arc<dyn Engine>) -> (Store, metastore_mvcc::Writer) {
@@ -73,6 +73,15 @@ fn write(writer: &mut metastore_mvcc::Writer, last: i64) {
     writer.store().flush().expect("flushed");
 }
 
+/// Returns an engine with the transactions up to a revision.
+fn engine_at(root: &TempDir, name: &str, revision: i64) -> Arc<dyn Engine> {
+    let engine = engine(root, name);
+    let (store, mut writer) = open(&engine);
+    write(&mut writer, revision);
+    drop((store, writer));
+    engine
+}
+
 /// Received one second after the previous one.
 fn piece(revision: i64) -> Piece {
     Piece {
@@ -101,20 +110,20 @@ fn replayed(
     target: RecoveryTarget,
 ) -> anyhow::Result<i64> {
     let files = encoded(pieces).expect("encoded");
-    let proceed = &mut |_| ControlFlow::Continue(());
-    replay(engine, snapshot, &*files, target, proceed)
+    let never_cancel = &mut |_| ControlFlow::Continue(());
+    replay(engine, snapshot, &*files, target, never_cancel)
 }
 
 fn replay_error(pieces: &[Piece], target: RecoveryTarget) -> String {
-    let folder = tempfile::tempdir().expect("a folder");
-    let result = replayed(&engine(&folder, "a"), 5, pieces, target);
-    result.expect_err("refused").to_string()
+    let root = tempfile::tempdir().expect("a directory");
+    let result = replayed(&engine(&root, "a"), 5, pieces, target);
+    result.expect_err("rejected").to_string()
 }
 
 #[test]
 fn replay_after_a_snapshot_restores_the_state_of_the_cluster() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let cluster = engine(&folder, "cluster");
+    let root = tempfile::tempdir().expect("a directory");
+    let cluster = engine(&root, "cluster");
     let (store, mut writer) = open(&cluster);
     write(&mut writer, 20);
     // The store's compaction must be replayed, too.
@@ -134,10 +143,7 @@ fn replay_after_a_snapshot_restores_the_state_of_the_cluster() {
         }),
         ..Piece::default()
     });
-    let restored = engine(&folder, "restored");
-    let (snapshot, mut first) = open(&restored);
-    write(&mut first, 8);
-    drop((snapshot, first));
+    let restored = engine_at(&root, "restored", 8);
     let newest = replayed(&restored, 8, &pieces, RecoveryTarget::End).expect("the same hash");
     assert_eq!(newest, 20);
     compact_replayed(&restored, &mut || ControlFlow::Continue(())).expect("compacted");
@@ -146,20 +152,17 @@ fn replay_after_a_snapshot_restores_the_state_of_the_cluster() {
     assert_eq!(reopened.hash_kv(20).expect("a hash").hash, hash.hash);
     assert_eq!(leases(&reopened), [(LEASE, 60)], "only those that are used");
 
-    let other = engine(&folder, "other");
-    let (snapshot, mut first) = open(&other);
-    write(&mut first, 8);
-    drop((snapshot, first));
+    let other = engine_at(&root, "other", 8);
     // A value that is not compacted was changed.
     let response = pieces[13].changes.as_mut().expect("changes");
     response.events[0].kv.as_mut().expect("a key").value = "y".into();
-    let error = replayed(&other, 8, &pieces, RecoveryTarget::End).expect_err("refused");
+    let error = replayed(&other, 8, &pieces, RecoveryTarget::End).expect_err("rejected");
     assert!(error.to_string().contains("the hash at revision 20"));
 }
 
 #[test]
 fn replay_stops_at_the_target() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let root = tempfile::tempdir().expect("a directory");
     let mut pieces: Vec<_> = (4..=9).map(piece).collect();
     // The next revision arrives together with a part of the following one.
     let mut first_response = response(10);
@@ -185,7 +188,7 @@ fn replay_stops_at_the_target() {
         // The rest of the last transaction was received later.
         ("f", RecoveryTarget::Time(10), 11),
     ] {
-        let engine = engine(&folder, name);
+        let engine = engine(&root, name);
         let newest = replayed(&engine, 5, &pieces, target).expect("restored");
         assert_eq!(newest, expected, "{target:?}");
         let (store, _writer) = open(&engine);
@@ -205,13 +208,13 @@ fn part(first: i64) -> Piece {
 
 #[test]
 fn fragment_can_end_at_the_target() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let root = tempfile::tempdir().expect("a directory");
     let pieces = [part(6), piece(8)];
     for (name, target) in [
         ("a", RecoveryTarget::Revision(7)),
         ("b", RecoveryTarget::Time(6)),
     ] {
-        let newest = replayed(&engine(&folder, name), 5, &pieces, target);
+        let newest = replayed(&engine(&root, name), 5, &pieces, target);
         assert_eq!(newest.expect("restored"), 7, "{target:?}");
     }
 }
@@ -219,8 +222,8 @@ fn fragment_can_end_at_the_target() {
 #[test]
 fn expired_leases_keep_the_last_known_ttl() {
     const MONTH: i64 = 30 * 24 * 3600;
-    let folder = tempfile::tempdir().expect("a folder");
-    let engine = engine(&folder, "a");
+    let root = tempfile::tempdir().expect("a directory");
+    let engine = engine(&root, "a");
     let mut snapshot = Batch::new();
     let lease = Lease {
         id: LEASE,
@@ -247,11 +250,8 @@ fn expired_leases_keep_the_last_known_ttl() {
 
 #[test]
 fn unreadable_record_stops_the_compaction() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let engine = engine(&folder, "a");
-    let (store, mut writer) = open(&engine);
-    write(&mut writer, 5);
-    drop((store, writer));
+    let root = tempfile::tempdir().expect("a directory");
+    let engine = engine_at(&root, "a", 5);
     let mut damage = Batch::new();
     damage.put(Keyspace::Record, &Revision::start_of(3).to_key(), b"x");
     let compactions = CompactionState {
@@ -260,49 +260,27 @@ fn unreadable_record_stops_the_compaction() {
     };
     put_compaction_state(&mut damage, compactions);
     engine.write(&damage).expect("written");
-    let error = compact_replayed(&engine, &mut || ControlFlow::Continue(())).expect_err("refused");
+    let error = compact_replayed(&engine, &mut || ControlFlow::Continue(())).expect_err("rejected");
     assert!(format!("{error:#}").contains("a record is unreadable"));
 }
 
 #[test]
 fn missing_changes_are_errors() {
+    use RecoveryTarget::{End, Revision, Time};
+
     let pieces: Vec<_> = (5..=9).map(piece).collect();
     let gap = [piece(6), piece(8)];
     let fragment = [part(6)];
     for (pieces, target, message) in [
-        (&gap[..], RecoveryTarget::End, "between revisions 6 and 8"),
-        (
-            &gap[..],
-            RecoveryTarget::Time(7),
-            "between revisions 6 and 8",
-        ),
-        (
-            &fragment[..],
-            RecoveryTarget::End,
-            "not all changes of revision 7",
-        ),
-        (&pieces[..0], RecoveryTarget::End, "no changes are kept"),
-        (
-            &pieces[..],
-            RecoveryTarget::Revision(4),
-            "has revision 5 already",
-        ),
-        (
-            &pieces[..],
-            RecoveryTarget::Revision(10),
-            "up to revision 9 only",
-        ),
-        (&pieces[..], RecoveryTarget::Time(4), "from after that time"),
-        (
-            &pieces[1..],
-            RecoveryTarget::Time(4),
-            "since 1970-01-01T00:00:06Z",
-        ),
-        (
-            &pieces[..],
-            RecoveryTarget::Time(10),
-            "until 1970-01-01T00:00:09Z",
-        ),
+        (&gap[..], End, "between revisions 6 and 8"),
+        (&gap, Time(7), "between revisions 6 and 8"),
+        (&fragment, End, "not all changes of revision 7"),
+        (&[], End, "no changes are kept"),
+        (&pieces, Revision(4), "has revision 5 already"),
+        (&pieces, Revision(10), "up to revision 9 only"),
+        (&pieces, Time(4), "from after that time"),
+        (&pieces[1..], Time(4), "since 1970-01-01T00:00:06Z"),
+        (&pieces, Time(10), "until 1970-01-01T00:00:09Z"),
     ] {
         let error = replay_error(pieces, target);
         assert!(error.contains(message), "{target:?}: {error}");

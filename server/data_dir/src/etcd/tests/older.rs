@@ -1,5 +1,5 @@
 //! Imports directories of etcd 3.5 and 3.6, and compares the state with what etcd has shown of them.
-//! `tests/directories/make.sh` has made both with the real programs.
+//! `tests/directories/make.sh` has made both with the real binaries.
 
 use std::process::Command;
 
@@ -13,22 +13,22 @@ use super::*;
 
 /// Returns the path of a file that the script has made.
 fn fixture_path(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directories");
-    folder.join(name)
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directories");
+    root.join(name)
 }
 
 /// Unpacks a directory, imports it, applies the entries that etcd had not applied, and describes the state.
 fn continued_state(name: &str) -> anyhow::Result<String> {
-    let folder = tempfile::tempdir()?;
+    let root = tempfile::tempdir()?;
     let unpacked = Command::new("tar")
         .args(["--extract", "--gzip", "--file"])
         .arg(fixture_path(&format!("{name}.tar.gz")))
         .arg("--directory")
-        .arg(folder.path())
+        .arg(root.path())
         .status()?;
     ensure!(unpacked.success(), "tar: {unpacked}");
     let location = Location {
-        directory: folder.path().to_owned(),
+        directory: root.path().to_owned(),
         log_directory: None,
         engine: Kind::Memory,
     };
@@ -97,34 +97,18 @@ fn describe(machine: &StateMachine) -> anyhow::Result<String> {
     Ok(lines.join("\n") + "\n")
 }
 
-fn is_continued(name: &str) {
-    let expected = fs::read_to_string(fixture_path(&format!("{name}.txt")));
-    let state = continued_state(name);
-    assert_eq!(state.expect("a state"), expected.expect("read"));
-}
-
 #[test]
-fn continues_a_killed_etcd_3_5() {
-    is_continued("3.5-killed");
-}
-
-#[test]
-fn continues_a_killed_etcd_3_6() {
-    is_continued("3.6-killed");
-}
-
-#[test]
-fn continues_an_upgraded_etcd() {
-    is_continued("3.5-then-3.6");
-}
-
-#[test]
-fn continues_a_directory_restored_by_etcdutl_3_5() {
-    is_continued("3.5-restored");
-}
-
-/// Its database still contains the promoted member as a learner.
-#[test]
-fn promoted_member_of_etcd_3_5_has_a_vote() {
-    is_continued("3.5-promoted");
+fn directories_of_older_releases_keep_their_state() {
+    for name in [
+        "3.5-killed",
+        "3.6-killed",
+        "3.5-then-3.6",
+        "3.5-restored",
+        // Its database still contains the promoted member as a learner.
+        "3.5-promoted",
+    ] {
+        let expected = fs::read_to_string(fixture_path(&format!("{name}.txt")));
+        let state = continued_state(name).expect(name);
+        assert_eq!(state, expected.expect(name), "{name}");
+    }
 }

@@ -7,8 +7,8 @@ use super::*;
 
 /// Returns an imported directory with a file `written` in the data of MetaStore. With `is_earlier`, it looks as earlier
 /// versions leave it.
-fn imported(folder: &TempDir, is_earlier: bool) -> Location {
-    let location = etcd(folder);
+fn imported(root: &TempDir, is_earlier: bool) -> Location {
+    let location = etcd(root);
     import(&mut open(&location)).expect("imported");
     let path = |name: &str| location.directory.join(name);
     fs::write(path("metastore/written"), "").expect("written through the link");
@@ -36,12 +36,12 @@ fn continues(location: &Location) -> Option<bool> {
 #[test]
 fn member_can_be_renamed_replaced_and_put_back() {
     for is_earlier in [false, true] {
-        let [folder, restored] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
-        let location = imported(&folder, is_earlier);
+        let [root, restored] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+        let location = imported(&root, is_earlier);
         assert_eq!(continues(&location), Some(true));
         let (member, backup) = (
             location.directory.join("member"),
-            folder.path().join("backup"),
+            root.path().join("backup"),
         );
         fs::rename(&member, &backup).expect("renamed");
         fs::rename(etcd(&restored).directory.join("member"), &member).expect("replaced");
@@ -57,8 +57,8 @@ fn member_can_be_renamed_replaced_and_put_back() {
 
 #[test]
 fn an_earlier_import_without_the_files_of_etcd_continues() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = imported(&folder, true);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, true);
     let member = location.directory.join("member");
     fs::remove_dir_all(&member).expect("deleted");
     assert_eq!(continues(&location), Some(true));
@@ -68,8 +68,8 @@ fn an_earlier_import_without_the_files_of_etcd_continues() {
 
 #[test]
 fn an_earlier_import_does_not_return_after_member_was_replaced_by_one_of_metastore() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = imported(&folder, true);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, true);
     let member = location.directory.join("member");
     fs::remove_dir_all(&member).expect("deleted");
     drop(DataDirectory::open(&location).expect("another member"));
@@ -86,8 +86,8 @@ fn an_earlier_import_does_not_return_after_member_was_replaced_by_one_of_metasto
 
 #[test]
 fn a_copy_that_has_followed_the_link_is_rejected() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut location = imported(&folder, false);
+    let root = tempfile::tempdir().expect("a directory");
+    let mut location = imported(&root, false);
     location.directory = copy(&location.directory, "--dereference");
     assert!(import_error(&location).contains("both hold data"));
 }
@@ -105,14 +105,14 @@ fn copy(directory: &Path, option: &str) -> PathBuf {
 
 #[test]
 fn an_equal_restore_over_the_files_of_etcd_is_noticed_but_a_copy_is_none() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let location = imported(&folder, false);
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, false);
     let member = location.directory.join("member/metastore/member");
     let mut fingerprint = fs::read_to_string(member.join("ETCD")).expect("read");
     // Only the database of a restore has term 1.
     fingerprint = fingerprint.replace(r#""term":3"#, r#""term":1"#);
     fs::write(member.join("ETCD"), fingerprint).expect("written");
-    write_database_at(&folder, (1, 10), &location.directory.join("member/snap/db"));
+    write_database_at(&root, (1, 10), &location.directory.join("member/snap/db"));
     assert_eq!(continues(&location), Some(true));
     let copied = Location {
         directory: copy(&location.directory, "--no-preserve=timestamps"),
@@ -129,9 +129,9 @@ fn an_equal_restore_over_the_files_of_etcd_is_noticed_but_a_copy_is_none() {
 
 #[test]
 fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut location = etcd(&folder);
-    let wal = folder.path().join("wal");
+    let root = tempfile::tempdir().expect("a directory");
+    let mut location = etcd(&root);
+    let wal = root.path().join("wal");
     fs::rename(location.directory.join("member/wal"), &wal).expect("moved");
     location.log_directory = Some(wal.clone());
     let start = || {
@@ -142,7 +142,7 @@ fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
         data
     };
     let running = start();
-    let error = revert_import(&location.directory, None).expect_err("a refusal");
+    let error = revert_import(&location.directory, None).expect_err("rejected");
     assert!(error.to_string().contains("in use"), "{error}");
     drop(running);
     assert_eq!(
@@ -157,7 +157,7 @@ fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
     let paths = paths.map(|name| {
         (
             location.directory.join("member").join(name),
-            folder.path().join(name),
+            root.path().join(name),
         )
     });
     for (inside, outside) in &paths {

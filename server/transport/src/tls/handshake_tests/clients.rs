@@ -2,90 +2,61 @@
 
 use std::fs;
 
+use metastore_harness::Identity;
 use metastore_harness::certificate::{CertificateContent, CertificateKey, KeyType, extension, pem};
-use rustls::ProtocolVersion;
+use rustls::ProtocolVersion::TLSv1_3;
 
-use super::{Authority, TestPki, UNKNOWN_CA, client, handshake, join, write_pair};
-use crate::tls::{PeerClientTls, TlsOptions, Version};
+use super::{HERE, TestPki, UNKNOWN_CA, client, dialer, handshake, join, write_identity};
+use crate::tls::{TlsOptions, Version};
 
 #[tokio::test]
-async fn requires_certificates_only_with_a_ca() {
+async fn requires_certificates_of_the_ca_only_if_there_is_one() {
     let pki = TestPki::new();
     let open = pki.serve(&pki.options());
-    assert_eq!(
-        handshake(&open, client(&pki.ca, None), "127.0.0.1").await,
-        Ok(ProtocolVersion::TLSv1_3)
-    );
+    assert_eq!(pki.connect(&open, None).await, Ok(TLSv1_3));
     let closed = pki.serve(&pki.mutual());
-    let error = handshake(&closed, client(&pki.ca, None), "127.0.0.1")
-        .await
-        .expect_err("an error");
+    let error = pki.connect(&closed, None).await.expect_err("rejected");
     assert_eq!(error, "tls: client didn't provide a certificate");
-    let pair = pki.issue("client", 2);
-    assert!(
-        handshake(&closed, client(&pki.ca, Some(&pair)), "127.0.0.1")
-            .await
-            .is_ok()
-    );
-}
-
-#[tokio::test]
-async fn rejects_certificates_of_another_ca() {
-    let pki = TestPki::new();
-    let server = pki.serve(&pki.mutual());
-    let untrusted =
-        Authority::new("stranger").issue(pki.directory.path(), "stranger", 2, &["localhost"]);
-    let error = handshake(&server, client(&pki.ca, Some(&untrusted)), "127.0.0.1")
-        .await
-        .expect_err("an error");
+    let trusted = pki.issue("client", HERE);
+    assert_eq!(pki.connect(&closed, Some(&trusted)).await, Ok(TLSv1_3));
+    let content = CertificateContent::new("untrusted");
+    let untrusted = write_identity(pki.directory.path(), &content, None);
+    let error = pki.connect(&closed, Some(&untrusted)).await;
+    let error = error.expect_err("rejected");
     assert!(error.contains(UNKNOWN_CA), "{error}");
 }
 
 #[tokio::test]
 async fn rejects_revoked_certificates_and_reloads_the_list() {
     let pki = TestPki::new();
+    let (first, second) = (pki.issue("first", HERE), pki.issue("second", HERE));
     let crl = pki.directory.path().join("crl.der");
-    let list = pki.authority.revoke(7);
-    fs::write(&crl, list.der()).expect("written");
+    pki.ca.revoke(&[&first], &crl).expect("written");
     let server = pki.serve(&TlsOptions {
         crl_file: Some(crl.clone()),
         ..pki.mutual()
     });
-    let (good, revoked) = (pki.issue("good", 8), pki.issue("revoked", 7));
-    assert!(
-        handshake(&server, client(&pki.ca, Some(&good)), "127.0.0.1")
-            .await
-            .is_ok()
-    );
-    let error = handshake(&server, client(&pki.ca, Some(&revoked)), "127.0.0.1").await;
-    assert_eq!(
-        error,
-        Err("transport: certificate serial 07 revoked".to_owned())
-    );
+    let expect_revoked = async |revoked: &Identity, valid: &Identity| {
+        // The harness's serial numbers have two bytes.
+        let error = format!(
+            "transport: certificate serial {:04x} revoked",
+            revoked.serial
+        );
+        assert_eq!(pki.connect(&server, Some(revoked)).await, Err(error));
+        assert_eq!(pki.connect(&server, Some(valid)).await, Ok(TLSv1_3));
+    };
+    expect_revoked(&first, &second).await;
     // PEM is supported as well, without a restart.
-    fs::write(&crl, pki.authority.revoke(8).pem().expect("PEM")).expect("written");
-    let error = handshake(&server, client(&pki.ca, Some(&good)), "127.0.0.1").await;
-    assert_eq!(
-        error,
-        Err("transport: certificate serial 08 revoked".to_owned())
-    );
-    assert!(
-        handshake(&server, client(&pki.ca, Some(&revoked)), "127.0.0.1")
-            .await
-            .is_ok()
-    );
+    pki.ca.revoke(&[&second], &crl).expect("written");
+    fs::write(&crl, pem("X509 CRL", &fs::read(&crl).expect("read"))).expect("written");
+    expect_revoked(&second, &first).await;
 }
 
 #[tokio::test]
 async fn accepts_only_allowed_names() {
     let pki = TestPki::new();
-    let allowed = pki.issue("wanted", 2);
-    let other = pki.authority.issue(
-        pki.directory.path(),
-        "other",
-        3,
-        &["other.example", "127.0.0.1"],
-    );
+    let allowed = pki.issue("wanted", HERE);
+    let other = pki.issue("other", &["other.example", "127.0.0.1"]);
     let by_name = TlsOptions {
         allowed_cns: vec!["a".to_owned(), "wanted".to_owned()],
         ..pki.mutual()
@@ -96,16 +67,9 @@ async fn accepts_only_allowed_names() {
     };
     for options in [&by_name, &by_host] {
         let server = pki.serve(options);
-        assert!(
-            handshake(&server, client(&pki.ca, Some(&allowed)), "127.0.0.1")
-                .await
-                .is_ok()
-        );
-        let error = handshake(&server, client(&pki.ca, Some(&other)), "127.0.0.1").await;
-        assert_eq!(
-            error,
-            Err("client certificate authentication failed".to_owned())
-        );
+        assert_eq!(pki.connect(&server, Some(&allowed)).await, Ok(TLSv1_3));
+        let error = "client certificate authentication failed".to_owned();
+        assert_eq!(pki.connect(&server, Some(&other)).await, Err(error));
     }
     let conflicting = TlsOptions {
         allowed_hostnames: by_host.allowed_hostnames,
@@ -121,29 +85,17 @@ async fn accepts_only_allowed_names() {
 #[tokio::test]
 async fn verifies_the_address_unless_that_is_disabled() {
     let pki = TestPki::new();
-    let pair = pki
-        .authority
-        .issue(pki.directory.path(), "elsewhere", 2, &["10.9.8.7"]);
+    let elsewhere = pki.issue("elsewhere", &["10.9.8.7"]);
     let server = pki.serve(&pki.mutual());
-    let error = handshake(&server, client(&pki.ca, Some(&pair)), "127.0.0.1").await;
-    assert_eq!(
-        error,
-        Err("x509: certificate is valid for 10.9.8.7, not 127.0.0.1".to_owned())
-    );
-    assert!(
-        handshake(&server, client(&pki.ca, Some(&pair)), "10.9.8.7")
-            .await
-            .is_ok()
-    );
+    let error = "x509: certificate is valid for 10.9.8.7, not 127.0.0.1".to_owned();
+    assert_eq!(pki.connect(&server, Some(&elsewhere)).await, Err(error));
+    let config = client(&pki.ca, Some(&elsewhere));
+    assert_eq!(handshake(&server, config, "10.9.8.7").await, Ok(TLSv1_3));
     let lenient = pki.serve(&TlsOptions {
         skip_client_san_verification: true,
         ..pki.mutual()
     });
-    assert!(
-        handshake(&lenient, client(&pki.ca, Some(&pair)), "127.0.0.1")
-            .await
-            .is_ok()
-    );
+    assert_eq!(pki.connect(&lenient, Some(&elsewhere)).await, Ok(TLSv1_3));
 }
 
 /// Adds a CA with the name `issuer` to the trusted ones, and returns its key.
@@ -151,8 +103,8 @@ fn trust_issuer(pki: &TestPki) -> CertificateKey {
     let issuer = CertificateKey::generate(KeyType::P256).expect("a key");
     let ca = CertificateContent::ca("issuer");
     let ca = ca.sign(&issuer, "issuer", &issuer).expect("signed");
-    let bundle = pki.authority.issuer.pem() + &pem("CERTIFICATE", &ca);
-    fs::write(&pki.ca, bundle).expect("written");
+    let bundle = pki.ca.pem().to_owned() + &pem("CERTIFICATE", &ca);
+    fs::write(pki.ca.file(), bundle).expect("written");
     issuer
 }
 
@@ -165,16 +117,15 @@ async fn accepts_client_certificates_of_version_1() {
         version: 1,
         ..CertificateContent::new("old")
     };
-    let pair = write_pair(pki.directory.path(), &content, Some(&issuer));
+    let identity = write_identity(pki.directory.path(), &content, Some(&issuer));
     for max_version in [Version::Tls12, Version::Tls13] {
         let options = TlsOptions {
-            client_cert_file: Some(pair.cert.clone()),
-            client_key_file: Some(pair.key.clone()),
+            client_cert_file: Some(identity.certificate_file.clone()),
+            client_key_file: Some(identity.key_file.clone()),
             max_version: Some(max_version),
             ..pki.mutual()
         };
-        let dialer = PeerClientTls::open(&options).expect("TLS of the client");
-        assert_eq!(join(&server, &dialer, "localhost").await, Ok(()));
+        assert_eq!(join(&server, &dialer(&options), "localhost").await, Ok(()));
     }
 }
 
@@ -210,18 +161,17 @@ async fn both_sides_report_rejections_as_go() {
             "x509: certificate has expired or is not yet valid",
         ),
     ] {
-        let pair = write_pair(pki.directory.path(), &content, Some(issuer));
-        let error = handshake(&server, client(&pki.ca, Some(&pair)), "127.0.0.1").await;
+        let identity = write_identity(pki.directory.path(), &content, Some(issuer));
+        let error = pki.connect(&server, Some(&identity)).await;
         let error = error.expect_err("an error");
         let expected = format!("tls: failed to verify certificate: {reason}");
         assert!(error.starts_with(&expected), "{error}");
         let options = TlsOptions {
-            client_cert_file: Some(pair.cert),
-            client_key_file: Some(pair.key),
+            client_cert_file: Some(identity.certificate_file),
+            client_key_file: Some(identity.key_file),
             ..pki.mutual()
         };
-        let dialer = PeerClientTls::open(&options).expect("TLS of the client");
-        let error = join(&server, &dialer, "localhost").await;
+        let error = join(&server, &dialer(&options), "localhost").await;
         assert_eq!(error, Err(format!("remote error: tls: {alert}")));
     }
 }

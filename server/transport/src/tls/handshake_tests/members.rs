@@ -3,18 +3,19 @@
 use std::fs;
 
 use metastore_harness::certificate::{CertificateContent, extension};
+use metastore_harness::{CertificateAuthority, Identity};
 
-use super::{Authority, Pair, TestPki, join, write_pair};
-use crate::tls::{PeerClientTls, ServerTls, TlsOptions};
+use super::{HERE, TestPki, dialer, join, presenting, write_identity};
+use crate::tls::{ServerTls, TlsOptions};
 
 #[tokio::test]
 async fn members_authenticate_with_the_same_files() {
     let pki = TestPki::new();
     let server = pki.serve(&pki.mutual());
-    let dialer = PeerClientTls::open(&pki.mutual()).expect("TLS of the client");
-    assert_eq!(join(&server, &dialer, "localhost").await, Ok(()));
-    assert_eq!(join(&server, &dialer, "127.0.0.1").await, Ok(()));
-    let error = join(&server, &dialer, "elsewhere.example")
+    let member = dialer(&pki.mutual());
+    assert_eq!(join(&server, &member, "localhost").await, Ok(()));
+    assert_eq!(join(&server, &member, "127.0.0.1").await, Ok(()));
+    let error = join(&server, &member, "elsewhere.example")
         .await
         .expect_err("an error");
     assert_eq!(
@@ -26,7 +27,7 @@ async fn members_authenticate_with_the_same_files() {
         allowed_cns: vec!["another".to_owned()],
         ..pki.mutual()
     };
-    let strict = PeerClientTls::open(&strict).expect("TLS of the client");
+    let strict = dialer(&strict);
     assert_eq!(
         join(&server, &strict, "localhost").await,
         Err("client certificate authentication failed".to_owned())
@@ -71,17 +72,10 @@ const HOSTS: &[(&str, &str, bool)] = &[
 #[tokio::test]
 async fn hosts_match_certificates_as_in_go() {
     let pki = TestPki::new();
-    let dialer = PeerClientTls::open(&pki.mutual()).expect("TLS of the client");
+    let member = dialer(&pki.mutual());
     for &(name, host, is_valid) in HOSTS {
-        let pair = pki
-            .authority
-            .issue(pki.directory.path(), "member", 2, &[name]);
-        let server = pki.serve(&TlsOptions {
-            cert_file: Some(pair.cert),
-            key_file: Some(pair.key),
-            ..TlsOptions::default()
-        });
-        let result = join(&server, &dialer, host).await;
+        let server = pki.serve(&presenting(&pki.issue("member", &[name])));
+        let result = join(&server, &member, host).await;
         assert_eq!(result.is_ok(), is_valid, "{name} for {host}: {result:?}");
     }
 }
@@ -90,62 +84,54 @@ async fn hosts_match_certificates_as_in_go() {
 async fn members_replace_their_ca_without_a_restart() {
     let pki = TestPki::new();
     let server = pki.serve(&pki.mutual());
-    let dialer = PeerClientTls::open(&pki.mutual()).expect("TLS of the client");
+    let member = dialer(&pki.mutual());
     // Both sides present the same key pair, which is replaced as in Kubernetes: other files under the same names.
-    let present_certificate_of = |authority: &Authority, serial| {
-        let next = authority.issue(
-            pki.directory.path(),
-            "next",
-            serial,
-            &["localhost", "127.0.0.1"],
-        );
-        fs::rename(next.cert, &pki.server.cert).expect("renamed");
-        fs::rename(next.key, &pki.server.key).expect("renamed");
+    let present_certificate_of = |ca: &CertificateAuthority| {
+        let next = ca.issue("next", HERE).expect("issued");
+        fs::rename(next.certificate_file, &pki.server.certificate_file).expect("renamed");
+        fs::rename(next.key_file, &pki.server.key_file).expect("renamed");
     };
-    let successor = Authority::new("successor");
-    let bundle = pki.authority.issuer.pem() + &successor.issuer.pem();
-    assert_eq!(join(&server, &dialer, "localhost").await, Ok(()));
-    fs::write(&pki.ca, bundle).expect("written");
-    assert_eq!(join(&server, &dialer, "localhost").await, Ok(()));
-    present_certificate_of(&successor, 2);
-    assert_eq!(join(&server, &dialer, "localhost").await, Ok(()));
-    successor.write(&pki.ca);
-    assert_eq!(join(&server, &dialer, "localhost").await, Ok(()));
+    let successor = CertificateAuthority::generate(&pki.directory.path().join("new"));
+    let (successor, trusted) = (successor.expect("a CA"), pki.ca.file());
+    assert_eq!(join(&server, &member, "localhost").await, Ok(()));
+    successor.write_with(&[&pki.ca], &trusted).expect("written");
+    assert_eq!(join(&server, &member, "localhost").await, Ok(()));
+    present_certificate_of(&successor);
+    assert_eq!(join(&server, &member, "localhost").await, Ok(()));
+    successor.write_with(&[], &trusted).expect("written");
+    assert_eq!(join(&server, &member, "localhost").await, Ok(()));
     // The connecting member no longer trusts the former CA either.
-    present_certificate_of(&pki.authority, 3);
-    let error = join(&server, &dialer, "localhost").await;
-    assert!(error.is_err(), "the former authority still counts");
+    present_certificate_of(&pki.ca);
+    let error = join(&server, &member, "localhost").await;
+    assert!(error.is_err(), "the former CA is still trusted");
 }
 
 /// Returns the options of a member whose certificate is the only trusted one.
-fn trusting_itself(pair: &Pair) -> TlsOptions {
+fn trusting_itself(identity: &Identity) -> TlsOptions {
     TlsOptions {
-        cert_file: Some(pair.cert.clone()),
-        key_file: Some(pair.key.clone()),
-        trusted_ca_file: Some(pair.cert.clone()),
-        ..TlsOptions::default()
+        trusted_ca_file: Some(identity.certificate_file.clone()),
+        ..presenting(identity)
     }
 }
 
 #[tokio::test]
 async fn members_can_share_a_self_signed_certificate() {
     let directory = tempfile::tempdir().expect("a directory");
-    let content =
-        CertificateContent::ca("issuer").with(extension::hosts(&["127.0.0.1", "localhost"]));
-    let options = trusting_itself(&write_pair(directory.path(), &content, None));
+    let content = CertificateContent::ca("issuer").with(extension::hosts(HERE));
+    let options = trusting_itself(&write_identity(directory.path(), &content, None));
     let server =
         ServerTls::open("test", &options, &[], directory.path()).expect("TLS of the server");
-    let dialer = PeerClientTls::open(&options).expect("TLS of the client");
+    let member = dialer(&options);
     for host in ["127.0.0.1", "localhost"] {
-        assert_eq!(join(&server, &dialer, host).await, Ok(()));
+        assert_eq!(join(&server, &member, host).await, Ok(()));
     }
-    let error = join(&server, &dialer, "elsewhere.example").await;
+    let error = join(&server, &member, "elsewhere.example").await;
     let error = error.expect_err("an error");
     assert!(error.contains("elsewhere.example"), "{error}");
     // Another certificate of the same name is not trusted, and each side reports the reason.
     let other_directory = tempfile::tempdir().expect("a directory");
-    let other_options = trusting_itself(&write_pair(other_directory.path(), &content, None));
-    let untrusted = PeerClientTls::open(&other_options).expect("TLS of the client");
+    let other_options = trusting_itself(&write_identity(other_directory.path(), &content, None));
+    let untrusted = dialer(&other_options);
     let error = join(&server, &untrusted, "localhost").await;
     let error = error.expect_err("an error");
     assert!(
@@ -156,7 +142,7 @@ async fn members_can_share_a_self_signed_certificate() {
         trusted_ca_file: options.trusted_ca_file,
         ..other_options
     };
-    let untrusted = PeerClientTls::open(&trusting).expect("TLS of the client");
+    let untrusted = dialer(&trusting);
     let error = join(&server, &untrusted, "localhost").await;
     let error = error.expect_err("an error");
     assert!(error.starts_with("remote error: tls: "), "{error}");

@@ -1,0 +1,103 @@
+//! Why a data directory cannot be used.
+
+use std::io;
+use std::path::PathBuf;
+
+use metastore_transport::go_errors;
+
+use super::marker::FORMAT;
+use crate::identity;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "{} holds data of etcd, which MetaStore does not touch: restore a snapshot of that etcd into a new data \
+         directory with `metastore snapshot restore`, or follow it with `metastore migrate` while it runs",
+        .0.display()
+    )]
+    Etcd(PathBuf),
+    #[error(
+        "{} was made with --storage-engine={recorded} and cannot be used with --storage-engine={requested}: start with \
+         the same engine, or bring the data over with `metastore snapshot restore` or `metastore migrate`",
+        .path.display()
+    )]
+    EngineMismatch {
+        path: PathBuf,
+        recorded: String,
+        requested: &'static str,
+    },
+    #[error(
+        "{} has format {format}, and this version of MetaStore knows format {FORMAT}: start the version that made \
+         it, or bring the data over with `metastore snapshot restore` or `metastore migrate`",
+        .path.display()
+    )]
+    NewerFormat { path: PathBuf, format: u32 },
+    #[error("{} cannot be understood: {reason}", .path.display())]
+    CorruptMarker { path: PathBuf, reason: String },
+    #[error(
+        "{} holds files that MetaStore did not write ({names:?}) and is not touched: choose another data \
+         directory; data of etcd comes over with `metastore snapshot restore` or `metastore migrate`",
+        .path.display()
+    )]
+    UnexpectedFiles { path: PathBuf, names: Vec<String> },
+    #[error(
+        "{} was left unfinished by an interrupted restore: restore again",
+        .0.display()
+    )]
+    Unfinished(PathBuf),
+    #[error(
+        "{} holds no log, but the member had one: is --wal-dir as before, and its volume mounted? If the log is lost for \
+         good, let the member join its cluster anew with another data directory",
+        .0.display()
+    )]
+    LogMissing(PathBuf),
+    #[error(
+        "{} is gone, but the member's state is not: let it join its cluster anew with an empty data directory, or \
+         restore a backup if it was alone",
+        .0.display()
+    )]
+    LogLost(PathBuf),
+    #[error(
+        "the log of this member was last in {}, and there still is one: start with --wal-dir={}, or with --wal-dir={} if \
+         the whole log has been brought there since",
+        .former.display(),
+        .former.display(),
+        .log.display()
+    )]
+    LogMoved { log: PathBuf, former: PathBuf },
+    #[error(
+        "{} holds the log of another member, or that from before a restore: the directory member and the --wal-dir belong \
+         together, so delete, copy or restore both",
+        .0.display()
+    )]
+    OtherLog(PathBuf),
+    #[error(
+        "{} and {} both hold data that was imported from etcd: move away the one that the member has not used last",
+        .0.display(),
+        .1.display()
+    )]
+    TwoImports(PathBuf, PathBuf),
+    #[error("{} holds no data of MetaStore", .0.display())]
+    Missing(PathBuf),
+    #[error("{} is in use by another process", .0.display())]
+    InUse(PathBuf),
+    #[error("{}", go_errors::path_error(.operation, .path, .error))]
+    Io {
+        operation: &'static str,
+        path: PathBuf,
+        error: io::Error,
+    },
+}
+
+impl Error {
+    /// Returns whether the files of a member are corrupt, so that opening them again does not help. Data of another
+    /// program, engine or version is intact and must not be deleted.
+    pub fn is_corruption(&self) -> bool {
+        match self {
+            Self::CorruptMarker { .. } | Self::LogLost(_) => true,
+            // Only the marker file is missing.
+            Self::UnexpectedFiles { names, .. } => names.iter().any(|name| name == identity::FILE),
+            _ => false,
+        }
+    }
+}
