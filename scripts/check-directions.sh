@@ -33,6 +33,7 @@ only_used_by() {
   done < <(find . -mindepth 2 \( -name '.?*' -o -name target \) -prune -o -name Cargo.toml -print | sed 's,^\./,,')
 }
 for crate in metastore-engine metastore-mvcc metastore-state-machine metastore-wal; do must_not "$crate" tokio tonic openraft; done
+must_not metastore-metrics tokio prometheus
 must_not metastore-bbolt tokio tonic openraft
 must_not metastore-etcd-wal tokio tonic openraft metastore-engine
 must_not metastore-snapshot tokio tonic openraft

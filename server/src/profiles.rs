@@ -13,7 +13,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-use metastore_api::{Profile, Profiler};
+use metastore_transport::pprof::{Profile, Profiler};
 use parking_lot::Mutex;
 use pprof::ProfilerGuardBuilder;
 use pprof::protos::Message;

@@ -130,7 +130,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
     });
     let reason = tokio::select! {
         signal = signals.received() => ExitReason::Signal(signal),
-        () = node.wait_removed() => {
+        () = node.membership().wait_removed() => {
             tracing::warn!(error = MEMBER_REMOVED_MESSAGE, "server error");
             tracing::warn!("data-dir used by this member must be removed");
             ExitReason::Removed
@@ -146,7 +146,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         }
     };
     if matches!(reason, ExitReason::Signal(_)) {
-        node.wait_safe_to_stop().await;
+        node.membership().wait_safe_to_stop().await;
     }
     stop_member(&node, &name, &stop, serving).await;
     Ok(reason)

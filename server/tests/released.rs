@@ -182,22 +182,12 @@ fn no_released_metric_is_missing() -> Result<()> {
         include_str!("../../docs/en/metrics.md"),
         include_str!("../../docs/en/monitoring.md"),
     ];
-    let mut definitions = String::new();
-    for entry in fs::read_dir(Path::new(ROOT).join("server/api/src/metrics"))? {
-        let path = entry?.path();
-        if path.is_file() {
-            definitions += &read(&path)?;
-        }
-    }
     for name in released_names("metric")? {
         let start = format!("| `{name}` ");
         let mut rows = documents.iter().flat_map(|document| document.lines());
         // The table of etcd's metrics that MetaStore lacks has only two columns.
-        let row = rows.find(|row| row.starts_with(&start) && row.matches('|').count() > 3);
-        let row = row.with_context(|| format!("missing: metric {name}"))?;
-        // Those tests do not require a metric that appears only after its first use.
-        let is_defined = !row.contains('\u{2020}') || definitions.contains(&format!("\"{name}\""));
-        ensure!(is_defined, "missing: metric {name}");
+        let is_listed = rows.any(|row| row.starts_with(&start) && row.matches('|').count() > 3);
+        ensure!(is_listed, "missing: metric {name}");
     }
     Ok(())
 }

@@ -90,7 +90,6 @@ impl Authorizer {
         Ok(())
     }
 
-    /// Checks the permission in the row of a method.
     pub(crate) async fn authorize(
         &self,
         permission: Permission,

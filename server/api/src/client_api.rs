@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_metrics::{Collect, Scrape};
 use metastore_node::Node;
+use metastore_transport::pprof::Profiler;
 use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::caller::Authorizer;
 use crate::check;
-use crate::http::{AccessControl, Pages, Profiler};
+use crate::http::{AccessControl, Endpoints};
 use crate::interceptor::{Interceptor, monitor_leader};
-use crate::metrics::{self, Feature, Metrics};
+use crate::metrics::{CallMetrics, Exporter, Feature, Metrics};
 use crate::services::{self, ReadPeerUrls, Services};
 use crate::slow_log::SlowLog;
 use crate::token::TokenProvider;
@@ -36,7 +38,7 @@ pub struct Options {
     pub snapshot_read_timeout: Duration,
     /// Parses the peer URLs of a new member.
     pub read_peer_urls: ReadPeerUrls,
-    /// Access control of the HTTP pages.
+    /// Access control of the HTTP endpoints.
     pub access: AccessControl,
     /// Whether methods can also be called with JSON (`--enable-grpc-gateway`).
     pub gateway: bool,
@@ -54,22 +56,23 @@ pub struct Options {
     pub users_by_certificate: bool,
 }
 
-/// The client API of one member.
 pub struct ClientApi {
     pub(crate) interceptor: Arc<Interceptor>,
-    pub(crate) pages: Pages,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) exporter: Exporter,
 }
 
 impl ClientApi {
     /// Must be called in a tokio runtime; the background task exits when the API is dropped.
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
-        let metrics = Metrics::new(&options.registry, options.extensive_metrics)?;
-        metrics::register_member(
-            node.clone(),
-            options.features,
-            metrics.connections.clone(),
-            &options.registry,
-        )?;
+        let metrics = Arc::new(Metrics::default());
+        let exporter = Exporter {
+            node: node.clone(),
+            metrics: metrics.clone(),
+            calls: Arc::new(CallMetrics::new(options.extensive_metrics)),
+            features: options.features,
+        };
+        options.registry.register(Box::new(exporter.clone()))?;
         // As in etcd: five seconds for the disks, and two election timeouts.
         let request_timeout = Duration::from_secs(5) + 2 * options.election_timeout;
         let status = node.watch_status();
@@ -103,7 +106,7 @@ impl ClientApi {
                 &slow_log,
                 service_options,
             ),
-            metrics: metrics.clone(),
+            metrics: exporter.calls.clone(),
             tracing,
             slow_log,
             status: status.clone(),
@@ -111,7 +114,7 @@ impl ClientApi {
             stopping,
             message_limit: check::message_limit(node.limits().max_request_bytes),
         });
-        let pages = Pages {
+        let endpoints = Endpoints {
             node,
             status,
             metrics,
@@ -123,6 +126,16 @@ impl ClientApi {
             command_line: options.command_line,
             request_timeout,
         };
-        Ok(Arc::new(Self { interceptor, pages }))
+        Ok(Arc::new(Self {
+            interceptor,
+            endpoints,
+            exporter,
+        }))
+    }
+}
+
+impl Collect for ClientApi {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        self.exporter.collect_metrics(scrape);
     }
 }

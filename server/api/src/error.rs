@@ -11,29 +11,29 @@ use metastore_state_machine as state_machine;
 
 /// An error of a request. It is not a plain [`Status`], so that `?` can convert the errors of the lower crates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RpcError(Status);
+pub(crate) struct RpcError(Status);
 
 impl RpcError {
-    pub const fn new(code: Code, text: &'static str) -> Self {
+    pub(crate) const fn new(code: Code, text: &'static str) -> Self {
         Self(Status::new(code, text))
     }
 
     /// Creates an error whose message contains details of the request.
-    pub fn with_text(code: Code, text: String) -> Self {
+    pub(crate) fn with_text(code: Code, text: String) -> Self {
         Self(Status::with_text(code, text))
     }
 
     /// Creates an error without a specific code in etcd: gRPC's `Unknown`, as in `togRPCError`.
-    pub fn unknown(error: impl std::fmt::Display) -> Self {
+    pub(crate) fn unknown(error: impl std::fmt::Display) -> Self {
         Self::with_text(Code::Unknown, error.to_string())
     }
 
-    pub const fn code(&self) -> Code {
+    pub(crate) const fn code(&self) -> Code {
         self.0.code()
     }
 
     /// Returns the message without the prefix `rpc error: …`, which clients add.
-    pub fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         self.0.text()
     }
 }
@@ -68,11 +68,10 @@ macro_rules! table {
     ($($name:ident = $code:ident, $text:literal;)*) => {
         $(
             #[doc = concat!("`", stringify!($code), "`: ", $text)]
-            pub const $name: RpcError = RpcError::new(Code::$code, $text);
+            pub(crate) const $name: RpcError = RpcError::new(Code::$code, $text);
         )*
 
-        /// All errors, for tests and documentation.
-        pub const ALL: &[RpcError] = &[$($name),*];
+        pub(crate) const ALL: &[RpcError] = &[$($name),*];
     };
 }
 
@@ -100,13 +99,11 @@ table! {
 
     MEMBER_EXIST = FailedPrecondition, "etcdserver: member ID already exist";
     PEER_URL_EXIST = FailedPrecondition, "etcdserver: Peer URLs already exists";
-    MEMBER_NOT_ENOUGH_STARTED = FailedPrecondition, "etcdserver: re-configuration failed due to not enough started members";
     MEMBER_BAD_URLS = InvalidArgument, "etcdserver: given member URLs are invalid";
     MEMBER_NOT_FOUND = NotFound, "etcdserver: member not found";
     MEMBER_NOT_LEARNER = FailedPrecondition, "etcdserver: can only promote a learner member";
     LEARNER_NOT_READY = FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader";
     TOO_MANY_LEARNERS = FailedPrecondition, "etcdserver: too many learner members in cluster";
-    CLUSTER_ID_MISMATCH = FailedPrecondition, "etcdserver: cluster ID mismatch";
 
     REQUEST_TOO_LARGE = InvalidArgument, "etcdserver: request is too large";
     REQUEST_TOO_MANY_REQUESTS = ResourceExhausted, "etcdserver: too many requests";
@@ -131,13 +128,10 @@ table! {
 
     NO_LEADER = Unavailable, "etcdserver: no leader";
     NOT_LEADER = FailedPrecondition, "etcdserver: not leader";
-    LEADER_CHANGED = Unavailable, "etcdserver: leader changed";
-    NOT_CAPABLE = FailedPrecondition, "etcdserver: not capable";
     STOPPED = Unavailable, "etcdserver: server stopped";
     TIMEOUT = Unavailable, "etcdserver: request timed out";
     TIMEOUT_DUE_TO_LEADER_FAIL = Unavailable, "etcdserver: request timed out, possibly due to previous leader failure";
     TIMEOUT_DUE_TO_CONNECTION_LOST = Unavailable, "etcdserver: request timed out, possibly due to connection lost";
-    TIMEOUT_WAIT_APPLIED_INDEX = Unavailable, "etcdserver: request timed out, waiting for the applied index took too long";
     UNHEALTHY = Unavailable, "etcdserver: unhealthy cluster";
     CORRUPT = DataLoss, "etcdserver: corrupt cluster";
     NOT_SUPPORTED_FOR_LEARNER = FailedPrecondition, "etcdserver: rpc not supported for learner";
@@ -147,10 +141,6 @@ table! {
     INVALID_DOWNGRADE_TARGET_VERSION = InvalidArgument, "etcdserver: invalid downgrade target version";
     CLUSTER_VERSION_UNAVAILABLE = FailedPrecondition, "etcdserver: cluster version not found during downgrade";
     DOWNGRADE_IN_PROCESS = FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
-    NO_INFLIGHT_DOWNGRADE = FailedPrecondition, "etcdserver: no inflight downgrade job";
-
-    CANCELED = Canceled, "etcdserver: request canceled";
-    DEADLINE_EXCEEDED = DeadlineExceeded, "etcdserver: context deadline exceeded";
 
     // gRPC's error for requests that are cancelled or exceed their deadline.
     CONTEXT_CANCELED = Canceled, "context canceled";
@@ -164,7 +154,6 @@ table! {
     // This error has no specific code: etcd returns its client-side error here, which gRPC does not recognise.
     TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
     NOT_ENOUGH_STARTED_MEMBERS = Unknown, "etcdserver: re-configuration failed due to not enough started members";
-    NOT_PRIMARY_LESSOR = Unknown, "not a primary lessor";
     LEADER_TRANSFER_TIMEOUT = Unknown, "etcdserver: request timed out, leader transfer took too long";
 
     MUTEX_SESSION_EXPIRED = Unknown, "mutex: session is expired";
@@ -190,8 +179,6 @@ impl From<node::Error> for RpcError {
             node::Error::Stopped => STOPPED,
             node::Error::TooManyRequests => TOO_MANY_REQUESTS,
             node::Error::DiskFull => DISK_FULL,
-            node::Error::RequestTooLarge => REQUEST_TOO_LARGE,
-            node::Error::NotSupportedForLearner => NOT_SUPPORTED_FOR_LEARNER,
             node::Error::NotEnoughStartedMembers => NOT_ENOUGH_STARTED_MEMBERS,
             node::Error::Unhealthy => UNHEALTHY,
             node::Error::LearnerNotReady => LEARNER_NOT_READY,
@@ -278,7 +265,7 @@ pub(crate) fn internal_error(error: impl std::fmt::Display) -> RpcError {
 #[cold]
 pub(crate) fn unexpected_response_error(response: &dyn std::fmt::Debug) -> RpcError {
     tracing::error!(
-        answer = ?response,
+        response = ?response,
         "the response does not belong to the request's command"
     );
     RpcError::unknown("etcdserver: unexpected answer")

@@ -1,4 +1,4 @@
-//! The HTTP pages on the client port (`server/etcdserver/api/etcdhttp`): health, version, metrics and variables, with
+//! The HTTP endpoints on the client port (`server/etcdserver/api/etcdhttp`): health, version, metrics and variables, with
 //! the same content as in etcd.
 
 mod access;
@@ -6,8 +6,6 @@ mod access;
 pub(crate) mod fuzzing;
 mod gzip;
 mod health;
-mod profile;
-mod query;
 mod vars;
 
 use std::sync::Arc;
@@ -19,16 +17,16 @@ use hyper::body::Body as _;
 use metastore_grpc::Body;
 use metastore_node::{Node, Status};
 use metastore_transport::clean_path::redirect_to_clean_path;
+use metastore_transport::http_response::{document, http_error, method_not_allowed, not_found};
+use metastore_transport::pprof::{self, Profiler};
 use prometheus::{Registry, TextEncoder};
 use tokio::sync::watch;
 
 use crate::connection::{ConnectionInfo, RequestBody};
 use crate::gateway;
-use crate::http_response::{document, error_page, method_not_allowed, not_found};
 use crate::interceptor::Interceptor;
 use crate::metrics::Metrics;
 pub use access::AccessControl;
-pub use profile::{Profile, Profiler, profile_page};
 
 /// The content type of the metrics in etcd.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
@@ -39,15 +37,15 @@ const JSON_UTF8: &str = "application/json; charset=utf-8";
 const CERTIFICATE_IGNORED: &str = "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PageSet {
-    /// All pages, on the client port.
+pub(crate) enum EndpointSet {
+    /// All endpoints, on the client port.
     All,
-    /// Only `/metrics` and the health pages (`--listen-metrics-urls`).
+    /// Only `/metrics` and the health endpoints (`--listen-metrics-urls`).
     Metrics,
 }
 
-/// What the pages show, and their access control. [`crate::Options`] describes the settings.
-pub(crate) struct Pages {
+/// The state and the access control of the endpoints. [`crate::Options`] describes the settings.
+pub(crate) struct Endpoints {
     pub(crate) node: Node,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) metrics: Arc<Metrics>,
@@ -62,39 +60,39 @@ pub(crate) struct Pages {
     pub(crate) request_timeout: Duration,
 }
 
-impl Pages {
+impl Endpoints {
     pub(crate) async fn handle_request(
         &self,
         request: Request<RequestBody>,
-        pages: PageSet,
+        served: EndpointSet,
         connection_info: ConnectionInfo<'_>,
     ) -> Response<Body> {
         let access = &self.access;
-        if pages == PageSet::All
+        if served == EndpointSet::All
             && !connection_info.secure
             && let Some(rejection) = access.check_host(&request)
         {
             return rejection;
         }
         let is_for_gateway =
-            pages == PageSet::All && gateway::is_gateway_path(request.uri().path());
+            served == EndpointSet::All && gateway::is_gateway_path(request.uri().path());
         let gateway = self.gateway.as_ref().filter(|_| is_for_gateway);
         if gateway.is_some() && self.sends_ignored_certificate(connection_info.client) {
-            return error_page(StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED);
+            return http_error(StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED);
         }
         let origin = access.allowed_origin(&request);
         let is_head = request.method() == Method::HEAD;
-        let mut response = if request.method() == Method::OPTIONS && pages == PageSet::All {
+        let mut response = if request.method() == Method::OPTIONS && served == EndpointSet::All {
             Response::new(Body::empty())
-        } else if let Some(redirect) = redirect_to_clean_path(&request, &self.directories(pages)) {
+        } else if let Some(redirect) = redirect_to_clean_path(&request, &self.directories(served)) {
             redirect.map(Body::document)
         } else if let Some(interceptor) = gateway {
             gateway::handle_request(interceptor, request, connection_info).await
         } else {
-            self.page(&request, pages).await
+            self.respond(&request, served).await
         };
         if let Some(origin) = origin
-            && pages == PageSet::All
+            && served == EndpointSet::All
         {
             access::allow(response.headers_mut(), origin);
         }
@@ -106,30 +104,30 @@ impl Pages {
         response
     }
 
-    /// Returns the paths below which there are pages.
-    fn directories(&self, pages: PageSet) -> Vec<&'static str> {
+    /// Returns the paths below which there are endpoints.
+    fn directories(&self, served: EndpointSet) -> Vec<&'static str> {
         let gateway = self.gateway.as_ref().map(|_| gateway::PATH);
-        let profiles = self.profiles.as_ref().map(|_| profile::PATH);
+        let profiles = self.profiles.as_ref().map(|_| pprof::PATH);
         let directories = gateway.into_iter().chain(profiles);
-        directories.filter(|_| pages == PageSet::All).collect()
+        directories.filter(|_| served == EndpointSet::All).collect()
     }
 
-    async fn page(&self, request: &Request<RequestBody>, pages: PageSet) -> Response<Body> {
+    async fn respond(&self, request: &Request<RequestBody>, served: EndpointSet) -> Response<Body> {
         let path = request.uri().path();
         let query = request.uri().query().unwrap_or_default();
         let get = request.method() == Method::GET;
-        match (path, pages) {
+        match (path, served) {
             ("/metrics", _) => metrics(self, request.headers()).await,
             ("/health", _) if get => health::health(self, query).await,
-            ("/version", PageSet::All) if get => document(JSON, version_page(&self.node)),
-            ("/debug/vars", PageSet::All) if get => document(JSON_UTF8, vars::page(self)),
-            ("/health", _) | ("/version" | "/debug/vars", PageSet::All) => method_not_allowed(),
+            ("/version", EndpointSet::All) if get => document(JSON, self.node.versions_json()),
+            ("/debug/vars", EndpointSet::All) if get => document(JSON_UTF8, vars::to_json(self)),
+            ("/health", _) | ("/version" | "/debug/vars", EndpointSet::All) => method_not_allowed(),
             _ => match health::checks_at(path) {
                 Some(_) if !get => method_not_allowed(),
                 Some(checks) => health::run(self, checks, query).await,
-                None if pages == PageSet::All => {
-                    let profile = profile::page(self, path, query).await;
-                    profile.unwrap_or_else(not_found)
+                None if let (Some(profiler), EndpointSet::All) = (&self.profiles, served) => {
+                    let profile = pprof::respond(&**profiler, &self.command_line, path, query);
+                    profile.await.unwrap_or_else(not_found)
                 }
                 None => not_found(),
             },
@@ -144,18 +142,9 @@ impl Pages {
     }
 }
 
-/// Returns the content of `/version` for the client and the peer port.
-pub fn version_page(node: &Node) -> String {
-    let server = &node.versions().server;
-    let members = node.view().members();
-    let cluster = members.cluster_version().unwrap_or("not_decided");
-    let storage = node.storage_version();
-    format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"}}"#)
-}
-
 /// Runs on a thread for blocking work, because the metrics read from the kernel and the engine.
-async fn metrics(pages: &Pages, headers: &HeaderMap) -> Response<Body> {
-    let registry = pages.registry.clone();
+async fn metrics(endpoints: &Endpoints, headers: &HeaderMap) -> Response<Body> {
+    let registry = endpoints.registry.clone();
     let compressed = gzip::is_accepted(headers);
     let text = metastore_blocking::spawn_blocking(move || {
         let text = TextEncoder::new().encode_to_string(&registry.gather())?;
@@ -174,7 +163,7 @@ async fn metrics(pages: &Pages, headers: &HeaderMap) -> Response<Body> {
             }
             response
         }
-        Ok(Err(error)) => error_page(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
-        Err(error) => error_page(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+        Ok(Err(error)) => http_error(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+        Err(error) => http_error(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
     }
 }

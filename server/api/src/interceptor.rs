@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::caller::Credentials;
 use crate::error::{self, RpcError};
-use crate::metrics::{Metrics, RequestMetricsGuard};
+use crate::metrics::{CallMetrics, RequestMetricsGuard};
 use crate::rpc::{Kind, Method, OnLearner};
 use crate::services::{Reply, Services};
 use crate::slow_log::{SlowLog, SlowRequestGuard};
@@ -33,7 +33,7 @@ pub(crate) use metadata::Metadata;
 
 pub(crate) struct Interceptor {
     pub(crate) services: Services,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<CallMetrics>,
     pub(crate) tracing: Tracing,
     pub(crate) slow_log: SlowLog,
     pub(crate) status: watch::Receiver<Status>,
@@ -160,7 +160,7 @@ impl Interceptor {
         }
         let metadata = Metadata::read(metadata)?;
         self.metrics
-            .client_request(method.kind(), metadata.client_version);
+            .count_version(method.kind(), metadata.client_version);
         if metadata.requires_leader && !status.has_leader() {
             return Err(error::NO_LEADER);
         }

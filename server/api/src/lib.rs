@@ -1,8 +1,7 @@
-//! The client API: etcd's gRPC services and HTTP pages on the client port.
+//! The client API: etcd's gRPC services and HTTP endpoints on the client port.
 //!
-//! Guarantees: the same messages, codes, headers, pages and metric names as in etcd 3.7. This crate validates requests,
-//! calls the member (`metastore-node`) and encodes the responses; it makes no decisions about data. Does not depend on:
-//! openraft, RocksDB.
+//! Guarantees: the same messages, codes, headers, endpoints and metric names as in etcd 3.7. This crate validates requests,
+//! calls the member (`metastore-node`) and encodes the responses; it makes no decisions about data.
 //!
 //! ```text
 //! serve ─► gRPC ────────────► interceptor ─► services ─► the member
@@ -12,17 +11,16 @@
 //! `rpc` has one row for each method.
 
 mod caller;
-pub mod check;
+mod check;
 mod client_api;
 mod connection;
-pub mod error;
+mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod gateway;
 mod http;
-mod http_response;
 mod interceptor;
-pub mod metrics;
+mod metrics;
 mod rpc;
 mod serve;
 mod services;
@@ -30,7 +28,7 @@ mod slow_log;
 mod token;
 mod trace;
 
-pub use self::http::{AccessControl, Profile, Profiler, profile_page, version_page};
+pub use self::http::AccessControl;
 pub use client_api::{ClientApi, Options};
 pub use metrics::Feature;
 pub use serve::{

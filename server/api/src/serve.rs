@@ -27,7 +27,6 @@ use connection::ConnectionContext;
 ///
 /// The configuration must offer `h2` and `http/1.1` in ALPN.
 pub trait TlsSource: Send + Sync + 'static {
-    /// Returns the configuration for a new connection.
     fn config(&self) -> Arc<ServerConfig>;
 
     /// Returns the common name of a verified client certificate.
@@ -52,20 +51,18 @@ pub enum Listener {
 /// The protocols of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerRole {
-    /// gRPC and all HTTP pages, the default in etcd.
+    /// gRPC and all HTTP endpoints, the default in etcd.
     Both,
-    /// Only gRPC, if `--listen-client-http-urls` defines a separate port for the pages.
+    /// Only gRPC, if `--listen-client-http-urls` defines a separate port for the endpoints.
     Grpc,
     Http,
-    /// Only `/metrics` and the health pages (`--listen-metrics-urls`).
+    /// Only `/metrics` and the health endpoints (`--listen-metrics-urls`).
     Metrics,
 }
 
 pub struct ClientListener {
     pub listener: Listener,
-    /// The TLS configuration, if TLS is enabled.
     pub tls: Option<Arc<dyn TlsSource>>,
-    /// The supported protocols.
     pub traffic: ListenerRole,
     pub limit: Arc<ConnectionLimit>,
 }

@@ -34,9 +34,6 @@ pub struct TokenClaims {
 }
 
 pub trait TokenSigner: Send + Sync + 'static {
-    /// Creates a token with these claims.
-    ///
-    /// # Errors
     /// Fails with the message of etcd.
     fn sign(&self, claims: &TokenClaims) -> Result<String, String>;
 
@@ -48,10 +45,6 @@ pub trait TokenSigner: Send + Sync + 'static {
 pub(crate) struct SimpleTokenSecret(String);
 
 impl SimpleTokenSecret {
-    /// Creates a random secret.
-    ///
-    /// # Errors
-    /// Fails if the operating system provides no random numbers.
     pub(crate) fn new() -> Result<Self, SysError> {
         let mut bytes = [0; 32];
         SysRng.try_fill_bytes(&mut bytes)?;
@@ -98,10 +91,7 @@ mod tests {
 
     #[test]
     fn tokens_are_random_and_identified_by_their_hash() {
-        let (first, second) = (
-            SimpleTokenSecret::new().expect("random"),
-            SimpleTokenSecret::new().expect("random"),
-        );
+        let [first, second] = [(); 2].map(|()| SimpleTokenSecret::new().expect("random"));
         let hash = first.hash();
         assert_ne!(hash, second.hash());
         let token = first.into_token(17);

@@ -52,6 +52,18 @@ impl Body {
     pub(crate) fn stream(stream: StreamBody) -> Self {
         Self(BodyState::Stream(Box::new(stream)))
     }
+
+    #[inline]
+    fn end(&mut self, trailers: HeaderMap) -> Frame<Bytes> {
+        self.0 = BodyState::Done;
+        Frame::trailers(trailers)
+    }
+}
+
+impl From<Bytes> for Body {
+    fn from(content: Bytes) -> Self {
+        Self::document(content)
+    }
 }
 
 impl hyper::body::Body for Body {
@@ -116,13 +128,5 @@ impl hyper::body::Body for Body {
                 SizeHint::default()
             }
         }
-    }
-}
-
-impl Body {
-    #[inline]
-    fn end(&mut self, trailers: HeaderMap) -> Frame<Bytes> {
-        self.0 = BodyState::Done;
-        Frame::trailers(trailers)
     }
 }

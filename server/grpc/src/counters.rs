@@ -1,89 +1,72 @@
 //! Counts the calls and messages of a method.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use metastore_metrics::{Counter, Histogram, Scrape, report};
 
 use crate::code::Code;
 
-/// Upper bounds of the duration buckets: the defaults of the Prometheus library.
-pub const DURATION_BUCKETS: [f64; 11] = [
-    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
-];
-
 #[derive(Debug, Default)]
 pub struct MethodCounters {
-    started: AtomicU64,
-    handled: [AtomicU64; Code::COUNT],
-    received: AtomicU64,
-    sent: AtomicU64,
-    received_bytes: AtomicU64,
-    sent_bytes: AtomicU64,
-    /// One more than the bounds, for longer durations.
-    handling: [AtomicU64; DURATION_BUCKETS.len() + 1],
-    handling_nanos: AtomicU64,
+    started: Counter,
+    handled: [Counter; Code::COUNT],
+    received: Counter,
+    sent: Counter,
+    received_bytes: Counter,
+    sent_bytes: Counter,
+    handling: Histogram,
 }
 
 impl MethodCounters {
     #[inline]
     pub fn record_started(&self) {
-        self.started.fetch_add(1, Ordering::Relaxed);
+        self.started.inc();
     }
 
     #[inline]
     pub fn received(&self, bytes: usize) {
-        self.received.fetch_add(1, Ordering::Relaxed);
-        self.received_bytes
-            .fetch_add(bytes as u64, Ordering::Relaxed);
+        self.received.inc();
+        self.received_bytes.add(bytes as u64);
     }
 
     #[inline]
     pub fn sent(&self, bytes: usize) {
-        self.sent.fetch_add(1, Ordering::Relaxed);
-        self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-
-    /// Returns the number of requests that ended with this code.
-    pub fn handled(&self, code: Code) -> u64 {
-        self.handled[code as usize].load(Ordering::Relaxed)
-    }
-
-    pub fn started(&self) -> u64 {
-        self.started.load(Ordering::Relaxed)
-    }
-
-    /// Returns the numbers of received and of sent messages.
-    pub fn messages(&self) -> (u64, u64) {
-        (
-            self.received.load(Ordering::Relaxed),
-            self.sent.load(Ordering::Relaxed),
-        )
-    }
-
-    /// Returns the received and the sent bytes.
-    pub fn bytes(&self) -> (u64, u64) {
-        (
-            self.received_bytes.load(Ordering::Relaxed),
-            self.sent_bytes.load(Ordering::Relaxed),
-        )
-    }
-
-    /// Returns the number of requests in each bucket, and their total duration in seconds.
-    pub fn handling(&self) -> ([u64; DURATION_BUCKETS.len() + 1], f64) {
-        let buckets = std::array::from_fn(|bucket| self.handling[bucket].load(Ordering::Relaxed));
-        let total = Duration::from_nanos(self.handling_nanos.load(Ordering::Relaxed));
-        (buckets, total.as_secs_f64())
+        self.sent.inc();
+        self.sent_bytes.add(bytes as u64);
     }
 
     #[inline]
     pub fn record_finished(&self, code: Code, took: Duration) {
-        self.handled[code as usize].fetch_add(1, Ordering::Relaxed);
-        let seconds = took.as_secs_f64();
-        let bucket = DURATION_BUCKETS
-            .iter()
-            .position(|&bound| seconds <= bound)
-            .unwrap_or(DURATION_BUCKETS.len());
-        self.handling[bucket].fetch_add(1, Ordering::Relaxed);
-        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.handling_nanos.fetch_add(nanos, Ordering::Relaxed);
+        self.handled[code as usize].inc();
+        self.handling.observe_duration(took);
+    }
+
+    pub fn is_used(&self) -> bool {
+        self.started.get() > 0
+    }
+
+    /// Reports methods, each with its name, service and type. Durations are omitted unless `extensive` is set.
+    pub fn report(scrape: &mut Scrape, methods: &[([&str; 3], &Self)], extensive: bool) {
+        type Field = fn(&MethodCounters) -> &Counter;
+        let each = |field: Field| {
+            let methods = methods.iter();
+            methods.map(move |(labels, method)| (*labels, field(method).get()))
+        };
+        let sum = |field: Field| each(field).map(|(_, count)| count).sum::<u64>();
+        let handled = methods.iter().flat_map(|&([name, service, kind], method)| {
+            let by_code = Code::ALL.into_iter().zip(&method.handled);
+            by_code.map(move |(code, count)| ([code.name(), name, service, kind], count))
+        });
+        let handling = methods.iter().filter(|_| extensive);
+        let handling = handling.map(|(labels, method)| (*labels, &method.handling));
+        report! { scrape,
+            Counter "grpc_server_started_total" ["grpc_method", "grpc_service", "grpc_type"] = each(|method| &method.started), "Total number of RPCs started on the server.";
+            Counter "grpc_server_msg_received_total" ["grpc_method", "grpc_service", "grpc_type"] = each(|method| &method.received), "Total number of RPC stream messages received on the server.";
+            Counter "grpc_server_msg_sent_total" ["grpc_method", "grpc_service", "grpc_type"] = each(|method| &method.sent), "Total number of gRPC stream messages sent by the server.";
+            Counter "grpc_server_handled_total" ["grpc_code", "grpc_method", "grpc_service", "grpc_type"] = handled, "Total number of RPCs completed on the server, regardless of success or failure.";
+            Histogram "grpc_server_handling_seconds" ["grpc_method", "grpc_service", "grpc_type"] = handling, "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.";
+            Counter "etcd_network_client_grpc_received_bytes_total" = sum(|method| &method.received_bytes), "The total number of bytes received from grpc clients.";
+            Counter "etcd_network_client_grpc_sent_bytes_total" = sum(|method| &method.sent_bytes), "The total number of bytes sent to grpc clients.";
+        }
     }
 }

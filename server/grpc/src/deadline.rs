@@ -45,16 +45,14 @@ mod tests {
 
     #[test]
     fn accepts_the_units_of_the_protocol() {
-        assert_eq!(parse_timeout(b"5S"), Ok(Duration::from_secs(5)));
-        assert_eq!(
-            parse_timeout(b"99999999H"),
-            Ok(Duration::from_secs(99_999_999 * 3600))
-        );
-        assert_eq!(
-            parse_timeout(b"4999912u"),
-            Ok(Duration::from_micros(4_999_912))
-        );
-        assert_eq!(parse_timeout(b"20m"), Ok(Duration::from_millis(20)));
+        for (value, expected) in [
+            ("5S", Duration::from_secs(5)),
+            ("99999999H", Duration::from_secs(99_999_999 * 3600)),
+            ("4999912u", Duration::from_micros(4_999_912)),
+            ("20m", Duration::from_millis(20)),
+        ] {
+            assert_eq!(parse_timeout(value.as_bytes()), Ok(expected), "{value}");
+        }
     }
 
     #[test]

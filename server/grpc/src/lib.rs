@@ -21,7 +21,7 @@ mod status;
 pub use body::Body;
 pub use code::Code;
 pub use compression::Encoding;
-pub use counters::{DURATION_BUCKETS, MethodCounters};
+pub use counters::MethodCounters;
 pub use deadline::parse_timeout;
 pub use message::{EncodedMessage, MessageChunks, message_buffer};
 pub use receive_budget::{ConnectionBudget, PartialRequest};

@@ -65,7 +65,6 @@ impl EncodedMessage {
         self.head.len() + self.tail.iter().map(Bytes::len).sum::<usize>() - PREFIX_BYTES
     }
 
-    /// Returns whether the message has no fields.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -95,7 +94,6 @@ impl EncodedMessage {
         self.into_chunks()
     }
 
-    /// Returns the chunks for sending.
     #[inline]
     pub fn into_chunks(self) -> MessageChunks {
         MessageChunks {
@@ -106,13 +104,11 @@ impl EncodedMessage {
 }
 
 impl MessageChunks {
-    /// Returns the number of remaining bytes.
     #[inline]
     pub fn len(&self) -> usize {
         self.head.len() + self.tail.as_slice().iter().map(Bytes::len).sum::<usize>()
     }
 
-    /// Returns whether all chunks were sent.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.head.is_empty() && self.tail.len() == 0

@@ -154,17 +154,12 @@ mod tests {
     #[test]
     fn a_single_message_can_have_any_size() {
         static BUDGET: ReceiveBudget = ReceiveBudget::new(100);
-        let mut first = BUDGET
-            .reserve(&ConnectionBudget::default(), 60)
-            .expect("the first");
+        let reserve = |bytes| BUDGET.reserve(&ConnectionBudget::default(), bytes);
+        let mut first = reserve(60).expect("the first");
         assert!(first.grow(1_000));
         drop(first);
-        let _other = BUDGET
-            .reserve(&ConnectionBudget::default(), 10)
-            .expect("the first");
-        let mut second = BUDGET
-            .reserve(&ConnectionBudget::default(), 20)
-            .expect("free capacity");
+        let _other = reserve(10).expect("the first");
+        let mut second = reserve(20).expect("free capacity");
         assert!(second.grow(45));
         assert!(!second.grow(46));
         drop(second);

@@ -23,8 +23,8 @@ const MAX_REUSED_CAPACITY: usize = 4;
 
 /// Receives the responses of a streaming method.
 ///
-/// [`ResponseSink::send`] returns when the connection has taken the message, so a slow client slows down the method and
-/// nothing accumulates.
+/// [`ResponseSink::send`] returns when the connection has taken the message, so a slow client applies backpressure to
+/// the method and nothing accumulates.
 pub struct ResponseSink {
     queue: Arc<Mutex<MessageQueue>>,
     counters: Arc<MethodCounters>,
@@ -218,6 +218,13 @@ mod tests {
 
     const NO_LEADER: Status = Status::new(Code::Unavailable, "no leader");
 
+    fn stream<F>(write: impl FnOnce(ResponseSink) -> F) -> StreamBody
+    where
+        F: Future<Output = Result<(), Status>> + Send + 'static,
+    {
+        StreamBody::new(Arc::default(), Encoding::Identity, write)
+    }
+
     async fn collect(mut body: StreamBody) -> (Vec<Bytes>, Result<(), Status>) {
         let mut chunks = Vec::new();
         loop {
@@ -235,30 +242,25 @@ mod tests {
 
     #[tokio::test]
     async fn sends_messages_in_order_and_the_result_last() {
-        let body = StreamBody::new(Arc::default(), Encoding::Identity, |mut sink| async move {
+        let body = stream(|mut sink| async move {
             sink.send(message("message one")).await;
             tokio::task::yield_now().await;
             sink.send(message("message two")).await;
             Err(NO_LEADER)
         });
         let (chunks, result) = collect(body).await;
-        assert_eq!(
-            chunks,
-            [Bytes::from("message one"), Bytes::from("message two")]
-        );
+        assert_eq!(chunks, ["message one", "message two"]);
         assert_eq!(result, Err(NO_LEADER));
     }
 
     #[tokio::test]
     async fn waits_for_the_first_message_or_error() {
-        let mut rejected = StreamBody::new(Arc::default(), Encoding::Identity, |_| async {
-            Err(NO_LEADER)
-        });
+        let mut rejected = stream(|_| async { Err(NO_LEADER) });
         assert_eq!(rejected.wait_first().await, Err(NO_LEADER));
-        let mut empty = StreamBody::new(Arc::default(), Encoding::Identity, |_| async { Ok(()) });
+        let mut empty = stream(|_| async { Ok(()) });
         assert_eq!(empty.wait_first().await, Ok(()));
         assert_eq!(collect(empty).await, (Vec::new(), Ok(())));
-        let mut body = StreamBody::new(Arc::default(), Encoding::Identity, |mut sink| async move {
+        let mut body = stream(|mut sink| async move {
             sink.send(message("message")).await;
             Err(NO_LEADER)
         });
@@ -271,7 +273,7 @@ mod tests {
     async fn the_writer_waits_until_its_message_is_read() {
         let written = Arc::new(Mutex::new(0));
         let count = written.clone();
-        let mut body = StreamBody::new(Arc::default(), Encoding::Identity, |mut sink| async move {
+        let mut body = stream(|mut sink| async move {
             for _ in 0..3 {
                 sink.send(message("message")).await;
                 *count.lock() += 1;
@@ -289,7 +291,7 @@ mod tests {
     #[tokio::test]
     async fn small_messages_that_are_available_together_are_sent_together() {
         let large = EncodedMessage::from_framed(vec![7; 2 * MAX_JOINED_BYTES].into());
-        let mut body = StreamBody::new(Arc::default(), Encoding::Identity, |mut sink| async move {
+        let mut body = stream(|mut sink| async move {
             sink.feed(|| message("first")).await;
             sink.feed(|| message("second")).await;
             sink.feed(|| large).await;
@@ -313,7 +315,7 @@ mod tests {
     async fn creates_large_messages_after_the_previous_one_was_read() {
         let created = Arc::new(Mutex::new(0));
         let count = created.clone();
-        let mut body = StreamBody::new(Arc::default(), Encoding::Identity, |mut sink| async move {
+        let mut body = stream(|mut sink| async move {
             for _ in 0..3 {
                 let create = || {
                     *count.lock() += 1;

@@ -86,7 +86,7 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome,
     let runs = shared.recent.write().evict_runs(to);
     drop(runs);
     let (since, mut locked) = (Instant::now(), Duration::ZERO);
-    let durations = &shared.metrics.durations;
+    let durations = &shared.metrics;
     let hash = shared.hash_before_compaction(from, to)?;
     let mut started = Instant::now();
     while changes.collect(shared)? {

@@ -42,8 +42,7 @@ pub use import_export::{
 };
 pub use index::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
 pub use key_range::{KeyRange, RangeEnd, prefix_range_end};
-pub use metrics::DurationHistograms;
-pub use options::{Counters, Health, IndexSize, Options};
+pub use options::{Health, IndexSize, Options};
 pub use query::{Query, RangeResult, SortOrder, SortTarget};
 pub use read::range_cursor::RangeCursor;
 pub use record::{KeyValue, is_deletion};

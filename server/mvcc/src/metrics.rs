@@ -1,55 +1,24 @@
 //! Metrics of the store. They are kept when the store's content is replaced.
 
 use std::cell::Cell;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use metastore_histogram::Histogram;
-
-/// Durations of the store's operations, with the units and buckets of etcd's metrics.
-#[derive(Debug)]
-pub struct DurationHistograms {
-    /// Seconds to write one batch of committed transactions to the engine (in etcd, a backend commit).
-    pub commit: Histogram,
-    /// Seconds to make all data in the engine durable.
-    pub flush: Histogram,
-    /// Seconds to hash all stored data. Filled by other crates.
-    pub hash: Histogram,
-    /// Seconds of [`crate::Store::hash_kv`].
-    pub hash_kv: Histogram,
-    /// Milliseconds for which a compaction blocked the key index.
-    pub index_pause: Histogram,
-    /// Milliseconds of one step of a compaction.
-    pub compaction_step: Histogram,
-    /// Milliseconds of one compaction.
-    pub compaction: Histogram,
-}
-
-impl Default for DurationHistograms {
-    fn default() -> Self {
-        Self {
-            commit: Histogram::exponential(0.001, 2.0, 14),
-            flush: Histogram::exponential(0.001, 2.0, 14),
-            hash: Histogram::exponential(0.01, 2.0, 15),
-            hash_kv: Histogram::exponential(0.01, 2.0, 15),
-            index_pause: Histogram::exponential(0.5, 2.0, 14),
-            compaction_step: Histogram::exponential(1.0, 2.0, 13),
-            compaction: Histogram::exponential(100.0, 2.0, 14),
-        }
+metastore_metrics::metrics! {
+    pub(crate) struct StoreMetrics {
+        ranges: Counter = "etcd_mvcc_range_total", "Total number of ranges seen by this member.";
+        puts: Counter = "etcd_mvcc_put_total", "Total number of puts seen by this member.";
+        put_bytes: Gauge = "etcd_debugging_mvcc_total_put_size_in_bytes", "The total size of put kv pairs seen by this member.";
+        deletions: Counter = "etcd_mvcc_delete_total", "Total number of deletes seen by this member.";
+        transactions: Counter = "etcd_mvcc_txn_total", "Total number of txns seen by this member.";
+        /// The write of one batch of committed transactions to the engine.
+        commit: Histogram(0.001, 2.0, 14) = "etcd_disk_backend_commit_duration_seconds", "The latency distributions of commit called by backend.";
+        flush: Histogram(0.001, 2.0, 14) = "etcd_snap_fsync_duration_seconds", "The latency distributions of fsync called by snap.";
+        hash_kv: Histogram(0.01, 2.0, 15) = "etcd_mvcc_hash_rev_duration_seconds", "The latency distribution of storage hash by revision operation.";
+        last_compaction: Gauge = "etcd_debugging_mvcc_db_compaction_last", "The unix time of the last db compaction. Resets to 0 on start.";
+        index_pause: Histogram(0.5, 2.0, 14) = "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", "Bucketed histogram of index compaction pause duration.";
+        compaction_step: Histogram(1.0, 2.0, 13) = "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "Bucketed histogram of db compaction pause duration.";
+        compaction: Histogram(100.0, 2.0, 14) = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "Bucketed histogram of db compaction total duration.";
     }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct StoreMetrics {
-    pub(crate) ranges: AtomicU64,
-    pub(crate) puts: AtomicU64,
-    pub(crate) put_bytes: AtomicU64,
-    pub(crate) deletions: AtomicU64,
-    pub(crate) transactions: AtomicU64,
-    /// Seconds since 1970; 0 if there was none since the start.
-    pub(crate) last_compaction: AtomicI64,
-    pub(crate) durations: Arc<DurationHistograms>,
 }
 
 /// Number of operations in a transaction.
@@ -68,22 +37,24 @@ impl StoreMetrics {
         let numbers = [
             (&self.ranges, done.ranges.get()),
             (&self.puts, done.puts),
-            (&self.put_bytes, done.put_bytes),
             (&self.deletions, done.deletions),
         ];
         for (counter, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
-            counter.fetch_add(number, Relaxed);
+            counter.add(number);
+        }
+        if done.put_bytes > 0 {
+            self.put_bytes.add(done.put_bytes);
         }
         if done.ranges.get() + done.puts + done.deletions > 1 {
-            self.transactions.fetch_add(1, Relaxed);
+            self.transactions.inc();
         }
     }
 
     /// Records the end time of a compaction.
     pub(crate) fn compaction_finished(&self) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let seconds = now.map_or(0, |since| since.as_secs() as i64);
-        self.last_compaction.store(seconds, Relaxed);
+        let seconds = now.map_or(0, |since| since.as_secs());
+        self.last_compaction.set(seconds);
     }
 }
 
@@ -99,14 +70,14 @@ mod tests {
             put_bytes: 10,
             ..OperationCounts::default()
         });
-        assert_eq!(metrics.transactions.load(Relaxed), 0);
+        assert_eq!(metrics.transactions.get(), 0);
         metrics.count_transaction(&OperationCounts {
             ranges: Cell::new(1),
             puts: 1,
             ..OperationCounts::default()
         });
-        assert_eq!(metrics.transactions.load(Relaxed), 1);
-        assert_eq!(metrics.puts.load(Relaxed), 2);
-        assert_eq!(metrics.put_bytes.load(Relaxed), 10);
+        assert_eq!(metrics.transactions.get(), 1);
+        assert_eq!(metrics.puts.get(), 2);
+        assert_eq!(metrics.put_bytes.get(), 10);
     }
 }

@@ -1,4 +1,4 @@
-//! Configuration, health and counters of the store.
+//! Configuration and health of the store.
 
 use std::time::Duration;
 
@@ -69,35 +69,4 @@ pub struct IndexSize {
     pub key_bytes: u64,
     /// Number of revisions of all keys that are not compacted.
     pub versions: u64,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Size of committed transactions that are not written to the engine yet.
-    pub pending_bytes: u64,
-    /// Number of times that `set_applied` waited for the engine.
-    pub back_pressure_waits: u64,
-    /// Size of cached values.
-    pub cached_bytes: u64,
-    /// Size of the recent transactions.
-    pub recent_bytes: u64,
-    /// Number of batches that were written to the engine.
-    pub batches_written: u64,
-    /// Number of failed attempts to write a batch.
-    pub write_errors: u64,
-    /// Number of revisions that compactions removed since the store was opened.
-    pub compacted_revisions: u64,
-    /// Number of values that were read from the engine.
-    pub engine_reads: u64,
-    pub ranges: u64,
-    pub puts: u64,
-    /// Total size of the keys and values of all puts.
-    pub put_bytes: u64,
-    pub deletions: u64,
-    /// Number of transactions with more than one operation.
-    pub transactions: u64,
-    /// Number of reads at a revision that are in progress.
-    pub open_reads: u64,
-    /// End of the last compaction in seconds since 1970; 0 if there was none since the start.
-    pub last_compaction: i64,
 }

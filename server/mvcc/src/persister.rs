@@ -97,11 +97,7 @@ fn write_with_retries(
         let since = Instant::now();
         match write() {
             Ok(()) => {
-                shared
-                    .metrics
-                    .durations
-                    .commit
-                    .observe_duration(since.elapsed());
+                shared.metrics.commit.observe_duration(since.elapsed());
                 return true;
             }
             Err(error) => {

@@ -181,10 +181,6 @@ impl RecentEvents {
         self.first_unpersisted
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// Returns the event with this sequence number and those that follow it in its chunk.
     pub(crate) fn changes_from_sequence(&self, sequence: u64) -> Option<RecentChanges<'_>> {
         let at = self.chunks.partition_point(|chunk| chunk.end() <= sequence);
@@ -317,7 +313,7 @@ mod tests {
         assert_eq!(at_revision(&recent, 2, 0), Some((130, 0, 256)));
         recent.mark_persisted(1000);
         while recent.evict(0).is_some() {}
-        assert_eq!(recent.bytes(), 0);
+        assert_eq!(recent.bytes, 0);
         assert_eq!(recent.first_revision(), Revision { main: 501, sub: 2 });
         recent.append(&mut vec![event(502, 0, 20)]);
         assert_eq!(at_sequence(&recent, 1000), Some((502, 0, 1)));
@@ -343,7 +339,7 @@ mod tests {
             recent.append(&mut vec![event(main, 0, 1 << 20)]);
             recent.mark_persisted(main as u64 - 1);
             while recent.evict(BUDGET).is_some() {}
-            assert!(recent.bytes() <= BUDGET);
+            assert!(recent.bytes <= BUDGET);
         }
         assert!(recent.find(Revision::start_of(101)).is_some());
     }

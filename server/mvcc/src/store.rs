@@ -7,14 +7,15 @@ use std::time::Instant;
 
 use arc_swap::{ArcSwap, Guard};
 use metastore_engine::{Engine, EngineSnapshot, Keyspace, RowVisitor};
+use metastore_metrics::{Collect, Scrape, report};
 
 use crate::key_range::{KeyRange, RangeEnd};
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 use crate::system_rows::{APPLIED_KEY, scan_prefix};
 use crate::{
-    Counters, DurationHistograms, Error, Event, EventLimits, Events, HashKv, Health, IndexSize,
-    PrevKv, Query, RangeCursor, RangeResult, Revision,
+    Error, Event, EventLimits, Events, HashKv, Health, IndexSize, PrevKv, Query, RangeCursor,
+    RangeResult, Revision,
 };
 
 /// Number of keys that are visited per lock while the leases are rebuilt.
@@ -64,14 +65,14 @@ impl Store {
     /// Executes a range request.
     pub fn range(&self, query: &Query) -> Result<RangeResult, Error> {
         let shared = self.shared();
-        shared.metrics.ranges.fetch_add(1, Ordering::Relaxed);
+        shared.metrics.ranges.inc();
         shared.range(query, None)
     }
 
     /// Executes a range request and returns its result in parts, all at one revision.
     pub fn range_cursor(&self, query: Query) -> Result<RangeCursor, Error> {
         let shared = self.slot.shared.load_full();
-        shared.metrics.ranges.fetch_add(1, Ordering::Relaxed);
+        shared.metrics.ranges.inc();
         RangeCursor::new(shared, query)
     }
 
@@ -117,11 +118,7 @@ impl Store {
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let (shared, since) = (self.slot.shared.load_full(), Instant::now());
         let hash = shared.hash_kv(revision)?;
-        shared
-            .metrics
-            .durations
-            .hash_kv
-            .observe_duration(since.elapsed());
+        shared.metrics.hash_kv.observe_duration(since.elapsed());
         Ok(hash)
     }
 
@@ -202,11 +199,7 @@ impl Store {
         let applied = shared.persister.wait_until_persisted()?;
         let since = Instant::now();
         shared.engine.flush()?;
-        shared
-            .metrics
-            .durations
-            .flush
-            .observe_duration(since.elapsed());
+        shared.metrics.flush.observe_duration(since.elapsed());
         Ok(applied)
     }
 
@@ -273,42 +266,49 @@ impl Store {
         self.shared().stop();
     }
 
-    /// Returns the counters for the metrics.
-    pub fn counters(&self) -> Counters {
-        let shared = self.shared();
-        let counts = shared.persister.counts();
-        let metrics = &shared.metrics;
-        Counters {
-            pending_bytes: counts.pending_bytes as u64,
-            back_pressure_waits: counts.back_pressure_waits,
-            cached_bytes: shared.index.read().cached_bytes() as u64,
-            recent_bytes: shared.recent.read().bytes() as u64,
-            batches_written: counts.batches_written,
-            write_errors: counts.write_errors,
-            compacted_revisions: shared.compaction.removed(),
-            engine_reads: shared.engine_reads.load(Ordering::Relaxed),
-            ranges: metrics.ranges.load(Ordering::Relaxed),
-            puts: metrics.puts.load(Ordering::Relaxed),
-            put_bytes: metrics.put_bytes.load(Ordering::Relaxed),
-            deletions: metrics.deletions.load(Ordering::Relaxed),
-            transactions: metrics.transactions.load(Ordering::Relaxed),
-            open_reads: shared.pins.count_reads() as u64,
-            last_compaction: metrics.last_compaction.load(Ordering::Relaxed),
-        }
-    }
-
-    /// Returns the duration histograms for the metrics.
-    pub fn durations(&self) -> Arc<DurationHistograms> {
-        Arc::clone(&self.shared().metrics.durations)
-    }
-
-    /// Counts a read-only transaction with more than one range (see [`Counters::transactions`]).
+    /// Counts a read-only transaction with more than one range.
     pub fn count_read_transaction(&self) {
-        let transactions = &self.shared().metrics.transactions;
-        transactions.fetch_add(1, Ordering::Relaxed);
+        self.shared().metrics.transactions.inc();
+    }
+
+    /// Returns the bytes of old revisions and deletions, which a compaction at the current revision frees.
+    pub fn history_bytes(&self) -> u64 {
+        self.logical_bytes().saturating_sub(self.in_use_bytes())
     }
 
     pub fn engine(&self) -> Arc<dyn Engine> {
         Arc::clone(&self.shared().engine)
+    }
+}
+
+impl Collect for Store {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let shared = self.slot.shared.load_full();
+        shared.metrics.collect_metrics(scrape);
+        let (engine, persister) = (&shared.engine, shared.persister.counts());
+        let size = self.logical_bytes();
+        let cached_bytes = shared.index.read().cached_bytes();
+        report! { scrape,
+            Gauge "etcd_debugging_mvcc_current_revision" = self.revision(), "The current revision of store.";
+            Gauge "etcd_debugging_mvcc_compact_revision" = self.compact_revision(), "The revision of the last compaction in store.";
+            Gauge "etcd_debugging_mvcc_keys_total" = self.key_count(), "Total number of keys.";
+            Counter "etcd_debugging_mvcc_db_compaction_keys_total" = shared.compaction.removed(), "Total number of db keys compacted.";
+            Gauge "etcd_mvcc_db_open_read_transactions" = shared.pins.count_reads(), "The number of currently open read transactions";
+            Gauge "etcd_mvcc_db_total_size_in_bytes" = size, "Total size of the underlying database physically allocated in bytes.";
+            // A compaction frees space at once, so nothing waits for a defragmentation.
+            Gauge "etcd_mvcc_db_total_size_in_use_in_bytes" = size, "Total size of the underlying database logically in use in bytes.";
+
+            Gauge "metastore_store_history_bytes" = self.history_bytes(), "Bytes of old revisions and deletions, which a compaction at the current revision frees.";
+            Gauge "metastore_store_cached_bytes" = cached_bytes, "Bytes of current values kept in memory.";
+            Gauge "metastore_store_pending_bytes" = persister.pending_bytes, "Bytes of applied transactions that the storage engine has not got yet.";
+            Counter "metastore_store_back_pressure_waits_total" = persister.back_pressure_waits, "How often applying waited for the storage engine.";
+            Counter "metastore_store_write_errors_total" = persister.write_errors, "Failed attempts to write to the storage engine.";
+            Counter "metastore_store_engine_reads_total" = shared.engine_reads.load(Ordering::Relaxed), "Values that were read from the storage engine.";
+
+            Gauge "metastore_engine_disk_bytes" = engine.disk_bytes(), "Bytes of the storage engine's files.";
+            Gauge "metastore_engine_memory_bytes" = engine.memory_bytes(), "Bytes of memory that the storage engine holds.";
+            Counter "metastore_engine_write_stalls_total" = engine.stalls(), "How often the storage engine slowed or stopped writes because it fell behind.";
+            Counter "metastore_engine_write_stall_seconds_total" = engine.stall_time(), "Seconds for which the storage engine slowed or stopped writes because it fell behind.";
+        }
     }
 }

@@ -224,7 +224,7 @@ impl Txn<'_> {
         self.writer.shared.range(query, Some(self.revision()))
     }
 
-    /// Counts a range request that is executed without [`Txn::range`] (see [`crate::Counters::ranges`]).
+    /// Counts a range request that is executed without [`Txn::range`].
     pub fn count_range(&self) {
         self.operations.ranges.set(self.operations.ranges.get() + 1);
     }

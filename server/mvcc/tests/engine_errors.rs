@@ -10,6 +10,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use metastore_engine::{Batch, Engine};
+use metastore_metrics::Collect;
 use metastore_mvcc::{
     CompactionState, Error, Health, Options, Query, Store, Writer, put_compaction_state,
 };
@@ -70,7 +71,8 @@ fn writes_wait_on_a_full_disk_only_above_the_limit() {
     assert!(matches!(store.flush(), Err(Error::Engine(_))));
     // Values are read from memory, although the cache is empty and the engine has no data.
     let page = store.range(&Query::range("k", "l")).unwrap();
-    assert_eq!((page.kv_count, store.counters().engine_reads), (10, 0));
+    assert_eq!(page.kv_count, 10);
+    assert_eq!(store.metric("metastore_store_engine_reads_total"), 0.0);
 
     // Above the limit the writer waits until disk space is available.
     let (sender, receiver) = channel();
@@ -81,11 +83,11 @@ fn writes_wait_on_a_full_disk_only_above_the_limit() {
         sender.send(()).unwrap();
         writer
     });
-    while store.counters().back_pressure_waits == 0 {
+    while store.metric("metastore_store_back_pressure_waits_total") == 0.0 {
         std::thread::yield_now();
     }
     assert!(receiver.try_recv().is_err());
-    assert!(store.counters().pending_bytes < 23_000);
+    assert!(store.metric("metastore_store_pending_bytes") < 23_000.0);
     assert!(store.range(&Query::range("k", "l")).unwrap().kv_count < 40);
     engine.fail(None);
     receiver.recv_timeout(PATIENCE).unwrap();
@@ -160,7 +162,7 @@ fn stop_wakes_a_writer_that_waits_for_disk_space() {
             put(&mut writer, number);
         }
     });
-    while store.counters().back_pressure_waits == 0 {
+    while store.metric("metastore_store_back_pressure_waits_total") == 0.0 {
         std::thread::yield_now();
     }
     store.stop();

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use metastore_engine::{Kind, open};
+use metastore_metrics::Collect;
 use metastore_mvcc::{
     Error, EventKind, EventLimits, HashKv, IndexSize, Options, Query, RangeResult, Revision, Store,
     Writer,
@@ -162,7 +163,8 @@ fn pinned_events_stay_available_after_a_compaction() {
         write(&mut writer);
         let deletion = KEYS as i64 + 2;
         let pin = store.pin_events(deletion);
-        assert_eq!(store.counters().open_reads, 0, "it is not a read");
+        let open_reads = store.metric("etcd_mvcc_db_open_read_transactions");
+        assert_eq!(open_reads, 0.0, "it is not a read");
         let events = events_from(&store, deletion, false).unwrap();
         assert!(events.len() > 2800);
         writer.compact(deletion + 1).unwrap();

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use metastore_engine::{Kind, open};
+use metastore_metrics::Collect;
 use metastore_mvcc::{
     Error, EventKind, EventLimits, KeyValue, Options, PrevKv, Query, SortOrder, SortTarget, Store,
     Writer,
@@ -145,7 +146,8 @@ fn older_revisions_are_readable_until_compacted() {
     receiver.recv().unwrap();
     assert_eq!(value(3), b"2");
     assert_eq!(value(0), b"3");
-    assert_eq!(store.counters().compacted_revisions, 1);
+    let compacted = store.metric("etcd_debugging_mvcc_db_compaction_keys_total");
+    assert_eq!(compacted, 1.0);
 }
 
 #[test]
@@ -279,7 +281,7 @@ fn values_beyond_the_cache_are_read_from_the_engine() {
         for _ in 0..3 {
             store.range(&Query::range("a", "\0")).unwrap();
         }
-        store.counters().engine_reads
+        store.metric("metastore_store_engine_reads_total") as u64
     };
     let (reads_with_cache, reads_without_cache) = (reads_with(1 << 20), reads_with(0));
     assert_eq!(reads_without_cache, 30, "each value is read each time");
@@ -304,30 +306,34 @@ fn metrics_survive_a_replacement_of_the_engine() {
     drop(txn);
     store.range(&Query::range("a", "\0")).unwrap();
     let cursor = store.range_cursor(Query::range("a", "\0")).unwrap();
-    assert_eq!(store.counters().open_reads, 1);
+    assert_eq!(store.metric("etcd_mvcc_db_open_read_transactions"), 1.0);
     drop(cursor);
     writer.set_applied(b"1");
     store.flush().unwrap();
     store.hash_kv(0).unwrap();
-    let counters = store.counters();
-    assert_eq!((counters.puts, counters.put_bytes), (2, 7));
-    assert_eq!((counters.deletions, counters.ranges), (1, 4));
-    assert_eq!(
-        counters.transactions, 1,
-        "of two operations, the compare apart"
-    );
-    assert_eq!((counters.open_reads, counters.last_compaction), (0, 0));
+    for (name, value) in [
+        ("etcd_mvcc_put_total", 2.0),
+        ("etcd_debugging_mvcc_total_put_size_in_bytes", 7.0),
+        ("etcd_mvcc_delete_total", 1.0),
+        ("etcd_mvcc_range_total", 4.0),
+        // Only one has two operations, because a compare counts separately.
+        ("etcd_mvcc_txn_total", 1.0),
+        ("etcd_mvcc_db_open_read_transactions", 0.0),
+        ("etcd_debugging_mvcc_db_compaction_last", 0.0),
+    ] {
+        assert_eq!(store.metric(name), value, "{name}");
+    }
 
     let directory = tempfile::tempdir().unwrap();
     let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
     let (store, mut writer) = store.replace_engine(engine).unwrap();
     writer.begin().put("c", "", 0);
-    assert_eq!(store.counters().puts, 3);
-    let durations = store.durations();
-    let (hash, flush) = (
-        durations.hash_kv.snapshot().count,
-        durations.flush.snapshot().count,
-    );
-    assert_eq!((hash, flush), (1, 1));
-    assert_eq!(durations.commit.snapshot().count, 1);
+    for (name, value) in [
+        ("etcd_mvcc_put_total", 3.0),
+        ("etcd_mvcc_hash_rev_duration_seconds", 1.0),
+        ("etcd_snap_fsync_duration_seconds", 1.0),
+        ("etcd_disk_backend_commit_duration_seconds", 1.0),
+    ] {
+        assert_eq!(store.metric(name), value, "{name}");
+    }
 }

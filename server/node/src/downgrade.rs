@@ -4,68 +4,70 @@
 //! with that version can join. When all members run it, the leader ends the downgrade.
 
 use metastore_proto::commandpb::{Command, Downgrade, command::Request};
+use metastore_proto::requests::command;
+use metastore_raft::RaftHandle;
+use metastore_state_machine::StateView;
+use tokio::sync::Notify;
 
 use crate::error::{DowngradeError, Error};
-use crate::node::Node;
 use crate::versions::Version;
 
-impl Node {
+pub struct ClusterDowngrade {
+    pub(crate) raft: RaftHandle,
+    pub(crate) view: StateView,
+    /// Notified when the cluster version may have to change.
+    pub(crate) changed: Notify,
+}
+
+impl ClusterDowngrade {
     /// Returns the target version if the cluster can be downgraded to `target`, which is `major.minor` or longer.
-    ///
-    /// # Errors
-    /// Fails with a [`DowngradeError`], or if a linearizable read fails.
-    pub async fn check_downgrade(&self, target: &str) -> Result<Version, Error> {
+    pub async fn check(&self, target: &str) -> Result<Version, Error> {
         let target = Version::read(target)
             .or_else(|| Version::read(&format!("{target}.0")))
             .ok_or(DowngradeError::InvalidVersionFormat)?;
-        if self.cluster_version().is_none() {
+        if Version::of_cluster(&self.view).is_none() {
             return Err(DowngradeError::NoClusterVersion.into());
         }
-        self.read_barrier().await?;
-        if self.cluster_version().and_then(Version::previous_minor) != Some(target) {
+        self.raft
+            .read_barrier()
+            .await
+            .map_err(Error::of_read_barrier)?;
+        if Version::of_cluster(&self.view).and_then(Version::previous_minor) != Some(target) {
             return Err(DowngradeError::InvalidTarget.into());
         }
-        if self.view().members().downgrade_target().is_some() {
+        if self.view.members().downgrade_target().is_some() {
             return Err(DowngradeError::InProcess.into());
         }
         Ok(target)
     }
 
-    /// Enables the downgrade to `target`.
-    ///
-    /// # Errors
-    /// Fails like [`Node::check_downgrade`], or if the proposal fails.
-    pub async fn enable_downgrade(&self, target: &str) -> Result<(), Error> {
-        let target = self.check_downgrade(target).await?;
-        self.propose(downgrade(Some(target))).await?;
-        self.inner.version_due.notify_one();
+    pub async fn enable(&self, target: &str) -> Result<(), Error> {
+        let target = self.check(target).await?;
+        self.raft.propose(downgrade(Some(target))).await??;
+        self.changed.notify_one();
         Ok(())
     }
 
     /// Cancels the downgrade. Does nothing if none is enabled.
-    ///
-    /// # Errors
-    /// Fails if a linearizable read or the proposal fails.
-    pub async fn cancel_downgrade(&self) -> Result<(), Error> {
-        self.read_barrier().await?;
-        if self.view().members().downgrade_target().is_none() {
+    pub async fn cancel(&self) -> Result<(), Error> {
+        self.raft
+            .read_barrier()
+            .await
+            .map_err(Error::of_read_barrier)?;
+        if self.view.members().downgrade_target().is_none() {
             return Ok(());
         }
-        self.propose(downgrade(None)).await?;
-        self.inner.version_due.notify_one();
+        self.raft.propose(downgrade(None)).await??;
+        self.changed.notify_one();
         Ok(())
     }
 
     /// Ends the downgrade after all members run the older version. Has no effect unless this member is the leader of
     /// `term`.
-    pub(crate) async fn finish_downgrade(&self, term: u64) -> Result<(), Error> {
-        self.propose_as_leader(term, downgrade(None)).await?;
-        self.inner.version_due.notify_one();
+    pub(crate) async fn finish(&self, term: u64) -> Result<(), Error> {
+        self.raft.propose_as_leader(term, downgrade(None)).await??;
+        self.changed.notify_one();
         Ok(())
-    }
-
-    pub(crate) fn cluster_version(&self) -> Option<Version> {
-        Version::read(self.view().members().cluster_version()?)
     }
 }
 
@@ -74,8 +76,5 @@ fn downgrade(target: Option<Version>) -> Command {
         enabled: target.is_some(),
         target_version: target.map(|target| target.to_string()).unwrap_or_default(),
     };
-    Command {
-        caller: None,
-        request: Some(Request::Downgrade(downgrade)),
-    }
+    command(Request::Downgrade(downgrade))
 }

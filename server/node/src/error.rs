@@ -1,8 +1,8 @@
 //! Errors of requests to a member. The `api` crate translates them to etcd's messages and codes.
 
+use metastore_raft::{ProposeError, ReadError};
 use metastore_state_machine as state_machine;
 
-/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// There is no known leader, or the leader has lost its quorum.
@@ -32,12 +32,6 @@ pub enum Error {
     /// The disk of this member or of the leader is nearly full. Nothing was written.
     #[error("no space left on device")]
     DiskFull,
-    /// The request exceeds `--max-request-bytes`.
-    #[error("request is too large")]
-    RequestTooLarge,
-    /// Learners do not support this request.
-    #[error("rpc not supported for learner")]
-    NotSupportedForLearner,
     /// Too few of the remaining members have ever started.
     #[error("re-configuration failed due to not enough started members")]
     NotEnoughStartedMembers,
@@ -50,13 +44,10 @@ pub enum Error {
     /// Leadership can only be transferred to a voter.
     #[error("bad leader transferee")]
     BadLeaderTransferee,
-    /// The transfer of leadership took too long.
     #[error("request timed out, leader transfer took too long")]
     LeaderTransferTimeout,
-    /// The lease does not exist.
     #[error("requested lease not found")]
     LeaseNotFound,
-    /// The downgrade cannot be enabled.
     #[error(transparent)]
     Downgrade(#[from] DowngradeError),
     /// The command was applied and rejected.
@@ -69,19 +60,55 @@ pub enum Error {
     Storage(String),
 }
 
-/// The reason why a downgrade cannot be enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DowngradeError {
-    /// The target is not a valid version.
     #[error("wrong downgrade target version format")]
     InvalidVersionFormat,
     /// The target is not the previous minor version.
     #[error("invalid downgrade target version")]
     InvalidTarget,
-    /// A downgrade is already enabled.
     #[error("cluster has a downgrade job in progress")]
     InProcess,
     /// The cluster version is not set yet.
     #[error("cluster version not found during downgrade")]
     NoClusterVersion,
+}
+
+impl Error {
+    pub(crate) fn storage(error: impl std::fmt::Display) -> Self {
+        Self::Storage(error.to_string())
+    }
+
+    /// etcd returns the same error for all failures of a read index.
+    pub(crate) fn of_read_barrier(error: ReadError) -> Self {
+        match error {
+            ReadError::NoLeader => Self::Timeout,
+            other => other.into(),
+        }
+    }
+}
+
+impl From<ProposeError> for Error {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::NoLeader => Self::NotAccepted,
+            ProposeError::Timeout => Self::Timeout,
+            ProposeError::LeaderFailure => Self::TimeoutDueToLeaderFailure,
+            ProposeError::ConnectionLost => Self::TimeoutDueToConnectionLost,
+            ProposeError::TermEnded => Self::NotLeader,
+            ProposeError::TooManyRequests => Self::TooManyRequests,
+            ProposeError::NoSpace => Self::DiskFull,
+            ProposeError::Stopped => Self::Stopped,
+        }
+    }
+}
+
+impl From<ReadError> for Error {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::NoLeader => Self::NoLeader,
+            ReadError::Timeout => Self::Timeout,
+            ReadError::Stopped => Self::Stopped,
+        }
+    }
 }

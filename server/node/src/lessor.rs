@@ -21,12 +21,6 @@ struct TimedLease {
     deadline: Instant,
 }
 
-impl TimedLease {
-    fn new(ttl: i64, deadline: Instant) -> Self {
-        Self { ttl, deadline }
-    }
-}
-
 #[derive(Default)]
 struct Clock {
     time: LeaseTime,
@@ -102,12 +96,12 @@ impl Lessor {
             } else {
                 lease.ttl
             };
-            let mut deadline = now + seconds(remaining) + extension;
+            let (ttl, mut deadline) = (lease.ttl, now + seconds(remaining) + extension);
             if revoking.contains(&lease.id) {
                 lessor.revoking.insert(lease.id);
                 deadline = now;
             }
-            leases.insert(lease.id, TimedLease::new(lease.ttl, deadline));
+            leases.insert(lease.id, TimedLease { ttl, deadline });
             lessor.due.push(Reverse((deadline, lease.id)));
         }
         lessor.leases = Some(leases);
@@ -120,7 +114,6 @@ impl Lessor {
         lessor.due = BinaryHeap::new();
     }
 
-    /// Adds a lease that was granted.
     pub(crate) fn granted(&self, now: Instant, id: i64, ttl: i64) {
         let mut lessor = self.lessor.lock();
         lessor.revoking.remove(&id);
@@ -128,11 +121,10 @@ impl Lessor {
         let Some(leases) = &mut lessor.leases else {
             return;
         };
-        leases.insert(id, TimedLease::new(ttl, deadline));
+        leases.insert(id, TimedLease { ttl, deadline });
         lessor.due.push(Reverse((deadline, id)));
     }
 
-    /// Removes a lease that was revoked.
     pub(crate) fn revoked(&self, id: i64) {
         let mut lessor = self.lessor.lock();
         lessor.revoking.remove(&id);
@@ -255,8 +247,9 @@ impl Lessor {
         let Clock { leases, due, .. } = &mut *lessor;
         let leases = leases.as_mut().ok_or(NotPrimaryLessor)?;
         let lease = leases.entry(id).or_insert_with(|| {
-            due.push(Reverse((now + seconds(ttl), id)));
-            TimedLease::new(ttl, now + seconds(ttl))
+            let deadline = now + seconds(ttl);
+            due.push(Reverse((deadline, id)));
+            TimedLease { ttl, deadline }
         });
         if lease.deadline <= now || is_checkpointing {
             return Err(NotPrimaryLessor);

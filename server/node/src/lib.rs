@@ -1,7 +1,10 @@
 //! One member: the operations that the API uses, and the background tasks.
 //!
 //! Guarantees: after the response to a write, the write is committed and visible on this member. The revision in
-//! responses never decreases. Everything that waits is bounded and has a deadline. Does not depend on: gRPC, HTTP.
+//! responses never decreases. Everything that waits is bounded and has a deadline.
+//!
+//! [`Node`] is the handle, and `start` creates it. [`Membership`], [`ClusterDowngrade`] and [`Quota`] are parts of it that do not
+//! know it. The tasks in `background` use the handle.
 
 mod background;
 mod command_cost;
@@ -20,6 +23,7 @@ mod metrics;
 mod node;
 mod options;
 mod quota;
+mod request_kind;
 pub mod request_text;
 mod simple_tokens;
 mod start;
@@ -27,17 +31,19 @@ mod status;
 mod token_file;
 mod versions;
 
+pub use downgrade::ClusterDowngrade;
 pub use error::{DowngradeError, Error};
-pub use memory::MemoryDemand;
+pub use membership::Membership;
 pub use metastore_raft::{
-    Connect, Counters as RaftCounters, ExistingCluster, Failure, PeerCounters, PeerStream,
-    PeerStreamFuture, Routes, SENDER_HEADER, Settings as RaftSettings, TransferCounters,
-    fetch_existing_cluster, plain_tcp,
+    Connect, ExistingCluster, Failure, PeerStream, PeerStreamFuture, Routes, SENDER_HEADER,
+    Settings as RaftSettings, fetch_existing_cluster, plain_tcp,
 };
 pub use metastore_state_machine::membership::identity::InitialMember;
-pub use metrics::{ApplyDurations, NodeMetrics};
+pub use metrics::NodeMetrics;
 pub use node::Node;
 pub use options::{AutoCompaction, ConsistencyChecks, Limits, MemberRules, Options};
+pub use quota::Quota;
+pub use request_kind::RequestKind;
 pub use simple_tokens::{SimpleTokens, TokenHash};
 pub use start::{StartError, min_lease_ttl};
 pub use status::{ReportedIndexes, Status};

@@ -2,7 +2,6 @@
 //! `server/raft/src/lease_requests.rs` forwards them.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use metastore_raft::{NotPrimaryLessor, PrimaryLessor, Renewal};
@@ -25,8 +24,7 @@ impl PrimaryLessor for LocalLessor {
             return Ok(None);
         };
         let ttl = self.lessor.renew(Instant::now(), id, lease.ttl)?;
-        let counter = &self.metrics.leases_renewed;
-        counter.fetch_add(1, Ordering::Relaxed);
+        self.metrics.leases_renewed.inc();
         Ok(Some(Renewal {
             ttl,
             checkpointed: lease.remaining > 0,

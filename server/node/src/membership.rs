@@ -1,21 +1,25 @@
 //! Changes the members, with the preconditions of etcd (`server/etcdserver/server.go`).
 //!
 //! Guarantees: when a change returns, it is effective on this member. A member is removed only if the remaining voters
-//! have a quorum. Does not depend on: the format of peer URLs, which the `api` crate checks.
+//! have a quorum. The caller must have checked the format of peer URLs.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use metastore_proto::commandpb::{
-    Command, MemberAdd, MemberPromote, MemberRemove, MemberUpdate, command::Request,
+    MemberAdd, MemberPromote, MemberRemove, MemberUpdate, command::Request,
 };
+use metastore_proto::requests::command;
+use metastore_raft::RaftHandle;
 use metastore_state_machine::membership::identity::member_id;
-use metastore_state_machine::{Members, Response};
+use metastore_state_machine::{Members, Response, StateView};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::Error;
-use crate::node::Node;
+use crate::metrics::NodeMetrics;
+use crate::options::MemberRules;
+use crate::status::Status;
 
 /// A member counts as healthy when it has been reachable for this time. etcd requires 5 s (HealthInterval) from the first
 /// connection on. This member measures from the first successful request, which is later, so it requires less.
@@ -29,7 +33,16 @@ const STOP_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that a removed leader waits for a new leader.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Node {
+pub struct Membership {
+    pub(crate) member_id: u64,
+    pub(crate) rules: MemberRules,
+    pub(crate) raft: RaftHandle,
+    pub(crate) view: StateView,
+    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) metrics: Arc<NodeMetrics>,
+}
+
+impl Membership {
     /// Adds a member. Returns its id and all members. Unless it is a learner, it becomes a voter as soon as it has
     /// caught up.
     pub async fn add_member(
@@ -37,10 +50,9 @@ impl Node {
         peer_urls: Vec<String>,
         is_learner: bool,
     ) -> Result<(u64, Arc<Members>), Error> {
-        let rules = self.inner.member_rules;
-        if rules.strict {
-            self.inner.raft.probe_members().await;
-            may_add(&self.view().members(), is_learner, |id| self.is_healthy(id))
+        if self.rules.strict {
+            self.raft.probe_members().await;
+            may_add(&self.view.members(), is_learner, |id| self.is_healthy(id))
                 .inspect_err(|error| self.warn_rejected_addition(&peer_urls, error))?;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -50,7 +62,7 @@ impl Node {
             member_id: id,
             peer_urls,
             is_learner,
-            learners_max: u32::try_from(rules.learners_max).unwrap_or(u32::MAX),
+            learners_max: u32::try_from(self.rules.learners_max).unwrap_or(u32::MAX),
         };
         let members = self.change_members(Request::MemberAdd(addition)).await?;
         Ok((id, members))
@@ -58,22 +70,20 @@ impl Node {
 
     /// Removes a member permanently and returns the remaining ones. Returns when its vote no longer counts.
     pub async fn remove_member(&self, id: u64) -> Result<Arc<Members>, Error> {
-        if self.inner.member_rules.strict {
-            self.inner.raft.probe_members().await;
-            let is_reachable = |id| id == self.inner.member_id || self.reachable_for(id).is_some();
-            may_remove(&self.view().members(), id, is_reachable, |id| {
-                self.is_healthy(id)
-            })
-            .inspect_err(|error| self.warn_rejected_removal(id, error))?;
+        if self.rules.strict {
+            self.raft.probe_members().await;
+            let (is_reachable, is_healthy) = (|id| self.is_reachable(id), |id| self.is_healthy(id));
+            may_remove(&self.view.members(), id, is_reachable, is_healthy)
+                .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         }
-        let deadline = Instant::now() + self.inner.raft.request_timeout();
+        let deadline = Instant::now() + self.raft.request_timeout();
         self.wait_for_quorum_without(id, deadline)
             .await
             .inspect_err(|error| self.warn_rejected_removal(id, error))?;
         let removal = MemberRemove { member_id: id };
         let members = self.change_members(Request::MemberRemove(removal)).await;
         // The caller may also stop the member if it is not found, because an earlier request has removed it.
-        if self.view().members().is_removed(id) && self.can_remove_vote(id).await {
+        if self.view.members().is_removed(id) && self.can_remove_vote(id).await {
             self.wait_vote_removed(id, deadline).await?;
         }
         members
@@ -94,10 +104,13 @@ impl Node {
 
     /// Promotes a learner to a voter, if it has nearly the whole log. Returns all members.
     pub async fn promote_member(&self, id: u64) -> Result<Arc<Members>, Error> {
-        self.read_barrier().await?;
-        let members = self.view().members();
+        self.raft
+            .read_barrier()
+            .await
+            .map_err(Error::of_read_barrier)?;
+        let members = self.view.members();
         if members.is_learner(id) {
-            let progress = self.inner.raft.progress(id).await?;
+            let progress = self.raft.progress(id).await?;
             if !is_learner_ready(progress.replicated, progress.total) {
                 tracing::error!(
                     learner_ready_percent =
@@ -109,11 +122,11 @@ impl Node {
                 return Err(Error::LearnerNotReady);
             }
         }
-        if members.get(id).is_some() && self.inner.member_rules.strict {
+        if members.get(id).is_some() && self.rules.strict {
             may_promote(&members).inspect_err(|error| {
                 // The name of the field is etcd's.
                 tracing::warn!(
-                    local_member_id = format_args!("{:x}", self.inner.member_id),
+                    local_member_id = format_args!("{:x}", self.member_id),
                     requested_member_remove_id = format_args!("{id:x}"),
                     %error,
                     "rejecting member promote request; not enough healthy members"
@@ -124,31 +137,29 @@ impl Node {
         let members = self
             .change_members(Request::MemberPromote(promotion))
             .await?;
-        let metrics = &self.inner.metrics;
-        metrics.learners_promoted.fetch_add(1, Ordering::Relaxed);
+        self.metrics.learners_promoted.inc();
         Ok(members)
     }
 
     /// Transfers leadership to a voter. Only the leader can do this. Returns when the other member is the leader.
     pub async fn move_leader(&self, target: u64) -> Result<(), Error> {
-        if !self.status().is_leader() {
+        if !self.status.borrow().is_leader() {
             return Err(Error::NotLeader);
         }
-        let members = self.view().members();
+        let members = self.view.members();
         if members.get(target).is_none_or(|member| member.is_learner) {
             return Err(Error::BadLeaderTransferee);
         }
-        let raft = &self.inner.raft;
-        let result =
-            tokio::time::timeout(raft.request_timeout(), raft.transfer_leadership_to(target)).await;
+        let transfer = self.raft.transfer_leadership_to(target);
+        let result = tokio::time::timeout(self.raft.request_timeout(), transfer).await;
         result.map_err(|_| Error::LeaderTransferTimeout)
     }
 
     /// Resolves when this member was removed from its cluster and can stop.
     pub async fn wait_removed(&self) {
-        self.inner.raft.wait_removed().await;
+        self.raft.wait_removed().await;
         sleep(STOP_DELAY).await;
-        let mut status = self.watch_status();
+        let mut status = self.status.clone();
         let succeeded = status.wait_for(|status| !status.is_leader());
         let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, succeeded).await;
     }
@@ -156,11 +167,11 @@ impl Node {
     /// Delays the stop of this member if it was removed and its vote still counts, for the request timeout at most. If it is
     /// one of two members, the other one could never lead without this vote.
     pub async fn wait_safe_to_stop(&self) {
-        if !self.inner.raft.is_removed() {
+        if !self.raft.is_removed() {
             return;
         }
-        let deadline = Instant::now() + self.inner.raft.request_timeout();
-        let removed = self.wait_vote_removed(self.inner.member_id, deadline);
+        let deadline = Instant::now() + self.raft.request_timeout();
+        let removed = self.wait_vote_removed(self.member_id, deadline);
         if removed.await.is_err() {
             tracing::warn!("stopping without confirmation of the removal");
         }
@@ -169,30 +180,26 @@ impl Node {
     /// Returns whether the remaining voters have a quorum for their new membership. Strict rules have checked that before.
     async fn can_remove_vote(&self, id: u64) -> bool {
         let has_quorum = || self.remaining_voters(id) == RemainingVoters::HasQuorum;
-        if self.inner.member_rules.strict || has_quorum() {
+        if self.rules.strict || has_quorum() {
             return true;
         }
         // A member may have returned during the removal.
-        self.inner.raft.probe_members().await;
+        self.raft.probe_members().await;
         has_quorum()
     }
 
     /// Waits until the vote of a removed member no longer counts.
     async fn wait_vote_removed(&self, id: u64, deadline: Instant) -> Result<(), Error> {
-        match timeout_at(deadline, self.inner.raft.wait_vote_removed(id)).await {
+        match timeout_at(deadline, self.raft.wait_vote_removed(id)).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(Error::Timeout),
         }
     }
 
     async fn change_members(&self, request: Request) -> Result<Arc<Members>, Error> {
-        let command = Command {
-            caller: None,
-            request: Some(request),
-        };
-        match self.propose(command).await?.response {
+        match self.raft.propose(command(request)).await??.response {
             Response::Members(members) => Ok(members),
-            _ => Ok(self.view().members()),
+            _ => Ok(self.view.members()),
         }
     }
 
@@ -203,7 +210,7 @@ impl Node {
             "not enough healthy members"
         };
         tracing::warn!(
-            local_member_id = format_args!("{:x}", self.inner.member_id),
+            local_member_id = format_args!("{:x}", self.member_id),
             requested_member_add = peer_urls.join(","),
             %error,
             "rejecting member add request; {reason}"
@@ -211,9 +218,9 @@ impl Node {
     }
 
     fn warn_rejected_removal(&self, id: u64, error: &Error) {
-        let local_member_id = format!("{:x}", self.inner.member_id);
+        let local_member_id = format!("{:x}", self.member_id);
         if matches!(error, Error::Unhealthy) {
-            let voters = voting(&self.view().members());
+            let voters = voting(&self.view.members());
             tracing::warn!(
                 local_member_id,
                 requested_member_remove = format_args!("{id:x}"),
@@ -231,24 +238,25 @@ impl Node {
         }
     }
 
-    fn reachable_for(&self, id: u64) -> Option<Duration> {
-        self.inner.raft.active_for(id)
+    fn is_reachable(&self, id: u64) -> bool {
+        id == self.member_id || self.raft.active_for(id).is_some()
     }
 
     fn is_healthy(&self, id: u64) -> bool {
-        id == self.inner.member_id || self.reachable_for(id) >= Some(HEALTHY_AFTER)
+        id == self.member_id || self.raft.active_for(id) >= Some(HEALTHY_AFTER)
     }
 
     fn remaining_voters(&self, id: u64) -> RemainingVoters {
-        let voters = self.inner.raft.voters();
-        let is_reachable = |id| id == self.inner.member_id || self.reachable_for(id).is_some();
-        remaining_voters(&voters, &self.view().members(), id, is_reachable)
+        let voters = self.raft.voters();
+        remaining_voters(&voters, &self.view.members(), id, |id| {
+            self.is_reachable(id)
+        })
     }
 
     /// Waits while the voters except `id` have no quorum, but will soon have one: a member that was added becomes a
     /// voter when it has caught up.
     async fn wait_for_quorum_without(&self, id: u64, deadline: Instant) -> Result<(), Error> {
-        let strict = self.inner.member_rules.strict;
+        let strict = self.rules.strict;
         loop {
             match self.remaining_voters(id) {
                 RemainingVoters::HasQuorum => return Ok(()),
@@ -407,29 +415,35 @@ mod tests {
         voters.chain(learners).map(member).collect()
     }
 
-    fn all_but(unreachable: &[u64]) -> impl Fn(u64) -> bool {
-        move |id| !unreachable.contains(&id)
-    }
-
     #[test]
-    fn waits_for_members_that_become_voters() {
-        let four = members(&[1, 2, 3, 4], &[]);
-        let growing = RemainingVoters::Unreachable { is_growing: true };
-        assert_eq!(
-            remaining_voters(&[1, 2, 3], &four, 2, all_but(&[3])),
-            growing
+    fn a_removal_waits_only_for_reachable_members_that_become_voters() {
+        use RemainingVoters::{Empty, HasQuorum, Unreachable};
+        let check = |voters: &[u64], members: &Members, removed, unreachable: &[u64], expected| {
+            let is_reachable = |id| !unreachable.contains(&id);
+            let remaining = remaining_voters(voters, members, removed, is_reachable);
+            assert_eq!(
+                remaining, expected,
+                "{voters:?} without {removed}, {unreachable:?} down"
+            );
+        };
+        let (four, two) = (members(&[1, 2, 3, 4], &[]), members(&[1, 2], &[]));
+        check(&[1, 2, 3], &four, 2, &[3], Unreachable { is_growing: true });
+        check(&[1, 2, 3, 4], &four, 2, &[3], HasQuorum);
+        check(&[1], &two, 1, &[], Empty { is_growing: true });
+        check(&[1, 2], &two, 1, &[], HasQuorum);
+        // Neither an unreachable member nor a learner becomes a voter.
+        let stuck = Unreachable { is_growing: false };
+        check(&[1, 2, 3], &four, 2, &[3, 4], stuck);
+        check(&[1, 2, 3], &members(&[1, 2, 3], &[4]), 2, &[3], stuck);
+        check(
+            &[1],
+            &members(&[1], &[4]),
+            1,
+            &[],
+            Empty { is_growing: false },
         );
-        assert_eq!(
-            remaining_voters(&[1, 2, 3, 4], &four, 2, all_but(&[3])),
-            RemainingVoters::HasQuorum
-        );
-        let two = members(&[1, 2], &[]);
-        let empty = RemainingVoters::Empty { is_growing: true };
-        assert_eq!(remaining_voters(&[1], &two, 1, all_but(&[])), empty);
-        assert_eq!(
-            remaining_voters(&[1, 2], &two, 1, all_but(&[])),
-            RemainingVoters::HasQuorum
-        );
+        // A member without a vote can be removed without a reachable quorum.
+        check(&[1, 2, 3], &four, 4, &[1, 2, 3, 4], HasQuorum);
     }
 
     #[test]
@@ -439,33 +453,5 @@ mod tests {
         assert!(is_learner_ready(90, 100));
         assert!(!is_learner_ready(u64::MAX / 2, u64::MAX));
         assert!(is_learner_ready(u64::MAX, u64::MAX));
-    }
-
-    #[test]
-    fn does_not_wait_for_unreachable_members_or_learners() {
-        let four = members(&[1, 2, 3, 4], &[]);
-        let unreachable = RemainingVoters::Unreachable { is_growing: false };
-        assert_eq!(
-            remaining_voters(&[1, 2, 3], &four, 2, all_but(&[3, 4])),
-            unreachable
-        );
-        let learner = members(&[1, 2, 3], &[4]);
-        assert_eq!(
-            remaining_voters(&[1, 2, 3], &learner, 2, all_but(&[3])),
-            unreachable
-        );
-        let empty = RemainingVoters::Empty { is_growing: false };
-        let one = members(&[1], &[4]);
-        assert_eq!(remaining_voters(&[1], &one, 1, all_but(&[])), empty);
-    }
-
-    #[test]
-    fn a_member_without_a_raft_vote_can_be_removed_without_a_reachable_quorum() {
-        let four = members(&[1, 2, 3, 4], &[]);
-        let no_members = all_but(&[1, 2, 3, 4]);
-        assert_eq!(
-            remaining_voters(&[1, 2, 3], &four, 4, no_members),
-            RemainingVoters::HasQuorum
-        );
     }
 }

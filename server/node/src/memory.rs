@@ -3,12 +3,9 @@
 //! The formula is also in `docs/*/sizing.md`. A test compares the constants, and another one in `tests/cluster` compares
 //! the result with the memory of members.
 
-use metastore_engine::Kind;
 use metastore_state_machine::LeaseTableSize;
 
-use crate::node::Node;
-
-/// The program, its threads, the recent changes, the newest entries of the log, and the buffers of usual requests.
+/// The binary, its threads, the recent changes, the newest entries of the log, and the buffers of usual requests.
 const BASE_BYTES: u64 = 88 << 20;
 /// Memory of a cache in percent of its limit. It includes the headers of cached values and the allocator's rounding.
 const CACHE_PERCENT: u64 = 125;
@@ -27,26 +24,26 @@ const CONNECTION_BYTES: u64 = 72 << 10;
 
 /// The limits and the content that determine the memory of a member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MemoryDemand {
+pub(crate) struct MemoryDemand {
     /// The limit of the engine's memory, or the memory of an engine without a limit.
-    pub engine_bytes: u64,
+    pub(crate) engine_bytes: u64,
     /// The limit of cached values.
-    pub value_cache_bytes: u64,
+    pub(crate) value_cache_bytes: u64,
     /// Total size of the current keys and values.
-    pub data_bytes: u64,
-    pub keys: u64,
+    pub(crate) data_bytes: u64,
+    pub(crate) keys: u64,
     /// Total length of the keys.
-    pub key_bytes: u64,
+    pub(crate) key_bytes: u64,
     /// Number of older revisions that are not compacted.
-    pub old_revisions: u64,
-    pub leases: LeaseTableSize,
-    pub watches: u64,
-    pub connections: u64,
+    pub(crate) old_revisions: u64,
+    pub(crate) leases: LeaseTableSize,
+    pub(crate) watches: u64,
+    pub(crate) connections: u64,
 }
 
 impl MemoryDemand {
     /// Returns the memory that the member needs, in bytes.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let cached = self.value_cache_bytes.min(self.data_bytes);
         let caches = self.engine_bytes.saturating_add(cached);
         [
@@ -61,28 +58,6 @@ impl MemoryDemand {
         ]
         .into_iter()
         .fold(0, u64::saturating_add)
-    }
-}
-
-impl Node {
-    /// Returns what determines the memory of this member, which has this number of client connections.
-    pub fn memory_demand(&self, connections: u64) -> MemoryDemand {
-        let (store, engine) = (self.store(), self.store().engine());
-        let index = store.index_size();
-        MemoryDemand {
-            engine_bytes: match engine.kind() {
-                Kind::RocksDb => self.inner.engine_memory_bytes,
-                Kind::Memory => engine.memory_bytes(),
-            },
-            value_cache_bytes: self.inner.value_cache_bytes,
-            data_bytes: store.in_use_bytes(),
-            keys: index.keys,
-            key_bytes: index.key_bytes,
-            old_revisions: index.versions.saturating_sub(index.keys),
-            leases: self.view().lease_table_size(),
-            watches: u64::try_from(self.hub().counts().watchers).unwrap_or(0),
-            connections,
-        }
     }
 }
 

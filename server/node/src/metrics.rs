@@ -1,211 +1,46 @@
 //! Metrics of a member: applied commands, leases and defragmentation.
 
 use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use metastore_histogram::{Histogram, HistogramSnapshot};
-use metastore_proto::commandpb::{Command, command::Request};
+use metastore_metrics::{BOOLEAN, metrics};
+use metastore_proto::commandpb::Command;
 use metastore_state_machine::{Error, Observer, Outcome, Response};
 
+use crate::request_kind::RequestKind;
 use crate::request_text;
 
-/// The kinds of commands with etcd's names (`dispatch` in `server/etcdserver/apply/uber_applier.go`).
-const OPERATIONS: [&str; 25] = [
-    "Put",
-    "DeleteRange",
-    "Txn",
-    "Compaction",
-    "LeaseGrant",
-    "LeaseRevoke",
-    "LeaseCheckpoint",
-    "Alarm",
-    "ClusterMemberAttrSet",
-    "ClusterVersionSet",
-    "AuthEnable",
-    "AuthDisable",
-    "Authenticate",
-    "AuthUserAdd",
-    "AuthUserChangePassword",
-    "AuthUserDelete",
-    "AuthUserGrantRole",
-    "AuthUserRevokeRole",
-    "AuthRoleAdd",
-    "AuthRoleDelete",
-    "AuthRoleGrantPermission",
-    "AuthRoleRevokePermission",
-    "DowngradeInfoSet",
-    // etcd does not measure the following.
-    "ConfChange",
-    "unknown",
-];
-
-fn operation(command: &Command) -> usize {
-    match &command.request {
-        Some(Request::Put(_)) => 0,
-        Some(Request::DeleteRange(_)) => 1,
-        Some(Request::Txn(_)) => 2,
-        Some(Request::Compaction(_)) => 3,
-        Some(Request::LeaseGrant(_)) => 4,
-        Some(Request::LeaseRevoke(_)) => 5,
-        Some(Request::LeaseCheckpoint(_)) => 6,
-        Some(Request::Alarm(_)) => 7,
-        Some(Request::MemberAttributes(_)) => 8,
-        Some(Request::ClusterVersion(_)) => 9,
-        Some(Request::AuthEnable(_)) => 10,
-        Some(Request::AuthDisable(_)) => 11,
-        Some(Request::Authentication(_)) => 12,
-        Some(Request::UserAdd(_)) => 13,
-        Some(Request::UserPassword(_)) => 14,
-        Some(Request::UserDelete(_)) => 15,
-        Some(Request::UserGrantRole(_)) => 16,
-        Some(Request::UserRevokeRole(_)) => 17,
-        Some(Request::RoleAdd(_)) => 18,
-        Some(Request::RoleDelete(_)) => 19,
-        Some(Request::RoleGrantPermission(_)) => 20,
-        Some(Request::RoleRevokePermission(_)) => 21,
-        Some(Request::Downgrade(_)) => 22,
-        Some(
-            Request::MemberAdd(_)
-            | Request::MemberRemove(_)
-            | Request::MemberUpdate(_)
-            | Request::MemberPromote(_)
-            | Request::OnlyMember(_),
-        ) => 23,
-        None => 24,
-    }
-}
-
-/// Durations of applied commands of one kind, either successful or not.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ApplyDurations {
-    /// The kind, with etcd's name.
-    pub operation: &'static str,
-    /// Whether the commands succeeded. As in etcd, a command with a compacted revision counts as successful.
-    pub success: bool,
-    /// Durations in seconds.
-    pub time: HistogramSnapshot,
-}
-
-/// The metrics since the start.
-#[derive(Debug)]
-pub struct NodeMetrics {
-    applying: [[OnceLock<Histogram>; 2]; OPERATIONS.len()],
-    slow_applies: AtomicU64,
-    leases_granted: AtomicU64,
-    leases_revoked: AtomicU64,
-    pub(crate) leases_renewed: AtomicU64,
-    pub(crate) leases_expired: AtomicU64,
-    pub(crate) learners_promoted: AtomicU64,
-    lease_ttl: Histogram,
-    defragmenting: AtomicBool,
-    defragmentation: Histogram,
-}
-
-impl Default for NodeMetrics {
-    fn default() -> Self {
-        Self {
-            applying: Default::default(),
-            slow_applies: AtomicU64::new(0),
-            leases_granted: AtomicU64::new(0),
-            leases_revoked: AtomicU64::new(0),
-            leases_renewed: AtomicU64::new(0),
-            leases_expired: AtomicU64::new(0),
-            learners_promoted: AtomicU64::new(0),
-            lease_ttl: Histogram::exponential(1.0, 2.0, 24),
-            defragmenting: AtomicBool::new(false),
-            defragmentation: Histogram::exponential(0.1, 2.0, 13),
-        }
+metrics! {
+    pub struct NodeMetrics {
+        applies: HistogramVec<3>(0.0001, 2.0, 20, [("op", RequestKind::NAMES), ("success", BOOLEAN), ("version", &["v3"])]) = "etcd_server_apply_duration_seconds", "The latency distributions of v2 apply called by backend.";
+        /// Includes slow reads.
+        slow_applies: Counter = "etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk).";
+        leases_granted: Counter = "etcd_debugging_lease_granted_total", "The total number of granted leases.";
+        leases_revoked: Counter = "etcd_debugging_lease_revoked_total", "The total number of revoked leases.";
+        leases_renewed: Counter = "etcd_debugging_lease_renewed_total", "The number of renewed leases seen by the leader.";
+        leases_expired: Counter = "etcd_debugging_server_lease_expired_total", "The total number of expired leases.";
+        lease_ttl: Histogram(1.0, 2.0, 24) = "etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.";
+        learners_promoted: Counter = "etcd_server_learner_promote_successes", "The total number of successful learner promotions while this member is leader.";
+        defragmenting: Gauge = "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.";
+        defragmentation: Histogram(0.1, 2.0, 13) = "etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.";
+        hash: Histogram(0.01, 2.0, 15) = "etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.";
     }
 }
 
 impl NodeMetrics {
-    /// Returns the durations for each combination of kind and success that has occurred.
-    pub fn apply_durations(&self) -> Vec<ApplyDurations> {
-        let mut durations = Vec::new();
-        for (operation, histograms) in OPERATIONS.into_iter().zip(&self.applying) {
-            for (success, histogram) in [false, true].into_iter().zip(histograms) {
-                durations.extend(histogram.get().map(|histogram| ApplyDurations {
-                    operation,
-                    success,
-                    time: histogram.snapshot(),
-                }));
-            }
-        }
-        durations
-    }
-
-    /// Returns the number of slow commands and slow reads.
-    pub fn slow_applies(&self) -> u64 {
-        self.slow_applies.load(Relaxed)
-    }
-
-    pub fn count_slow_read(&self) {
-        self.slow_applies.fetch_add(1, Relaxed);
-    }
-
-    pub fn leases_granted(&self) -> u64 {
-        self.leases_granted.load(Relaxed)
-    }
-
-    /// Returns the number of revoked leases, including expired ones.
-    pub fn leases_revoked(&self) -> u64 {
-        self.leases_revoked.load(Relaxed)
-    }
-
-    /// Returns the number of renewals on this member while it was the leader.
-    pub fn leases_renewed(&self) -> u64 {
-        self.leases_renewed.load(Relaxed)
-    }
-
-    /// Returns the number of expired leases that this member revoked as the leader.
-    pub fn leases_expired(&self) -> u64 {
-        self.leases_expired.load(Relaxed)
-    }
-
-    /// Returns the number of learners that were promoted through this member.
-    pub fn learners_promoted(&self) -> u64 {
-        self.learners_promoted.load(Relaxed)
-    }
-
-    /// Returns the TTLs of granted leases in seconds.
-    pub fn lease_ttl(&self) -> HistogramSnapshot {
-        self.lease_ttl.snapshot()
-    }
-
-    /// Returns whether a defragmentation is in progress.
-    pub fn is_defragmenting(&self) -> bool {
-        self.defragmenting.load(Relaxed)
-    }
-
-    /// Returns the durations of defragmentations in seconds.
-    pub fn defragmentation(&self) -> HistogramSnapshot {
-        self.defragmentation.snapshot()
-    }
-
-    /// Records the start of a defragmentation, and its end when the result is dropped.
-    pub(crate) fn start_defragment(&self) -> DefragmentGuard<'_> {
-        self.defragmenting.store(true, Relaxed);
-        DefragmentGuard {
-            metrics: self,
-            since: Instant::now(),
-        }
-    }
-
     fn applied(&self, command: &Command, outcome: &Outcome, took: Duration) {
-        let success = is_success(outcome);
-        let histogram = &self.applying[operation(command)][usize::from(success)];
-        let histogram = histogram.get_or_init(|| Histogram::exponential(0.0001, 2.0, 20));
-        histogram.observe_duration(took);
+        let labels = [
+            RequestKind::of(command) as usize,
+            usize::from(is_success(outcome)),
+            0,
+        ];
+        self.applies.with(labels).observe_duration(took);
         match outcome.as_ref().map(|applied| &applied.response) {
             Ok(Response::LeaseGrant { ttl, .. }) => {
-                self.leases_granted.fetch_add(1, Relaxed);
+                self.leases_granted.inc();
                 self.lease_ttl.observe(*ttl as f64);
             }
-            Ok(Response::LeaseRevoke) => {
-                self.leases_revoked.fetch_add(1, Relaxed);
-            }
+            Ok(Response::LeaseRevoke) => self.leases_revoked.inc(),
             _ => {}
         }
     }
@@ -216,20 +51,6 @@ fn is_success(outcome: &Outcome) -> bool {
     matches!(outcome, Ok(_) | Err(Error::Compacted))
 }
 
-/// A defragmentation in progress.
-pub(crate) struct DefragmentGuard<'a> {
-    metrics: &'a NodeMetrics,
-    since: Instant,
-}
-
-impl Drop for DefragmentGuard<'_> {
-    fn drop(&mut self) {
-        self.metrics.defragmenting.store(false, Relaxed);
-        let took = self.since.elapsed();
-        self.metrics.defragmentation.observe_duration(took);
-    }
-}
-
 /// Measures the duration of applied commands, and logs those that are slow or rejected. Reads the clock once per command.
 pub(crate) struct ApplyTimer {
     metrics: Arc<NodeMetrics>,
@@ -238,7 +59,7 @@ pub(crate) struct ApplyTimer {
 }
 
 impl ApplyTimer {
-    /// Creates the timer. Commands that take longer than `slow` count as slow.
+    /// Commands that take longer than `slow` count as slow.
     pub(crate) fn new(metrics: Arc<NodeMetrics>, slow: Duration) -> Self {
         Self {
             metrics,
@@ -254,7 +75,7 @@ impl ApplyTimer {
         let request = request_text::command(command);
         let error = outcome.as_ref().err().map(tracing::field::display);
         if took > self.slow {
-            self.metrics.slow_applies.fetch_add(1, Relaxed);
+            self.metrics.slow_applies.inc();
             tracing::warn!(
                 ?took,
                 expected_duration = ?self.slow,
@@ -291,17 +112,13 @@ impl Observer for ApplyTimer {
 
 #[cfg(test)]
 mod tests {
+    use metastore_metrics::Collect;
+    use metastore_proto::commandpb::command::Request;
     use metastore_proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
+    use metastore_proto::requests::command;
     use metastore_state_machine::AppliedCommand;
 
     use super::*;
-
-    fn command(request: Request) -> Command {
-        Command {
-            caller: None,
-            request: Some(request),
-        }
-    }
 
     #[test]
     fn counts_commands_by_kind_and_result() {
@@ -312,14 +129,11 @@ mod tests {
         stopwatch.applied(&put, &Err(Error::NoSpace));
         stopwatch.applied(&put, &Err(Error::Compacted));
         stopwatch.applied(&Command::default(), &Err(Error::NoSpace));
-        let counts: Vec<_> = metrics
-            .apply_durations()
-            .into_iter()
-            .map(|applying| (applying.operation, applying.success, applying.time.count))
-            .collect();
-        let expected = [("Put", false, 1), ("Put", true, 1), ("unknown", false, 1)];
-        assert_eq!(counts, expected);
-        assert_eq!(metrics.slow_applies(), 0);
+        let applies = &metrics.scrape().families[0].series;
+        let labels: Vec<_> = applies.iter().map(|(labels, _)| labels.join(" ")).collect();
+        assert_eq!(labels, ["Put false v3", "Put true v3", "unknown false v3"]);
+        assert_eq!(metrics.metric("etcd_server_apply_duration_seconds"), 3.0);
+        assert_eq!(metrics.slow_applies.get(), 0);
     }
 
     #[test]
@@ -333,7 +147,7 @@ mod tests {
         });
         metrics.applied(&grant, &granted, Duration::ZERO);
         metrics.applied(&grant, &Err(Error::LeaseExists), Duration::ZERO);
-        assert_eq!(metrics.leases_granted(), 1);
-        assert!((metrics.lease_ttl().sum - 60.0).abs() < f64::EPSILON);
+        assert_eq!(metrics.leases_granted.get(), 1);
+        assert!((metrics.lease_ttl.snapshot().sum - 60.0).abs() < f64::EPSILON);
     }
 }

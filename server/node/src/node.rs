@@ -1,24 +1,33 @@
-//! The operations of a member.
+//! The handle of a member: proposals, reads, leases, maintenance and status, and access to its other parts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use metastore_blocking::TaskThread;
+use metastore_engine::Kind;
+use metastore_metrics::{Collect, Scrape, report};
 use metastore_mvcc::{HashKv, Store};
 use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest, ResponseHeader};
-use metastore_raft::{Counters, Failure, PeerQuery, ProposeError, RaftHandle, ReadError, Routes};
+use metastore_proto::etcdserverpb::{
+    AlarmType, LeaseCheckpoint, LeaseCheckpointRequest, ResponseHeader,
+};
+use metastore_proto::requests::command;
+use metastore_raft::{Failure, PeerQuery, RaftHandle, Routes};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
 use metastore_watch::Hub;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
+use crate::downgrade::ClusterDowngrade;
 use crate::error::Error;
 use crate::lessor::Lessor;
+use crate::membership::Membership;
+use crate::memory::MemoryDemand;
 use crate::metrics::NodeMetrics;
-use crate::options::{Limits, MemberRules};
+use crate::options::Limits;
+use crate::quota::Quota;
 use crate::simple_tokens::SimpleTokens;
 use crate::status::{ReportedIndexes, Status};
 use crate::token_file::TokenFile;
@@ -32,6 +41,9 @@ pub(crate) struct NodeInner {
     pub(crate) view: StateView,
     pub(crate) hub: Hub,
     pub(crate) lessor: Arc<Lessor>,
+    pub(crate) membership: Membership,
+    pub(crate) downgrade: ClusterDowngrade,
+    pub(crate) quota: Quota,
     pub(crate) metrics: Arc<NodeMetrics>,
     pub(crate) tokens: Arc<SimpleTokens>,
     pub(crate) token_file: TokenFile,
@@ -43,12 +55,9 @@ pub(crate) struct NodeInner {
     pub(crate) versions: Versions,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) min_lease_ttl: i64,
-    pub(crate) member_rules: MemberRules,
     pub(crate) next_id: AtomicI64,
     pub(crate) stopped: AtomicBool,
     pub(crate) peer_query: PeerQuery,
-    /// Notified when the cluster version may have to change.
-    pub(crate) version_due: Notify,
     /// Locked during a defragmentation, so that there is only one.
     pub(crate) defragmenting: tokio::sync::Mutex<()>,
     pub(crate) raft_runtime: parking_lot::Mutex<Option<TaskThread>>,
@@ -92,19 +101,13 @@ impl Node {
         term: u64,
         command: Command,
     ) -> Result<AppliedCommand, Error> {
-        match self.inner.raft.propose_as_leader(term, command).await {
-            Ok(outcome) => Ok(outcome?),
-            Err(error) => Err(error.into()),
-        }
+        Ok(self.inner.raft.propose_as_leader(term, command).await??)
     }
 
     /// Waits until this member has applied everything that any member had responded to before the call.
     pub async fn read_barrier(&self) -> Result<(), Error> {
-        match self.inner.raft.read_barrier().await {
-            // etcd returns the same error for all failures of a read index.
-            Err(ReadError::NoLeader) => Err(Error::Timeout),
-            other => Ok(other?),
-        }
+        let barrier = self.inner.raft.read_barrier();
+        barrier.await.map_err(Error::of_read_barrier)
     }
 
     /// Returns whether a linearizable read can use the current state without [`Self::read_barrier`].
@@ -118,9 +121,20 @@ impl Node {
         Ok(self.inner.raft.wait_all_applied().await?)
     }
 
-    /// Returns the store for reads.
     pub fn store(&self) -> &Store {
         &self.inner.store
+    }
+
+    pub fn membership(&self) -> &Membership {
+        &self.inner.membership
+    }
+
+    pub fn downgrade(&self) -> &ClusterDowngrade {
+        &self.inner.downgrade
+    }
+
+    pub fn quota(&self) -> &Quota {
+        &self.inner.quota
     }
 
     /// Returns leases, alarms, members and users, according to the applied log.
@@ -128,7 +142,6 @@ impl Node {
         &self.inner.view
     }
 
-    /// Returns the simple tokens of authenticated users.
     pub fn simple_tokens(&self) -> &SimpleTokens {
         &self.inner.tokens
     }
@@ -143,7 +156,6 @@ impl Node {
         &self.inner.hub
     }
 
-    /// Returns the current status of this member.
     pub fn status(&self) -> Status {
         let mut status = self.inner.status.borrow().clone();
         let position = self.inner.raft.log_indexes();
@@ -190,7 +202,6 @@ impl Node {
         &self.inner.limits
     }
 
-    /// Returns the versions that this member reports.
     pub fn versions(&self) -> &Versions {
         &self.inner.versions
     }
@@ -202,9 +213,41 @@ impl Node {
         cluster_version.unwrap_or_else(|| self.versions().cluster_version())
     }
 
-    /// Returns the number of commands that are not applied yet.
-    pub fn pending_proposals(&self) -> usize {
-        self.inner.raft.pending_commands()
+    /// Returns the content of `/version` for the client and the peer port.
+    pub fn versions_json(&self) -> String {
+        let (server, storage) = (&self.versions().server, self.storage_version());
+        let members = self.view().members();
+        let cluster = members.cluster_version().unwrap_or("not_decided");
+        format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"}}"#)
+    }
+
+    /// Returns major and minor of the cluster version (etcd: version.Cluster).
+    pub fn short_cluster_version(&self) -> Option<String> {
+        let members = self.view().members();
+        let version = members.cluster_version()?;
+        let (short, _patch) = version.rsplit_once('.').unwrap_or((version, ""));
+        Some(short.to_owned())
+    }
+
+    /// Returns the bytes of memory that this member needs with this number of client connections.
+    pub fn required_memory(&self, connections: u64) -> u64 {
+        let (store, engine) = (self.store(), self.store().engine());
+        let index = store.index_size();
+        let demand = MemoryDemand {
+            engine_bytes: match engine.kind() {
+                Kind::RocksDb => self.inner.engine_memory_bytes,
+                Kind::Memory => engine.memory_bytes(),
+            },
+            value_cache_bytes: self.inner.value_cache_bytes,
+            data_bytes: store.in_use_bytes(),
+            keys: index.keys,
+            key_bytes: index.key_bytes,
+            old_revisions: index.versions.saturating_sub(index.keys),
+            leases: self.view().lease_table_size(),
+            watches: u64::try_from(self.hub().counts().watchers).unwrap_or(0),
+            connections,
+        };
+        demand.bytes()
     }
 
     /// Returns a new unique lease id. Like those of etcd, it is positive (server/etcdserver/v3_server.go LeaseGrant).
@@ -230,11 +273,7 @@ impl Node {
             let request = Request::LeaseCheckpoint(LeaseCheckpointRequest {
                 checkpoints: vec![checkpoint],
             });
-            self.propose(Command {
-                caller: None,
-                request: Some(request),
-            })
-            .await?;
+            self.propose(command(request)).await?;
         }
         Ok(renewal.ttl)
     }
@@ -255,45 +294,39 @@ impl Node {
 
     /// Returns the whole seconds until a lease expires.
     pub async fn lease_remaining(&self, id: i64) -> Result<i64, Error> {
-        self.inner
-            .raft
-            .lease_remaining(id)
-            .await?
-            .ok_or(Error::LeaseNotFound)
+        let remaining = self.inner.raft.lease_remaining(id).await?;
+        remaining.ok_or(Error::LeaseNotFound)
     }
 
     /// Releases the disk space of deleted rows, without blocking other requests.
     pub async fn defragment(&self) -> Result<(), Error> {
         let _one = self.inner.defragmenting.lock().await;
-        let _measured = self.inner.metrics.start_defragment();
+        let _running = self.inner.metrics.defragmenting.track();
+        let _timer = self.inner.metrics.defragmentation.start_timer();
         let store = self.inner.store.clone();
         let reclaimed = metastore_blocking::spawn_blocking(move || crate::defragment::run(&store));
-        let reclaimed = reclaimed
-            .await
-            .map_err(|error| Error::Storage(error.to_string()))?;
-        reclaimed.map_err(|error| Error::Storage(error.to_string()))
+        let reclaimed = reclaimed.await.map_err(Error::storage)?;
+        reclaimed.map_err(Error::storage)
     }
 
     /// Returns etcd's hash of the keyspace at a revision; 0 stands for the newest.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let store = self.inner.store.clone();
         let hashed = metastore_blocking::spawn_blocking(move || store.hash_kv(revision)).await;
-        Ok(hashed.map_err(|error| Error::Storage(error.to_string()))??)
+        Ok(hashed.map_err(Error::storage)??)
     }
 
     /// Returns the hash of all data of this member, which equals that of its snapshot file.
     pub async fn hash(&self) -> Result<u32, Error> {
-        let store = self.inner.store.clone();
+        let (store, metrics) = (self.inner.store.clone(), self.inner.metrics.clone());
         let hashed = metastore_blocking::spawn_blocking(move || {
             let since = Instant::now();
             let hash = metastore_snapshot::hash(&store.snapshot()?)?;
-            store.durations().hash.observe_duration(since.elapsed());
-            Ok(hash)
+            metrics.hash.observe_duration(since.elapsed());
+            Ok::<_, metastore_snapshot::Error>(hash)
         });
-        let hashed = hashed
-            .await
-            .map_err(|error| Error::Storage(error.to_string()))?;
-        hashed.map_err(|error: metastore_snapshot::Error| Error::Storage(error.to_string()))
+        let hashed = hashed.await.map_err(Error::storage)?;
+        hashed.map_err(Error::storage)
     }
 
     /// Returns the current data of this member, which can be written to a snapshot file. Reads all data, blocks on the
@@ -322,11 +355,6 @@ impl Node {
         self.inner.raft.runtime()
     }
 
-    pub fn raft_counters(&self) -> Counters {
-        self.inner.raft.counters()
-    }
-
-    /// Returns the metrics of this member.
     pub fn metrics(&self) -> &NodeMetrics {
         &self.inner.metrics
     }
@@ -338,10 +366,8 @@ impl Node {
 
     /// Transfers leadership to another member, if this one is the leader and another one is suitable.
     pub async fn transfer_leadership(&self) {
-        self.inner
-            .raft
-            .transfer_leadership(Duration::from_millis(500))
-            .await;
+        let timeout = Duration::from_millis(500);
+        self.inner.raft.transfer_leadership(timeout).await;
     }
 
     /// Stops the member. All acknowledged writes are on disk.
@@ -377,27 +403,35 @@ impl Node {
     }
 }
 
-impl From<ProposeError> for Error {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::NoLeader => Self::NotAccepted,
-            ProposeError::Timeout => Self::Timeout,
-            ProposeError::LeaderFailure => Self::TimeoutDueToLeaderFailure,
-            ProposeError::ConnectionLost => Self::TimeoutDueToConnectionLost,
-            ProposeError::TermEnded => Self::NotLeader,
-            ProposeError::TooManyRequests => Self::TooManyRequests,
-            ProposeError::NoSpace => Self::DiskFull,
-            ProposeError::Stopped => Self::Stopped,
-        }
-    }
-}
-
-impl From<ReadError> for Error {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::NoLeader => Self::NoLeader,
-            ReadError::Timeout => Self::Timeout,
-            ReadError::Stopped => Self::Stopped,
+impl Collect for Node {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        self.inner.metrics.collect_metrics(scrape);
+        self.inner.raft.collect_metrics(scrape);
+        self.inner.store.collect_metrics(scrape);
+        self.inner.hub.collect_metrics(scrape);
+        let (status, members) = (self.status(), self.view().members());
+        let indexes = self.reported_indexes(&status);
+        let hex = |id: u64| format!("{id:x}");
+        let alarms = self.view().alarms(AlarmType::None).into_iter();
+        let alarms = alarms.map(|alarm| [alarm.alarm().as_str_name().into(), hex(alarm.member_id)]);
+        let current = members.iter().map(|member| (member.id, true));
+        let known = current.chain(members.removed().map(|id| (id, false)));
+        let known = known.map(|(id, is_current)| ([status.member_id, id].map(hex), is_current));
+        report! { scrape,
+            Gauge "etcd_server_id" ["server_id"] = [([hex(status.member_id)], true)], "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.";
+            Gauge "etcd_server_version" ["server_version"] = [([&self.versions().server], true)], "Which version is running. 1 for 'server_version' label with current version.";
+            Gauge "etcd_cluster_version" ["cluster_version"] = self.short_cluster_version().map(|version| ([version], true)), "Which version is running. 1 for 'cluster_version' label with current cluster version";
+            Gauge "etcd_server_has_leader" = status.has_leader(), "Whether or not a leader exists. 1 is existence, 0 is not.";
+            Gauge "etcd_server_is_leader" = status.is_leader(), "Whether or not this member is a leader. 1 if is, 0 otherwise.";
+            Gauge "etcd_server_is_learner" = status.is_learner, "Whether or not this member is a learner. 1 if is, 0 otherwise.";
+            Gauge "etcd_server_proposals_committed_total" = indexes.committed, "The total number of consensus proposals committed.";
+            Gauge "etcd_server_proposals_applied_total" = indexes.applied, "The total number of consensus proposals applied.";
+            Gauge "etcd_server_quota_backend_bytes" = self.limits().reported_quota(), "Current backend storage quota size in bytes.";
+            Gauge "etcd_network_known_peers" ["Local", "Remote"] = known, "The current number of known peers.";
+            Gauge "etcd_debugging_server_alarms" ["alarm_type", "server_id"] = alarms.map(|labels| (labels, true)), "Alarms for every member in cluster. 1 for 'server_id' label with current ID. 2 for 'alarm_type' label with type of this alarm";
+            Gauge "etcd_debugging_auth_revision" = self.view().auth().revision(), "The current revision of auth store.";
+            Gauge "metastore_raft_committed_index" = status.committed_index, "Index of the last entry of the raft log that is known to be committed.";
+            Gauge "metastore_raft_applied_index" = status.applied_index, "Index of the last applied entry of the raft log.";
         }
     }
 }

@@ -9,7 +9,6 @@ use metastore_state_machine::membership::identity::InitialMember;
 
 use crate::versions::Versions;
 
-/// The configured rules for membership changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberRules {
     /// Reject changes that would endanger the quorum (etcd: --strict-reconfig-check).
@@ -26,6 +25,16 @@ pub struct Limits {
     pub max_txn_ops: usize,
     /// The quota in bytes, after resolving the default; 0 if there is none (etcd: --quota-backend-bytes < 0).
     pub quota_backend_bytes: u64,
+}
+
+impl Limits {
+    /// Returns the quota as etcd reports it: -1 if there is none.
+    pub fn reported_quota(&self) -> i64 {
+        match self.quota_backend_bytes {
+            0 => -1,
+            bytes => i64::try_from(bytes).unwrap_or(i64::MAX),
+        }
+    }
 }
 
 /// The history that automatic compaction retains.
@@ -51,7 +60,6 @@ pub struct ConsistencyChecks {
     pub on_start: bool,
 }
 
-/// The configuration of a member.
 pub struct Options {
     pub member_id: u64,
     pub cluster_id: u64,
@@ -74,18 +82,15 @@ pub struct Options {
     pub raft: Settings,
     /// The history that automatic compaction retains, if it is enabled.
     pub auto_compaction: Option<AutoCompaction>,
-    /// The rules for membership changes.
     pub member_rules: MemberRules,
     pub limits: Limits,
     /// Interval of progress notifications for watches with progress_notify.
     pub watch_progress_interval: Duration,
     /// Interval of lease checkpoints, if they are enabled (feature gate LeaseCheckpoint).
     pub lease_checkpoint_interval: Option<Duration>,
-    /// The checks between members.
     pub checks: ConsistencyChecks,
     /// Time after which an unused simple token expires (etcd: --auth-token-ttl).
     pub token_ttl: Duration,
-    /// The versions that this member reports.
     pub versions: Versions,
     /// Opens connections to other members.
     pub connect: Connect,

@@ -1,52 +1,57 @@
 //! Rejects requests that would exceed the quota (etcd: server/storage/quota.go).
 
-use metastore_mvcc::human_size;
+use metastore_mvcc::{Store, human_size};
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest, alarm_request::AlarmAction,
     request_op,
 };
+use metastore_proto::requests::command;
+use metastore_raft::RaftHandle;
+use metastore_state_machine::StateView;
 
 use crate::error::Error;
-use crate::node::Node;
 
 /// Bytes that etcd adds for each key and value (kvOverhead).
 const KEY_VALUE_OVERHEAD: usize = 256;
 /// Bytes that etcd counts for a lease (leaseOverhead).
 const LEASE_OVERHEAD: usize = 64;
 
-impl Node {
+pub struct Quota {
+    /// 0 if there is no quota.
+    pub(crate) limit: u64,
+    pub(crate) member_id: u64,
+    pub(crate) raft: RaftHandle,
+    pub(crate) store: Store,
+    pub(crate) view: StateView,
+}
+
+impl Quota {
     /// Rejects a request that would exceed the quota, and raises the alarm NOSPACE.
-    pub async fn check_quota(&self, request: &Request) -> Result<(), Error> {
+    pub async fn check(&self, request: &Request) -> Result<(), Error> {
         let cost = estimate_bytes(request);
-        let limit = self.inner.limits.quota_backend_bytes;
         // Like etcd, this accepts requests that add no data, such as a transaction without puts (quota.go Available).
-        if limit == 0 || cost == 0 || self.inner.store.logical_bytes() + (cost as u64) < limit {
+        if self.limit == 0 || cost == 0 || self.store.logical_bytes() + (cost as u64) < self.limit {
             return Ok(());
         }
-        self.warn_quota_exceeded();
+        self.warn_exceeded();
         let alarm = AlarmRequest {
             action: AlarmAction::Activate.into(),
-            member_id: self.inner.member_id,
+            member_id: self.member_id,
             alarm: AlarmType::Nospace.into(),
         };
-        self.propose(Command {
-            caller: None,
-            request: Some(Request::Alarm(alarm)),
-        })
-        .await?;
+        self.raft.propose(command(Request::Alarm(alarm))).await??;
         Err(Error::Apply(metastore_state_machine::Error::NoSpace))
     }
 
     #[cold]
-    fn warn_quota_exceeded(&self) {
-        if self.view().has_alarm(AlarmType::Nospace) {
+    fn warn_exceeded(&self) {
+        if self.view.has_alarm(AlarmType::Nospace) {
             return;
         }
-        let limit = self.inner.limits.quota_backend_bytes;
         tracing::warn!(
-            quota_size_bytes = limit,
-            quota_size = human_size(limit),
+            quota_size_bytes = self.limit,
+            quota_size = human_size(self.limit),
             error = "etcdserver: no space",
             "message exceeded backend quota; raising alarm"
         );
@@ -72,7 +77,6 @@ pub(crate) fn needs_space(command: &Command) -> bool {
         .is_some_and(|request| estimate_bytes(request) > 0)
 }
 
-/// Returns the estimated number of bytes that a put adds.
 fn put_cost(put: &PutRequest) -> usize {
     KEY_VALUE_OVERHEAD + put.key.len() + put.value.len()
 }
@@ -92,26 +96,14 @@ fn txn_cost(txn: &TxnRequest) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use metastore_proto::requests::{IntoOp, put, txn};
 
-    fn put(bytes: usize) -> PutRequest {
-        PutRequest {
-            key: "k".into(),
-            value: vec![0; bytes].into(),
-            ..Default::default()
-        }
-    }
+    use super::*;
 
     #[test]
     fn a_transaction_costs_its_more_expensive_branch() {
-        let op = |bytes| RequestOp {
-            request: Some(request_op::Request::RequestPut(put(bytes))),
-        };
-        let txn = TxnRequest {
-            success: vec![op(1)],
-            failure: vec![op(10), op(10)],
-            ..Default::default()
-        };
+        let put = |bytes| put("k", vec![0; bytes]);
+        let txn = txn([], [put(1).op()], [put(10).op(), put(10).op()]);
         assert_eq!(txn_cost(&txn), 2 * (256 + 1 + 10));
         assert_eq!(put_cost(&put(1)), 258);
     }

@@ -15,7 +15,6 @@ use metastore_proto::etcdserverpb::{
 /// Longer keys are shortened, so that a line has room for the fields after them.
 const MAX_KEY_BYTES: usize = 512;
 
-/// Returns the text of a range request.
 pub fn range(request: &RangeRequest) -> impl Display {
     from_fn(|f| {
         Fields::of(f)
@@ -51,7 +50,6 @@ pub fn put(request: &PutRequest) -> impl Display {
     })
 }
 
-/// Returns the text of a deletion.
 pub fn delete_range(request: &DeleteRangeRequest) -> impl Display {
     from_fn(|f| {
         Fields::of(f)
@@ -62,7 +60,6 @@ pub fn delete_range(request: &DeleteRangeRequest) -> impl Display {
     })
 }
 
-/// Returns the text of a transaction.
 pub fn txn(request: &TxnRequest) -> impl Display {
     from_fn(|f| write_txn(f, request))
 }
@@ -227,19 +224,13 @@ impl<'a, 'f> Fields<'a, 'f> {
 #[cfg(test)]
 mod tests {
     use metastore_proto::commandpb::{Caller, UserAdd};
+    use metastore_proto::requests;
 
     use super::*;
 
     #[test]
     fn keys_are_escaped_and_shortened() {
-        let text = |key: Vec<u8>| {
-            let request = PutRequest {
-                key: key.into(),
-                value: "secret".into(),
-                ..Default::default()
-            };
-            put(&request).to_string()
-        };
+        let text = |key: Vec<u8>| put(&requests::put(key, "secret")).to_string();
         assert_eq!(
             text(b"a\n\"\xff".to_vec()),
             r#"key:"a\n\"\xff" value_size:6 "#

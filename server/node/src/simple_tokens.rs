@@ -47,7 +47,7 @@ pub struct SimpleTokens {
 }
 
 impl SimpleTokens {
-    /// Creates an empty set of tokens. A token expires after it was not used for `ttl`.
+    /// A token expires after it was not used for `ttl`.
     pub(crate) fn new(ttl: Duration) -> Self {
         Self {
             by_hash: RwLock::default(),
@@ -68,7 +68,7 @@ impl SimpleTokens {
             user,
             token_hash: hash.to_vec().into(),
             auth_revision,
-            issued_ms: millis_since_1970(),
+            issued_ms: unix_millis(),
         }
     }
 
@@ -102,7 +102,7 @@ impl SimpleTokens {
     /// Returns the remaining TTL in milliseconds of a token whose entry is being applied.
     fn remaining_millis(&self, issued_ms: u64) -> u64 {
         let age = if self.catching_up.load(Relaxed) {
-            millis_since_1970().saturating_sub(issued_ms)
+            unix_millis().saturating_sub(issued_ms)
         } else {
             0
         };
@@ -111,7 +111,7 @@ impl SimpleTokens {
 
     /// Returns all tokens with their remaining TTL for the next start of this member.
     pub(crate) fn save(&self, auth: &Auth) -> SavedTokens {
-        let (now, since_1970) = (self.millis(Instant::now()), millis_since_1970());
+        let (now, unix_now) = (self.millis(Instant::now()), unix_millis());
         let tokens = self.by_hash.read();
         let saved = tokens.iter().filter_map(|(hash, token)| {
             let remaining = token.ends.load(Relaxed).saturating_sub(now);
@@ -119,7 +119,7 @@ impl SimpleTokens {
                 token_hash: hash.to_vec(),
                 user: token.user.to_string(),
                 index: token.index,
-                ends_ms: since_1970 + remaining,
+                ends_ms: unix_now + remaining,
             })
         });
         SavedTokens {
@@ -133,16 +133,11 @@ impl SimpleTokens {
         if !auth.is_enabled() || saved.auth_revision != auth.revision() {
             return;
         }
-        let since_1970 = millis_since_1970();
-        for SavedToken {
-            token_hash,
-            user,
-            index,
-            ends_ms,
-        } in &saved.tokens
-        {
-            let remaining = ends_ms.saturating_sub(since_1970).min(self.ttl_millis());
-            self.insert_applied(auth, user, token_hash, *index, remaining);
+        let unix_now = unix_millis();
+        for token in &saved.tokens {
+            let remaining = token.ends_ms.saturating_sub(unix_now);
+            let remaining = remaining.min(self.ttl_millis());
+            self.insert_applied(auth, &token.user, &token.token_hash, token.index, remaining);
         }
     }
 
@@ -230,8 +225,8 @@ fn evict(tokens: &mut HashMap<TokenHash, SimpleToken>, now: u64) {
     tokens.retain(|_, token| token.ends.load(Relaxed) > *last);
 }
 
-/// Reads the clock of this member. Those of other members may differ.
-fn millis_since_1970() -> u64 {
+/// Reads the wall clock of this member. Those of other members may differ.
+fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
 }
@@ -253,15 +248,9 @@ impl Observer for TokenApplyObserver {
         match request {
             Request::Authentication(request) => {
                 if let Response::Authentication { index } = applied.response {
-                    let (auth, remaining) =
-                        (self.view.auth(), tokens.remaining_millis(request.issued_ms));
-                    tokens.insert_applied(
-                        &auth,
-                        &request.user,
-                        &request.token_hash,
-                        index,
-                        remaining,
-                    );
+                    let (user, hash) = (&request.user, &request.token_hash);
+                    let remaining = tokens.remaining_millis(request.issued_ms);
+                    tokens.insert_applied(&self.view.auth(), user, hash, index, remaining);
                 }
                 return;
             }
@@ -353,6 +342,18 @@ mod tests {
             self.apply_as(Some(root), request);
         }
 
+        fn change_password(&mut self, name: &str) {
+            self.apply_as_root(Request::UserPassword(UserPassword {
+                name: name.to_owned(),
+                ..Default::default()
+            }));
+        }
+
+        fn delete_user(&mut self, name: &str) {
+            let name = name.to_owned();
+            self.apply_as_root(Request::UserDelete(AuthUserDeleteRequest { name }));
+        }
+
         fn apply_as(&mut self, caller: Option<Caller>, request: Request) {
             self.index += 1;
             let position = LogPosition {
@@ -427,14 +428,9 @@ mod tests {
         }
         assert_eq!(member.known(), [true; 3]);
         let changes = *member.tokens.subscribe_auth_changes().borrow();
-        member.apply_as_root(Request::UserPassword(UserPassword {
-            name: "ann".to_owned(),
-            ..Default::default()
-        }));
+        member.change_password("ann");
         assert_eq!(member.known(), [false, true, true]);
-        member.apply_as_root(Request::UserDelete(AuthUserDeleteRequest {
-            name: "bob".to_owned(),
-        }));
+        member.delete_user("bob");
         assert_eq!(member.known(), [false, false, true]);
         member.apply_as_root(Request::AuthDisable(AuthDisableRequest {}));
         assert_eq!(member.known(), [false; 3]);
@@ -475,9 +471,7 @@ mod tests {
         };
         assert_eq!(restart(&mut member), [true, false, true]);
         // This response must not reveal whose tokens are still valid.
-        member.apply_as_root(Request::UserDelete(AuthUserDeleteRequest {
-            name: "bob".to_owned(),
-        }));
+        member.delete_user("bob");
         assert_eq!(restart(&mut member), [false; 3]);
     }
 
@@ -485,13 +479,8 @@ mod tests {
     fn a_received_snapshot_revokes_tokens_of_unknown_users() {
         let directories = [(); 2].map(|()| TempDir::new().expect("a directory"));
         let mut leader = Member::new(&directories[0]);
-        leader.apply_as_root(Request::UserPassword(UserPassword {
-            name: "eve".to_owned(),
-            ..Default::default()
-        }));
-        leader.apply_as_root(Request::UserDelete(AuthUserDeleteRequest {
-            name: "bob".to_owned(),
-        }));
+        leader.change_password("eve");
+        leader.delete_user("bob");
         leader.machine.store().flush().expect("flushed");
         drop(leader);
         let mut member = Member::new(&directories[1]);

@@ -1,13 +1,13 @@
 //! Starts a member: engine, store, state machine, raft and background tasks, in this order.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
 use metastore_blocking::TaskThread;
 use metastore_mvcc::Store;
-use metastore_proto::commandpb::{Command, MemberAttributes, command::Request};
+use metastore_proto::commandpb::{MemberAttributes, command::Request};
+use metastore_proto::requests::command;
 use metastore_raft::{
     Leadership, LocalMemberInfo, PeerQuery, RaftHandle, StateDirectory, types::PeerNode,
 };
@@ -17,30 +17,27 @@ use tokio::sync::{Notify, watch};
 
 use crate::background;
 use crate::command_cost;
+use crate::downgrade::ClusterDowngrade;
 use crate::lessor::Lessor;
 use crate::local_lessor::LocalLessor;
+use crate::membership::Membership;
 use crate::metrics::{ApplyTimer, NodeMetrics};
 use crate::node::{Node, NodeInner};
-use crate::options::{AutoCompaction, ConsistencyChecks, Options};
-use crate::quota;
+use crate::options::{AutoCompaction, Options};
+use crate::quota::{self, Quota};
 use crate::simple_tokens::{SimpleTokens, TokenApplyObserver};
 use crate::status::Status;
 use crate::token_file::TokenFile;
 use crate::versions::Version;
 
-/// The reason why a member did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The state directory could not be opened.
     #[error("open state: {0}")]
     State(#[from] metastore_raft::StateError),
-    /// The store could not be opened.
     #[error("open store: {0}")]
     Store(#[from] metastore_mvcc::Error),
-    /// The state machine could not load the state.
     #[error("open state machine: {0}")]
     StateMachine(#[from] metastore_state_machine::FatalError),
-    /// Raft did not start.
     #[error(transparent)]
     Raft(#[from] metastore_raft::StartError),
     /// Other members have different data at the same revision.
@@ -51,7 +48,6 @@ pub enum StartError {
         "invalid downgrade; server version {server} is lower than determined cluster version {cluster}"
     )]
     DataNewerThanServer { server: Version, cluster: Version },
-    /// The operating system returned an error.
     #[error(transparent)]
     System(#[from] std::io::Error),
 }
@@ -104,45 +100,45 @@ impl Node {
     /// [`Node::wait_ready`].
     pub async fn start(options: Options) -> Result<Self, StartError> {
         let (directory, store, mut machine) = open(&options).await?;
-        let metrics = Arc::new(NodeMetrics::default());
-        machine.add_observer(Box::new(ApplyTimer::new(
-            metrics.clone(),
-            options.raft.slow_apply,
-        )));
-        let tokens = Arc::new(SimpleTokens::new(options.token_ttl));
         let (view, events) = (machine.view(), machine.events());
         let token_file = TokenFile::of(&options.state_directory);
-        tokens.restore(&token_file.read(), &view.auth());
-        machine.add_observer(Box::new(TokenApplyObserver {
-            tokens: tokens.clone(),
-            view: view.clone(),
-        }));
+        let (metrics, tokens) = observe(&mut machine, &options, &token_file);
         let peer_query = peer_query(&options);
         initial_consistency_check(&options, &store, &view, &peer_query).await?;
         let hub = Hub::new(store.clone());
         let lessor = Arc::new(Lessor::default());
-        // One thread is enough: the tasks wake each other with every message, which is cheapest on the same thread.
-        let runtime = TaskThread::start("raft")?;
         let local_lessor = LocalLessor {
             lessor: lessor.clone(),
             view: view.clone(),
             metrics: metrics.clone(),
         };
         let raft_options = raft_options(&options, view.clone(), local_lessor);
-        let handle = runtime.handle().clone();
-        let raft = RaftHandle::start(raft_options, machine, store.clone(), directory, handle).await;
-        let raft = match raft {
-            Ok(raft) => raft,
-            Err(error) => {
-                runtime.shutdown_background();
-                return Err(error.into());
-            }
-        };
+        let (raft, runtime) = start_raft(raft_options, machine, store.clone(), directory).await?;
         let (status, receiver) = watch::channel(Status::default());
         let node = Self {
             inner: Arc::new(NodeInner {
                 member_id: options.member_id,
                 cluster_id: options.cluster_id,
+                membership: Membership {
+                    member_id: options.member_id,
+                    rules: options.member_rules,
+                    raft: raft.clone(),
+                    view: view.clone(),
+                    status: receiver.clone(),
+                    metrics: metrics.clone(),
+                },
+                downgrade: ClusterDowngrade {
+                    raft: raft.clone(),
+                    view: view.clone(),
+                    changed: Notify::new(),
+                },
+                quota: Quota {
+                    limit: options.limits.quota_backend_bytes,
+                    member_id: options.member_id,
+                    raft: raft.clone(),
+                    store: store.clone(),
+                    view: view.clone(),
+                },
                 raft,
                 store,
                 view,
@@ -157,11 +153,9 @@ impl Node {
                 versions: options.versions.clone(),
                 status: receiver,
                 min_lease_ttl: min_lease_ttl(options.raft.heartbeat, options.raft.election),
-                member_rules: options.member_rules,
                 next_id: AtomicI64::new(first_request_id(options.member_id)),
                 stopped: AtomicBool::new(false),
                 peer_query,
-                version_due: Notify::new(),
                 defragmenting: tokio::sync::Mutex::default(),
                 raft_runtime: parking_lot::Mutex::new(Some(runtime)),
             }),
@@ -198,16 +192,48 @@ impl Node {
                 return;
             }
             let request = Request::MemberAttributes(attributes.clone());
-            if let Err(error) = self
-                .propose(Command {
-                    caller: None,
-                    request: Some(request),
-                })
-                .await
-            {
+            if let Err(error) = self.propose(command(request)).await {
                 tracing::warn!(error = %error, "failed to publish local member to cluster through raft");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
+        }
+    }
+}
+
+/// Creates the metrics and the tokens, which follow the applied commands.
+fn observe(
+    machine: &mut StateMachine,
+    options: &Options,
+    token_file: &TokenFile,
+) -> (Arc<NodeMetrics>, Arc<SimpleTokens>) {
+    let metrics = Arc::new(NodeMetrics::default());
+    let timer = ApplyTimer::new(metrics.clone(), options.raft.slow_apply);
+    machine.add_observer(Box::new(timer));
+    let (tokens, view) = (
+        Arc::new(SimpleTokens::new(options.token_ttl)),
+        machine.view(),
+    );
+    tokens.restore(&token_file.read(), &view.auth());
+    machine.add_observer(Box::new(TokenApplyObserver {
+        tokens: tokens.clone(),
+        view,
+    }));
+    (metrics, tokens)
+}
+
+async fn start_raft(
+    options: metastore_raft::Options,
+    machine: StateMachine,
+    store: Store,
+    directory: StateDirectory,
+) -> Result<(RaftHandle, TaskThread), StartError> {
+    // One thread is enough: the tasks wake each other with every message, which is cheapest on the same thread.
+    let runtime = TaskThread::start("raft")?;
+    match RaftHandle::start(options, machine, store, directory, runtime.handle().clone()).await {
+        Ok(raft) => Ok((raft, runtime)),
+        Err(error) => {
+            runtime.shutdown_background();
+            Err(error.into())
         }
     }
 }
@@ -223,7 +249,15 @@ fn spawn_background_tasks(node: &Node, options: &Options, events: ApplyEvents) {
     if let Some(interval) = options.lease_checkpoint_interval {
         tokio::spawn(background::run_lease_checkpointer(node.clone(), interval));
     }
-    spawn_consistency_checks(node, options.checks);
+    if let Some(interval) = options.checks.data {
+        tokio::spawn(background::run_periodic_check(node.clone(), interval));
+    }
+    if let Some(interval) = options.checks.compactions {
+        tokio::spawn(background::run_compact_hash_check(node.clone(), interval));
+    }
+    if let Some(interval) = options.checks.downgrade {
+        tokio::spawn(background::run_downgrade_monitor(node.clone(), interval));
+    }
     match options.auto_compaction {
         Some(AutoCompaction::Periodic(period)) => {
             tokio::spawn(background::run_periodic_compactor(node.clone(), period));
@@ -232,18 +266,6 @@ fn spawn_background_tasks(node: &Node, options: &Options, events: ApplyEvents) {
             tokio::spawn(background::run_revision_compactor(node.clone(), retention));
         }
         None => {}
-    }
-}
-
-fn spawn_consistency_checks(node: &Node, checks: ConsistencyChecks) {
-    if let Some(interval) = checks.data {
-        tokio::spawn(background::run_periodic_check(node.clone(), interval));
-    }
-    if let Some(interval) = checks.compactions {
-        tokio::spawn(background::run_compact_hash_check(node.clone(), interval));
-    }
-    if let Some(interval) = checks.downgrade {
-        tokio::spawn(background::run_downgrade_monitor(node.clone(), interval));
     }
 }
 
@@ -307,24 +329,16 @@ fn raft_options(
     view: StateView,
     lessor: LocalLessor,
 ) -> metastore_raft::Options {
-    let members: BTreeMap<u64, PeerNode> = options
-        .initial_members
-        .iter()
-        .map(|member| {
-            (
-                member.id,
-                PeerNode {
-                    name: member.name.as_str().into(),
-                    peer_urls: member.peer_urls.as_slice().into(),
-                },
-            )
-        })
-        .collect();
+    let members = options.initial_members.iter().map(|member| {
+        let name = member.name.as_str().into();
+        let peer_urls = member.peer_urls.as_slice().into();
+        (member.id, PeerNode { name, peer_urls })
+    });
     let version = options.versions.server.clone();
     metastore_raft::Options {
         cluster_id: options.cluster_id,
         member_id: options.member_id,
-        initial_members: members,
+        initial_members: members.collect(),
         joins: options.joins,
         force_new: options.force_new,
         peer_urls: options.peer_urls.clone(),

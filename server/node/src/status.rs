@@ -7,13 +7,11 @@ pub struct Status {
     pub cluster_id: u64,
     /// The id of the current leader; 0 if there is none.
     pub leader: u64,
-    /// The current raft term.
     pub term: u64,
     /// Index of the last log entry that is known to be committed. Like in etcd, the first index is 1.
     pub committed_index: u64,
     /// Index of the last applied log entry. Like in etcd, the first index is 1.
     pub applied_index: u64,
-    /// Whether this member is a learner.
     pub is_learner: bool,
 }
 
@@ -29,7 +27,6 @@ pub struct ReportedIndexes {
 }
 
 impl Status {
-    /// Returns whether this member is the leader.
     pub fn is_leader(&self) -> bool {
         self.leader != 0 && self.leader == self.member_id
     }
@@ -39,7 +36,6 @@ impl Status {
         self.is_leader().then_some(self.term)
     }
 
-    /// Returns whether there is a leader.
     pub fn has_leader(&self) -> bool {
         self.leader != 0
     }

@@ -13,7 +13,6 @@ use prost::Message;
 /// The name of the file in the state directory.
 const NAME: &str = "SESSIONS";
 
-/// The content of the file.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SavedTokens {
     #[prost(uint64, tag = "1")]
@@ -31,7 +30,7 @@ pub(crate) struct SavedToken {
     /// The index of its log entry.
     #[prost(uint64, tag = "3")]
     pub(crate) index: u64,
-    /// The time at which it expires if it is not used, in milliseconds since 1970.
+    /// The time at which it expires if it is not used, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub(crate) ends_ms: u64,
 }

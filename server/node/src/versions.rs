@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use metastore_state_machine::StateView;
+
 /// The versions of this server. Clients parse them, so each must be a plain semantic version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
@@ -36,6 +38,10 @@ impl Version {
         };
         let _patch: u32 = numbers.next()??;
         numbers.next().is_none().then_some(version)
+    }
+
+    pub(crate) fn of_cluster(view: &StateView) -> Option<Self> {
+        Self::read(view.members().cluster_version()?)
     }
 
     /// Returns the previous minor version, the only one to which a cluster can be downgraded.

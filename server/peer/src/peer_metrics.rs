@@ -1,24 +1,25 @@
 //! Metrics of the traffic with one other member.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use metastore_histogram::{Histogram, HistogramSnapshot};
+use metastore_metrics::{Counter, Gauge, GaugeGuard, Histogram, Reading, Scrape, Value, report};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The metrics of one other member, shared by all links to it.
 #[derive(Debug)]
 pub struct PeerMetrics {
-    sent_bytes: AtomicU64,
-    received_bytes: AtomicU64,
-    send_failures: AtomicU64,
-    receive_failures: AtomicU64,
+    pub(crate) sent_bytes: Counter,
+    pub(crate) received_bytes: Counter,
+    pub(crate) send_failures: Counter,
+    /// Messages and responses that were interrupted.
+    pub(crate) receive_failures: Counter,
     /// Since when the member responds, in milliseconds after `start`; 0 while it does not.
     active_since: AtomicU64,
     start: Instant,
-    disconnections: AtomicU64,
+    disconnections: Counter,
     /// Notified when the member stops responding.
     on_lost: Arc<Notify>,
     round_trip: Histogram,
@@ -33,59 +34,52 @@ pub struct PeerMetrics {
 /// Metrics of the snapshots transferred in one direction.
 #[derive(Debug)]
 pub struct SnapshotTransferMetrics {
-    successes: AtomicU64,
-    failures: AtomicU64,
-    in_progress: AtomicI64,
+    successes: Counter,
+    failures: Counter,
+    in_progress: Gauge,
     time: Histogram,
 }
 
-/// The counters of one other member since the start.
-#[derive(Debug, Clone, PartialEq)]
-pub struct PeerCounters {
-    /// The member.
-    pub id: u64,
-    /// Size of the messages sent to it.
-    pub sent_bytes: u64,
-    /// Size of the messages received from it.
-    pub received_bytes: u64,
-    pub send_failures: u64,
-    /// Messages and responses that were interrupted.
-    pub receive_failures: u64,
-    /// Whether it responded to the last request.
-    pub active: bool,
-    /// How often it stopped responding.
-    pub disconnections: u64,
-    /// The moving average of the round-trip time in seconds.
-    pub round_trip: HistogramSnapshot,
-    /// Snapshots sent to it.
-    pub states_sent: TransferCounters,
-    /// Snapshots received from it.
-    pub states_received: TransferCounters,
-}
+/// Reports the metrics of the other members, with their ids.
+pub(crate) fn report(scrape: &mut Scrape, local_id: u64, peers: &[(u64, Arc<PeerMetrics>)]) {
+    type Read = fn(&PeerMetrics) -> Option<Value>;
+    let hex = |id: u64| format!("{id:x}");
+    let each = |read: Read| peers.iter().map(move |(id, peer)| ([hex(*id)], read(peer)));
+    let pairs = |read: Read| each(read).map(|([id], value)| ([hex(local_id), id], value));
+    report! { scrape,
+        Gauge "etcd_network_active_peers" ["Local", "Remote"] = pairs(PeerMetrics::read_active), "The current number of active peer connections.";
+        Counter "etcd_network_disconnected_peers_total" ["Local", "Remote"] = pairs(|peer| peer.disconnections.read_if_used()), "The total number of disconnected peers.";
+        Counter "etcd_network_peer_sent_bytes_total" ["To"] = each(|peer| peer.sent_bytes.read_if_used()), "The total number of bytes sent to peers.";
+        Counter "etcd_network_peer_sent_failures_total" ["To"] = each(|peer| peer.send_failures.read_if_used()), "The total number of send failures from peers.";
+        Counter "etcd_network_peer_received_bytes_total" ["From"] = each(|peer| peer.received_bytes.read_if_used()), "The total number of bytes received from peers.";
+        Counter "etcd_network_peer_received_failures_total" ["From"] = each(|peer| peer.receive_failures.read_if_used()), "The total number of receive failures from peers.";
+        Histogram "etcd_network_peer_round_trip_time_seconds" ["To"] = each(|peer| peer.round_trip.read_if_used()), "Round-Trip-Time histogram between peers";
 
-/// The counters of snapshot transfers in one direction.
-#[derive(Debug, Clone, PartialEq)]
-pub struct TransferCounters {
-    pub successes: u64,
-    pub failures: u64,
-    pub in_progress: i64,
-    /// Duration of the completed transfers in seconds.
-    pub time: HistogramSnapshot,
+        Gauge "etcd_network_snapshot_send_inflights_total" ["To"] = each(|peer| peer.states_sent.read_in_progress()), "Total number of inflight snapshot sends";
+        Counter "etcd_network_snapshot_send_success" ["To"] = each(|peer| peer.states_sent.successes.read_if_used()), "Total number of successful snapshot sends";
+        Counter "etcd_network_snapshot_send_failures" ["To"] = each(|peer| peer.states_sent.failures.read_if_used()), "Total number of snapshot send failures";
+        Histogram "etcd_network_snapshot_send_total_duration_seconds" ["To"] = each(|peer| peer.states_sent.time.read_if_used()), "Total latency distributions of v3 snapshot sends";
+
+        Gauge "etcd_network_snapshot_receive_inflights_total" ["From"] = each(|peer| peer.states_received.read_in_progress()), "Total number of inflight snapshot receives";
+        Counter "etcd_network_snapshot_receive_success" ["From"] = each(|peer| peer.states_received.successes.read_if_used()), "Total number of successful snapshot receives";
+        Counter "etcd_network_snapshot_receive_failures" ["From"] = each(|peer| peer.states_received.failures.read_if_used()), "Total number of snapshot receive failures";
+        Histogram "etcd_network_snapshot_receive_total_duration_seconds" ["From"] = each(|peer| peer.states_received.time.read_if_used()), "Total latency distributions of v3 snapshot receives";
+    }
 }
 
 impl PeerMetrics {
     /// `on_lost` is notified when the member stops responding.
     pub(crate) fn new(on_lost: Arc<Notify>) -> Self {
         Self {
-            sent_bytes: AtomicU64::new(0),
-            received_bytes: AtomicU64::new(0),
-            send_failures: AtomicU64::new(0),
-            receive_failures: AtomicU64::new(0),
+            sent_bytes: Counter::new(),
+            received_bytes: Counter::new(),
+            send_failures: Counter::new(),
+            receive_failures: Counter::new(),
             active_since: AtomicU64::new(0),
             start: Instant::now(),
-            disconnections: AtomicU64::new(0),
+            disconnections: Counter::new(),
             on_lost,
-            round_trip: Histogram::exponential(0.0001, 2.0, 16),
+            round_trip: Histogram::new(0.0001, 2.0, 16),
             round_trips: Mutex::default(),
             states_sent: SnapshotTransferMetrics::default(),
             states_received: SnapshotTransferMetrics::default(),
@@ -96,21 +90,21 @@ impl PeerMetrics {
 impl Default for SnapshotTransferMetrics {
     fn default() -> Self {
         Self {
-            successes: AtomicU64::new(0),
-            failures: AtomicU64::new(0),
-            in_progress: AtomicI64::new(0),
-            time: Histogram::exponential(0.1, 2.0, 10),
+            successes: Counter::new(),
+            failures: Counter::new(),
+            in_progress: Gauge::new(),
+            time: Histogram::new(0.1, 2.0, 10),
         }
     }
 }
 
 impl PeerMetrics {
     pub(crate) fn sent(&self, bytes: usize) {
-        self.sent_bytes.fetch_add(bytes as u64, Relaxed);
+        self.sent_bytes.add(bytes as u64);
     }
 
     pub(crate) fn received(&self, bytes: usize) {
-        self.received_bytes.fetch_add(bytes as u64, Relaxed);
+        self.received_bytes.add(bytes as u64);
     }
 
     /// Records that the member has responded.
@@ -123,20 +117,20 @@ impl PeerMetrics {
 
     /// Records that a request could not be sent.
     pub fn mark_unreachable(&self) {
-        self.send_failures.fetch_add(1, Relaxed);
+        self.send_failures.inc();
         self.mark_inactive();
     }
 
     /// Records that a message from the member was interrupted.
     pub fn receive_failed(&self) {
-        self.receive_failures.fetch_add(1, Relaxed);
+        self.receive_failures.inc();
         self.mark_inactive();
     }
 
     /// Records that the member does not respond.
     pub fn mark_inactive(&self) {
         if self.active_since.swap(0, Relaxed) != 0 {
-            self.disconnections.fetch_add(1, Relaxed);
+            self.disconnections.inc();
             self.on_lost.notify_one();
         }
     }
@@ -165,40 +159,30 @@ impl PeerMetrics {
         }
     }
 
-    pub(crate) fn read(&self, id: u64) -> PeerCounters {
-        PeerCounters {
-            id,
-            sent_bytes: self.sent_bytes.load(Relaxed),
-            received_bytes: self.received_bytes.load(Relaxed),
-            send_failures: self.send_failures.load(Relaxed),
-            receive_failures: self.receive_failures.load(Relaxed),
-            active: self.active_for().is_some(),
-            disconnections: self.disconnections.load(Relaxed),
-            round_trip: self.round_trip.snapshot(),
-            states_sent: self.states_sent.read(),
-            states_received: self.states_received.read(),
-        }
+    /// Is omitted until the member has responded once.
+    fn read_active(&self) -> Option<Value> {
+        let is_active = self.active_for().is_some();
+        let was_active = is_active || self.disconnections.get() > 0;
+        was_active.then_some(is_active).read()
     }
 }
 
 impl SnapshotTransferMetrics {
     /// Starts a transfer, which counts as failed unless [`SnapshotTransferGuard::succeed`] is called.
     pub fn begin(&self) -> SnapshotTransferGuard<'_> {
-        self.in_progress.fetch_add(1, Relaxed);
         SnapshotTransferGuard {
             transfers: self,
             since: Instant::now(),
             arrived: false,
+            _in_progress: self.in_progress.track(),
         }
     }
 
-    fn read(&self) -> TransferCounters {
-        TransferCounters {
-            successes: self.successes.load(Relaxed),
-            failures: self.failures.load(Relaxed),
-            in_progress: self.in_progress.load(Relaxed),
-            time: self.time.snapshot(),
-        }
+    /// Is omitted until the first transfer.
+    fn read_in_progress(&self) -> Option<Value> {
+        let in_progress = self.in_progress.get();
+        let begun = in_progress + self.successes.get() + self.failures.get();
+        (begun > 0).then_some(in_progress).read()
     }
 }
 
@@ -206,6 +190,7 @@ pub struct SnapshotTransferGuard<'a> {
     transfers: &'a SnapshotTransferMetrics,
     since: Instant,
     arrived: bool,
+    _in_progress: GaugeGuard<'a>,
 }
 
 impl SnapshotTransferGuard<'_> {
@@ -216,12 +201,11 @@ impl SnapshotTransferGuard<'_> {
 
 impl Drop for SnapshotTransferGuard<'_> {
     fn drop(&mut self) {
-        self.transfers.in_progress.fetch_sub(1, Relaxed);
         if self.arrived {
-            self.transfers.successes.fetch_add(1, Relaxed);
+            self.transfers.successes.inc();
             self.transfers.time.observe_duration(self.since.elapsed());
         } else {
-            self.transfers.failures.fetch_add(1, Relaxed);
+            self.transfers.failures.inc();
         }
     }
 }
@@ -234,28 +218,28 @@ mod tests {
     fn counts_one_disconnection_of_an_inactive_member() {
         let metrics = PeerMetrics::new(Arc::default());
         metrics.mark_unreachable();
-        assert_eq!(metrics.read(7).disconnections, 0, "it was never there");
+        assert_eq!(metrics.disconnections.get(), 0, "it was never there");
         metrics.mark_active();
         metrics.receive_failed();
         metrics.mark_unreachable();
-        let counters = metrics.read(7);
-        assert_eq!((counters.id, counters.disconnections), (7, 1));
-        assert_eq!((counters.send_failures, counters.receive_failures), (2, 1));
-        assert!(!counters.active);
+        assert_eq!(metrics.disconnections.get(), 1);
+        assert_eq!(metrics.send_failures.get(), 2);
+        assert_eq!(metrics.receive_failures.get(), 1);
+        assert_eq!(metrics.active_for(), None);
     }
 
     #[test]
     fn dropped_transfers_count_as_failed() {
         let transfers = SnapshotTransferMetrics::default();
         let (first, second) = (transfers.begin(), transfers.begin());
-        assert_eq!(transfers.read().in_progress, 2);
+        assert_eq!(transfers.in_progress.get(), 2);
         first.succeed();
         drop(second);
-        let counters = transfers.read();
         assert_eq!(
-            (counters.successes, counters.failures, counters.in_progress),
-            (1, 1, 0)
+            (transfers.successes.get(), transfers.failures.get()),
+            (1, 1)
         );
-        assert_eq!(counters.time.count, 1);
+        assert_eq!(transfers.in_progress.get(), 0);
+        assert_eq!(transfers.time.snapshot().count, 1);
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
+use metastore_metrics::Scrape;
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
@@ -27,7 +28,7 @@ use crate::MAX_MESSAGE_BYTES;
 use crate::connection::{FrameClient, PeerDialer, Purpose, RequestHandler};
 use crate::dial::{Connect, first_reachable};
 use crate::identity::PeerHeaders;
-use crate::peer_metrics::{PeerCounters, PeerMetrics};
+use crate::peer_metrics::{self, PeerMetrics};
 pub use connection_monitor::CHECK_INTERVAL;
 pub use incoming::{IncomingPeer, serve};
 use metered_transport::MeteredClient;
@@ -166,15 +167,10 @@ impl Peers {
         round_trips.max().unwrap_or_default()
     }
 
-    /// Returns the counters of each member, by ascending id.
-    pub fn counters(&self) -> Vec<PeerCounters> {
-        let peers = self.peers.lock();
-        let mut counters: Vec<_> = peers
-            .iter()
-            .map(|(id, peer)| peer.metrics.read(*id))
-            .collect();
-        counters.sort_unstable_by_key(|peer| peer.id);
-        counters
+    pub fn collect_metrics(&self, scrape: &mut Scrape) {
+        let with_id = |(id, peer): (&u64, &Peer)| (*id, peer.metrics.clone());
+        let peers: Vec<_> = self.peers.lock().iter().map(with_id).collect();
+        peer_metrics::report(scrape, self.member_id, &peers);
     }
 
     /// Sends a hello request to one of these URLs over a new connection. If all of them fail, returns the last error.
@@ -310,7 +306,7 @@ mod tests {
             peers.links(id, &["http://unreachable".to_owned()]);
         }
         peers.remove(|id| id == 2);
-        let remaining: Vec<u64> = peers.counters().iter().map(|peer| peer.id).collect();
+        let remaining: Vec<u64> = peers.peers.lock().keys().copied().collect();
         assert_eq!(remaining, [3]);
     }
 

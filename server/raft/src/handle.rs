@@ -7,9 +7,9 @@ mod peer_port;
 mod start;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::commandpb::Command;
 use metastore_state_machine::Outcome;
 use openraft::async_runtime::WatchReceiver;
@@ -18,7 +18,6 @@ use tokio::runtime::Handle;
 use crate::error::{Failure, ProposeError, ReadError};
 use crate::lease_requests::{self, Renewal};
 use crate::membership::removal;
-use crate::metrics::Counters;
 use crate::proposal::proposer;
 use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
@@ -51,6 +50,23 @@ pub struct RaftHandle {
     request_handler: Arc<PeerRequestHandler>,
     peer_idle_timeout: Duration,
     prober: Arc<PeerProber>,
+}
+
+impl Collect for RaftHandle {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let replica = &self.replica;
+        replica.shared.group_metrics.collect_metrics(scrape);
+        replica.log.metrics().collect_metrics(scrape);
+        replica.peers.collect_metrics(scrape);
+        let last = replica.raft.data_metrics().borrow_watched().last_log;
+        report! { scrape,
+            Gauge "etcd_server_proposals_pending" = self.pending_commands(), "The current number of pending proposals to commit.";
+            Gauge "metastore_raft_last_index" = last.map_or(0, |id| id.index + 1), "Index of the last entry of the raft log, committed or not.";
+            Gauge "metastore_raft_last_term" = last.map_or(0, |id| id.committed_leader_id().term), "Term of the last entry of the raft log.";
+            Gauge "metastore_raft_log_bytes" = replica.log.retained_bytes(), "Bytes of the raft log that are kept.";
+            Gauge "metastore_raft_voters" = replica.shared.voters(), "Members whose votes count; one that was added gets its vote when it has caught up.";
+        }
+    }
 }
 
 impl RaftHandle {
@@ -166,31 +182,6 @@ impl RaftHandle {
         self.queue.len() + self.replica.shared.waiters.len()
     }
 
-    /// Returns the counters since the start.
-    pub fn counters(&self) -> Counters {
-        let group_metrics = &self.replica.shared.group_metrics;
-        let metrics = self.replica.raft.data_metrics();
-        let last = metrics.borrow_watched().last_log;
-        Counters {
-            voters: self.replica.shared.voters(),
-            last_term: last.map_or(0, |id| id.committed_leader_id().term),
-            last_index: last.map_or(0, |id| id.index + 1),
-            leader_changes: group_metrics.leader_changes.load(Ordering::Relaxed),
-            failed_proposals: group_metrics.failed_proposals.load(Ordering::Relaxed),
-            slow_read_indexes: group_metrics.slow_read_indexes.load(Ordering::Relaxed),
-            failed_read_indexes: group_metrics.failed_read_indexes.load(Ordering::Relaxed),
-            late_heartbeats: group_metrics.late_heartbeats.load(Ordering::Relaxed),
-            installing: group_metrics.installing.load(Ordering::Relaxed),
-            state_sending: group_metrics.state_sending.snapshot(),
-            state_sync: group_metrics.state_sync.snapshot(),
-            state_saving: group_metrics.state_saving.snapshot(),
-            log: self.replica.log.metrics(),
-            log_times: self.replica.log.times(),
-            retained_log_bytes: self.replica.log.retained_bytes(),
-            peers: self.replica.peers.counters(),
-        }
-    }
-
     /// Returns the runtime for the peer port. Raft runs on it as well, so that no message switches threads.
     pub fn runtime(&self) -> &Handle {
         &self.runtime
@@ -210,7 +201,7 @@ impl RaftHandle {
     /// or `limit` has passed, in addition to the time for the messages and syncs of an election.
     pub async fn transfer_leadership(&self, limit: Duration) {
         let replica = &self.replica;
-        let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time;
+        let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time();
         let limit = limit + (delays * 2).min(replica.timeouts.request_timeout);
         if let Err(error) = tokio::time::timeout(limit, replica.transfer_leadership(|_| true)).await
         {

@@ -37,10 +37,8 @@ pub use lease_requests::{NotPrimaryLessor, PrimaryLessor, Renewal};
 pub use log::{initial as initial_log, store as log_store};
 pub use membership::joining::{ExistingCluster, fetch_existing_cluster};
 pub use metastore_peer::{
-    Connect, PeerCounters, PeerStream, PeerStreamFuture, SENDER_KEY as SENDER_HEADER,
-    TransferCounters, plain_tcp,
+    Connect, PeerStream, PeerStreamFuture, SENDER_KEY as SENDER_HEADER, plain_tcp,
 };
-pub use metrics::Counters;
 pub use proposal::proposer::MAX_COMMAND_BYTES;
 pub use replica::disk_space::{NeedsSpace, free_bytes};
 pub use replica::progress::LogProgress;

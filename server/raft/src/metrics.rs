@@ -1,95 +1,36 @@
 //! Metrics of the raft group.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-
-use metastore_histogram::{Histogram, HistogramSnapshot};
-use metastore_peer::PeerCounters;
-use metastore_wal as wal;
 
 use crate::error::ProposeError;
 
-/// The counters since the start.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Counters {
-    pub voters: usize,
-    /// Term of the last log entry, committed or not; 0 if there is none.
-    pub last_term: u64,
-    /// Index of that entry, counted from 1 as in etcd.
-    pub last_index: u64,
-    /// How often a leader was found, including the same one after it was lost.
-    pub leader_changes: u64,
-    pub failed_proposals: u64,
-    /// ReadIndex requests that took long, and rounds that timed out.
-    pub slow_read_indexes: u64,
-    /// ReadIndex rounds in which a request to the leader failed.
-    pub failed_read_indexes: u64,
-    /// Heartbeats that this member sent too late as the leader.
-    pub late_heartbeats: u64,
-    /// Whether a received snapshot is being installed.
-    pub installing: bool,
-    /// Seconds to send a snapshot to another member.
-    pub state_sending: HistogramSnapshot,
-    /// Seconds to make a received snapshot durable.
-    pub state_sync: HistogramSnapshot,
-    /// Seconds to receive a snapshot and make it durable.
-    pub state_saving: HistogramSnapshot,
-    /// The counters of the write-ahead log.
-    pub log: wal::Metrics,
-    /// The durations of the write-ahead log.
-    pub log_times: wal::DurationHistograms,
-    pub retained_log_bytes: u64,
-    /// The counters of the other members, by ascending id.
-    pub peers: Vec<PeerCounters>,
-}
-
-#[derive(Debug)]
-pub(crate) struct GroupMetrics {
-    pub(crate) leader_changes: AtomicU64,
-    pub(crate) failed_proposals: AtomicU64,
-    pub(crate) slow_read_indexes: AtomicU64,
-    pub(crate) failed_read_indexes: AtomicU64,
-    pub(crate) late_heartbeats: AtomicU64,
-    pub(crate) installing: AtomicBool,
-    pub(crate) state_sending: Histogram,
-    pub(crate) state_sync: Histogram,
-    pub(crate) state_saving: Histogram,
-}
-
-impl Default for GroupMetrics {
-    fn default() -> Self {
-        Self {
-            leader_changes: AtomicU64::new(0),
-            failed_proposals: AtomicU64::new(0),
-            slow_read_indexes: AtomicU64::new(0),
-            failed_read_indexes: AtomicU64::new(0),
-            late_heartbeats: AtomicU64::new(0),
-            installing: AtomicBool::new(false),
-            state_sending: Histogram::exponential(0.01, 2.0, 17),
-            state_sync: Histogram::exponential(0.001, 2.0, 14),
-            state_saving: Histogram::exponential(0.1, 2.0, 10),
-        }
+metastore_metrics::metrics! {
+    pub(crate) struct GroupMetrics {
+        /// Includes the same leader after it was lost.
+        leader_changes: Counter = "etcd_server_leader_changes_seen_total", "The number of leader changes seen.";
+        failed_proposals: Counter = "etcd_server_proposals_failed_total", "The total number of failed proposals seen.";
+        slow_read_indexes: Counter = "etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.";
+        failed_read_indexes: Counter = "etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen.";
+        late_heartbeats: Counter = "etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk).";
+        installing: Gauge = "etcd_server_snapshot_apply_in_progress_total", "1 if the server is applying the incoming snapshot. 0 if none.";
+        state_sending: Histogram(0.01, 2.0, 17) = "etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of backend snapshots.";
+        state_sync: Histogram(0.001, 2.0, 14) = "etcd_snap_db_fsync_duration_seconds", "The latency distributions of fsyncing .snap.db file";
+        state_saving: Histogram(0.1, 2.0, 10) = "etcd_snap_db_save_total_duration_seconds", "The total latency distributions of v3 snapshot save";
     }
 }
 
 impl GroupMetrics {
-    /// Marks the installation of a received snapshot until the guard is dropped.
-    pub(crate) fn start_install(&self) -> InstallGuard<'_> {
-        self.installing.store(true, Relaxed);
-        InstallGuard(self)
-    }
-
     /// Counts and logs a slow ReadIndex request. Alert rules look for etcd's text, although nothing is retried here.
     #[cold]
     pub(crate) fn report_slow_read_index(&self, took: Duration, limit: Duration) {
-        self.slow_read_indexes.fetch_add(1, Relaxed);
+        self.slow_read_indexes.inc();
         tracing::warn!(?took, retry_timeout = ?limit, "waiting for ReadIndex response took too long, retrying");
     }
 
     /// Counts and logs a ReadIndex round that has timed out.
     #[cold]
     pub(crate) fn report_read_index_timeout(&self, timeout: Duration) {
-        self.slow_read_indexes.fetch_add(1, Relaxed);
+        self.slow_read_indexes.inc();
         tracing::warn!(
             ?timeout,
             "timed out waiting for read index response (local node might have slow network)"
@@ -102,15 +43,6 @@ impl GroupMetrics {
             metrics: self,
             settled: false,
         }
-    }
-}
-
-/// The installation of a received snapshot.
-pub(crate) struct InstallGuard<'a>(&'a GroupMetrics);
-
-impl Drop for InstallGuard<'_> {
-    fn drop(&mut self) {
-        self.0.installing.store(false, Relaxed);
     }
 }
 
@@ -134,7 +66,7 @@ impl ProposalGuard<'_> {
 impl Drop for ProposalGuard<'_> {
     fn drop(&mut self) {
         if !self.settled {
-            self.metrics.failed_proposals.fetch_add(1, Relaxed);
+            self.metrics.failed_proposals.inc();
         }
     }
 }
@@ -173,12 +105,12 @@ mod tests {
         metrics
             .start_proposal()
             .finish::<()>(&Err(ProposeError::TooManyRequests));
-        assert_eq!(metrics.failed_proposals.load(Relaxed), 0);
+        assert_eq!(metrics.failed_proposals.get(), 0);
         metrics
             .start_proposal()
             .finish::<()>(&Err(ProposeError::Timeout));
         drop(metrics.start_proposal());
-        assert_eq!(metrics.failed_proposals.load(Relaxed), 2);
+        assert_eq!(metrics.failed_proposals.get(), 2);
     }
 
     #[test]

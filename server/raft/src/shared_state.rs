@@ -99,9 +99,7 @@ impl SharedState {
             };
             let changed = *previous != current;
             if current.leader != 0 && current.leader != previous.leader {
-                self.group_metrics
-                    .leader_changes
-                    .fetch_add(1, Ordering::Relaxed);
+                self.group_metrics.leader_changes.inc();
             }
             if current.leader == 0 && previous.leader != 0 {
                 *self.leader_lost.lock() = Some(Instant::now());

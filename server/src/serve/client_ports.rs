@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metastore_api::{
     AccessControl, ClientApi, ClientListener, ConnectionOptions, Feature, Listener, ListenerRole,
-    Profiler, TlsSource, TokenProvider,
+    TlsSource, TokenProvider,
 };
 use metastore_node::Node;
 use metastore_transport::connection_limit::ConnectionLimit;
@@ -236,9 +236,7 @@ fn client_api_options(
         gateway: config.grpc.gateway,
         command_line: redact_arguments(std::env::args()),
         tracing: trace_exporter.map(TraceExporter::tracing),
-        profiles: config
-            .profiles
-            .then(|| Arc::new(ProcessProfiler) as Arc<dyn Profiler>),
+        profiles: config.profiles.then(|| Arc::new(ProcessProfiler) as _),
         tokens,
         bcrypt_cost: config.auth.bcrypt_cost,
         users_by_certificate: config.auth.client_cert,

@@ -231,7 +231,7 @@ mod tests {
         let short_interval = "--downgrade-check-time=20ms";
         let newer = start("3.7.5", short_interval, &data("newer"), None).await;
         wait_for(&newer, |members| members.cluster_version() == Some("3.7.0")).await;
-        newer.enable_downgrade("3.6").await.expect("enabled");
+        newer.downgrade().enable("3.6").await.expect("enabled");
         wait_for(&newer, |members| members.cluster_version() == Some("3.6.0")).await;
         // The member still runs the newer version.
         tokio::time::sleep(Duration::from_millis(200)).await;

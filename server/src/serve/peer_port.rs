@@ -15,7 +15,6 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use metastore_api::version_page;
 use metastore_node::Node;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::connection_limit::ConnectionLimit;
@@ -103,7 +102,7 @@ fn not_found() -> Response {
 
 fn version_response(node: &Node) -> Response {
     let headers = [("Content-Type", "application/json")];
-    (headers, version_page(node)).into_response()
+    (headers, node.versions_json()).into_response()
 }
 
 /// Serves one listener until the runtime ends.

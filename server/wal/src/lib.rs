@@ -42,13 +42,12 @@ use parking_lot::{Mutex, RwLock};
 
 pub use error::Error;
 pub use log_summary::{LogSummary, Position, Vote};
-pub use metrics::{DurationHistograms, Metrics};
+pub use metrics::Metrics;
 pub use recovery::{is_blank, log_id};
 pub use segment_manager::LogSpace;
 
 use disk::{Directory, FillStep, SegmentFile};
 use entry_cache::EntryCache;
-use metrics::Counters;
 use reader::DiskRead;
 use recovery::DirectoryState;
 use segment_manager::{SegmentManager, SegmentOptions};
@@ -211,7 +210,7 @@ impl<E: Entry> Wal<E> {
             queue: Mutex::new(Queue::new()),
             wakeup: Condvar::new(),
             segment_manager,
-            counters: Counters::default(),
+            counters: Metrics::default(),
             pending: 0.into(),
         });
         let spawn_error = |error| Error::io("start the threads of", &path, error);
@@ -484,16 +483,8 @@ impl<E: Entry> Wal<E> {
         view.segments.get(index.checked_sub(1)?)?.finished?
     }
 
-    /// Returns the counters since the log was opened.
-    #[must_use]
-    pub fn metrics(&self) -> Metrics {
-        self.shared.counters.read()
-    }
-
-    /// Returns the durations of writes and syncs since the log was opened.
-    #[must_use]
-    pub fn times(&self) -> DurationHistograms {
-        self.shared.counters.times()
+    pub fn metrics(&self) -> &Metrics {
+        &self.shared.counters
     }
 }
 

@@ -1,68 +1,58 @@
-//! Metrics of the log.
+//! Metrics of the log, since it was opened.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use metastore_histogram::{Histogram, HistogramSnapshot};
+use metastore_metrics::{Collect, Counter, Scrape, metrics, report};
 use parking_lot::Mutex;
 
-/// Counters since the log was opened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Metrics {
-    /// Syncs of records, without those of segments being prepared.
-    pub syncs: u64,
-    /// Total duration of these syncs.
-    pub sync_time: Duration,
-    /// Duration of the last of them.
-    pub last_sync_time: Duration,
-    /// How long the current record has been waiting for its write and its sync; zero if there is none.
-    pub running_sync_time: Duration,
-    /// Size of the written records, with their padding.
-    pub bytes: u64,
-    /// Written records. Operations that were queued together share one.
-    pub records: u64,
-    /// Written entries.
-    pub entries: u64,
-}
-
-/// Durations since the log was opened, in seconds, with the buckets of etcd's metrics.
-#[derive(Debug, Clone, PartialEq)]
-pub struct DurationHistograms {
-    /// Syncs of records.
-    pub sync: HistogramSnapshot,
-    /// Writes of records, without the sync.
-    pub write: HistogramSnapshot,
-}
-
-#[derive(Debug)]
-pub(super) struct Counters {
-    sync: Histogram,
-    write: Histogram,
-    last_sync_time: Mutex<Duration>,
-    writing_since: Mutex<Option<Instant>>,
-    bytes: AtomicU64,
-    records: AtomicU64,
-    entries: AtomicU64,
-}
-
-impl Default for Counters {
-    fn default() -> Self {
-        let seconds = || Histogram::exponential(0.001, 2.0, 14);
-        Self {
-            sync: seconds(),
-            write: seconds(),
-            last_sync_time: Mutex::default(),
-            writing_since: Mutex::default(),
-            bytes: AtomicU64::new(0),
-            records: AtomicU64::new(0),
-            entries: AtomicU64::new(0),
-        }
+metrics! {
+    struct Exported {
+        /// Without the syncs of segments being prepared.
+        sync: Histogram(0.001, 2.0, 14) = "etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.";
+        write: Histogram(0.001, 2.0, 14) = "etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.";
+        bytes: Gauge = "etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.";
     }
 }
 
-impl Counters {
+#[derive(Debug, Default)]
+pub struct Metrics {
+    exported: Exported,
+    entries: Counter,
+    last_sync_time: Mutex<Duration>,
+    writing_since: Mutex<Option<Instant>>,
+}
+
+impl Metrics {
+    pub fn syncs(&self) -> u64 {
+        self.exported.sync.snapshot().count
+    }
+
+    /// Returns the number of written records. Operations that were queued together share one.
+    pub fn records(&self) -> u64 {
+        self.exported.write.snapshot().count
+    }
+
+    pub fn entries(&self) -> u64 {
+        self.entries.get()
+    }
+
+    /// Returns the size of the written records, with their padding.
+    pub fn bytes(&self) -> u64 {
+        self.exported.bytes.get()
+    }
+
+    pub fn last_sync_time(&self) -> Duration {
+        *self.last_sync_time.lock()
+    }
+
+    /// Returns how long the current record has been waiting for its write and its sync; zero if there is none.
+    pub fn running_sync_time(&self) -> Duration {
+        let since = *self.writing_since.lock();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     pub(super) fn synced(&self, elapsed: Duration) {
-        self.sync.observe_duration(elapsed);
+        self.exported.sync.observe_duration(elapsed);
         *self.last_sync_time.lock() = elapsed;
     }
 
@@ -72,30 +62,17 @@ impl Counters {
     }
 
     pub(super) fn written(&self, bytes: u64, entries: u64, elapsed: Duration) {
-        self.write.observe_duration(elapsed);
-        self.records.fetch_add(1, Relaxed);
-        self.bytes.fetch_add(bytes, Relaxed);
-        self.entries.fetch_add(entries, Relaxed);
+        self.exported.write.observe_duration(elapsed);
+        self.exported.bytes.add(bytes);
+        self.entries.add(entries);
     }
+}
 
-    pub(super) fn read(&self) -> Metrics {
-        let sync = self.sync.snapshot();
-        let writing_since = *self.writing_since.lock();
-        Metrics {
-            syncs: sync.count,
-            sync_time: Duration::try_from_secs_f64(sync.sum).unwrap_or_default(),
-            last_sync_time: *self.last_sync_time.lock(),
-            running_sync_time: writing_since.map_or(Duration::ZERO, |since| since.elapsed()),
-            bytes: self.bytes.load(Relaxed),
-            records: self.records.load(Relaxed),
-            entries: self.entries.load(Relaxed),
-        }
-    }
-
-    pub(super) fn times(&self) -> DurationHistograms {
-        DurationHistograms {
-            sync: self.sync.snapshot(),
-            write: self.write.snapshot(),
+impl Collect for Metrics {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        self.exported.collect_metrics(scrape);
+        report! { scrape,
+            Gauge "metastore_wal_running_sync_seconds" = self.running_sync_time(), "Seconds for which the running write and sync of the raft log has not returned. 0 if none is running.";
         }
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use super::disk::{Directory, SegmentFile};
 use super::entry_cache::EntryCache;
 use super::log_summary::{LogSummary, Position, Vote};
-use super::metrics::Counters;
+use super::metrics::Metrics;
 use super::segment_manager::SegmentManager;
 use super::sparse_index::SparseIndex;
 use super::{DurableCallback, Error, Options};
@@ -25,7 +25,7 @@ pub(super) struct WalInner<E> {
     /// Wakes the writer.
     pub(super) wakeup: Condvar,
     pub(super) segment_manager: SegmentManager,
-    pub(super) counters: Counters,
+    pub(super) counters: Metrics,
     /// Size of the entries that are queued or being written.
     pub(super) pending: AtomicUsize,
 }

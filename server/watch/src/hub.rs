@@ -41,19 +41,16 @@ pub struct Hub {
     pub(crate) core: Arc<HubInner>,
 }
 
-/// Values for the metrics. Each field has the name of etcd's metric.
+/// Sums over all streams.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// `etcd_debugging_mvcc_watch_stream_total`: number of streams.
     pub streams: i64,
-    /// `etcd_debugging_mvcc_watcher_total`: number of watches.
     pub watchers: i64,
-    /// `etcd_debugging_mvcc_slow_watcher_total`: number of watches that have not caught up.
+    /// Watches that have not caught up.
     pub slow_watchers: i64,
-    /// `etcd_debugging_mvcc_events_total`: number of delivered events since the start.
+    /// Delivered events since the start.
     pub events: u64,
-    /// `etcd_debugging_mvcc_pending_events_total`: number of events that are matched with a watch and not delivered
-    /// yet.
+    /// Events that are matched with a watch and not delivered yet.
     pub pending_events: i64,
 }
 

@@ -11,6 +11,7 @@ mod hub;
 mod inbox;
 mod interval_tree;
 mod key_range;
+mod metrics;
 mod notice;
 mod options;
 mod registry;

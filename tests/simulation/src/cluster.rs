@@ -167,7 +167,7 @@ impl Cluster {
         for (address, node) in self.nodes() {
             self.world.runtime(address)?.spawn(async move {
                 // All other members reject this.
-                if let Err(error) = node.move_leader(id).await {
+                if let Err(error) = node.membership().move_leader(id).await {
                     tracing::debug!(%error, "leadership was not transferred");
                 }
             });

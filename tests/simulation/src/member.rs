@@ -138,7 +138,7 @@ impl Member {
             self.serve(network, &node).await
         };
         tokio::select! {
-            () = node.wait_removed() => Ok(MemberFailure::Removed),
+            () = node.membership().wait_removed() => Ok(MemberFailure::Removed),
             failure = node.wait_failed() => bail!("{failure:?}"),
             Err(error) = serve => Err(error),
         }

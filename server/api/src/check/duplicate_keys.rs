@@ -151,40 +151,20 @@ impl<'a> Deletes<'a> {
 
 #[cfg(test)]
 mod tests {
+    use metastore_proto::requests::{self, IntoOp};
+
     use super::*;
-    use bytes::Bytes;
-    use metastore_proto::etcdserverpb::{PutRequest, TxnRequest};
 
     fn put(key: &'static str) -> RequestOp {
-        let request = PutRequest {
-            key: Bytes::from(key),
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestPut(request)),
-        }
+        requests::put(key, "").op()
     }
 
     fn delete(key: &'static str, end: &'static str) -> RequestOp {
-        let request = DeleteRangeRequest {
-            key: Bytes::from(key),
-            range_end: Bytes::from(end),
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestDeleteRange(request)),
-        }
+        requests::delete_range(key, end).op()
     }
 
-    fn nested(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> RequestOp {
-        let request = TxnRequest {
-            success,
-            failure,
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestTxn(request)),
-        }
+    fn nested(success: &[RequestOp], failure: &[RequestOp]) -> RequestOp {
+        requests::txn([], success.to_vec(), failure.to_vec()).op()
     }
 
     fn is_rejected(operations: &[RequestOp]) -> bool {
@@ -205,21 +185,14 @@ mod tests {
         assert!(!is_rejected(&[put("b"), delete("a", "")]));
         assert!(is_rejected(&[delete("a", "c"), put("b")]));
         assert!(!is_rejected(&[delete("a", "c"), put("c")]));
-        assert!(is_rejected(&[
-            delete("a", "c"),
-            delete("b", "f"),
-            delete("e", "k"),
-            put("j")
-        ]));
+        let overlapping = [delete("a", "c"), delete("b", "f"), delete("e", "k")];
+        assert!(is_rejected(&[&overlapping[..], &[put("j")]].concat()));
     }
 
     #[test]
     fn accepts_overlapping_deletes() {
-        assert!(!is_rejected(&[
-            delete("a", "c"),
-            delete("b", ""),
-            delete("a", "c")
-        ]));
+        let deletes = [delete("a", "c"), delete("b", ""), delete("a", "c")];
+        assert!(!is_rejected(&deletes));
     }
 
     #[test]
@@ -230,27 +203,16 @@ mod tests {
 
     #[test]
     fn accepts_the_same_key_in_both_branches() {
-        assert!(!is_rejected(&[nested(vec![put("a")], vec![put("a")])]));
-        assert!(!is_rejected(&[nested(
-            vec![put("a")],
-            vec![delete("a", "")]
-        )]));
-        assert!(is_rejected(&[
-            nested(vec![put("a")], vec![put("a")]),
-            put("a")
-        ]));
-        assert!(is_rejected(&[
-            nested(vec![put("a")], vec![]),
-            nested(vec![], vec![put("a")])
-        ]));
+        let put_a = &[put("a")];
+        assert!(!is_rejected(&[nested(put_a, put_a)]));
+        assert!(!is_rejected(&[nested(put_a, &[delete("a", "")])]));
+        assert!(is_rejected(&[nested(put_a, put_a), put("a")]));
+        assert!(is_rejected(&[nested(put_a, &[]), nested(&[], put_a)]));
     }
 
     #[test]
     fn checks_puts_against_earlier_nested_deletes() {
-        let (deleting, putting) = (
-            nested(vec![delete("a", "c")], vec![]),
-            nested(vec![put("b")], vec![]),
-        );
+        let (deleting, putting) = (nested(&[delete("a", "c")], &[]), nested(&[put("b")], &[]));
         assert!(is_rejected(&[deleting.clone(), putting.clone()]));
         assert!(!is_rejected(&[putting, deleting.clone()]));
         assert!(is_rejected(&[deleting, put("b")]));
@@ -258,13 +220,8 @@ mod tests {
 
     #[test]
     fn checks_nested_puts_against_outer_deletes() {
-        assert!(is_rejected(&[
-            nested(vec![put("b")], vec![]),
-            delete("a", "c")
-        ]));
-        assert!(is_rejected(&[
-            nested(vec![], vec![nested(vec![put("b")], vec![])]),
-            delete("b", "")
-        ]));
+        let putting = nested(&[put("b")], &[]);
+        assert!(is_rejected(&[putting.clone(), delete("a", "c")]));
+        assert!(is_rejected(&[nested(&[], &[putting]), delete("b", "")]));
     }
 }

@@ -6,7 +6,7 @@ use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest
 use crate::error::{self, RpcError};
 
 /// Rejects a range without a key or with an unknown sort order (`checkRangeRequest`).
-pub fn range(request: &RangeRequest) -> Result<(), RpcError> {
+pub(crate) fn range(request: &RangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(error::EMPTY_KEY);
     }
@@ -19,7 +19,7 @@ pub fn range(request: &RangeRequest) -> Result<(), RpcError> {
 }
 
 /// Does the same as [`range`], and rejects ranges that cannot be streamed (`checkRangeStreamRequest`).
-pub fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
+pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
     range(request)?;
     let unsorted = request.sort_order == SortOrder::None as i32;
     let by_key = request.sort_target == SortTarget::Key as i32
@@ -41,7 +41,7 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
 
 /// Rejects a put without a key, and one that has a value or lease although it keeps the current one
 /// (`checkPutRequest`).
-pub fn put(request: &PutRequest) -> Result<(), RpcError> {
+pub(crate) fn put(request: &PutRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(error::EMPTY_KEY);
     }
@@ -55,7 +55,7 @@ pub fn put(request: &PutRequest) -> Result<(), RpcError> {
 }
 
 /// Rejects a deletion without a key (`checkDeleteRequest`).
-pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
+pub(crate) fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(error::EMPTY_KEY);
     }
@@ -64,104 +64,65 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use bytes::Bytes;
+    use metastore_proto::requests::{self, delete, get};
 
-    fn key() -> Bytes {
-        Bytes::from_static(b"k")
+    use super::*;
+
+    fn sorted(sort_order: i32, sort_target: i32) -> RangeRequest {
+        RangeRequest {
+            sort_order,
+            sort_target,
+            ..get("k")
+        }
     }
 
     #[test]
     fn requires_a_key() {
-        assert_eq!(range(&RangeRequest::default()), Err(error::EMPTY_KEY));
-        assert_eq!(put(&PutRequest::default()), Err(error::EMPTY_KEY));
-        assert_eq!(
-            delete_range(&DeleteRangeRequest::default()),
-            Err(error::EMPTY_KEY)
-        );
+        assert_eq!(range(&get("")), Err(error::EMPTY_KEY));
+        assert_eq!(put(&requests::put("", "")), Err(error::EMPTY_KEY));
+        assert_eq!(delete_range(&delete("")), Err(error::EMPTY_KEY));
     }
 
     #[test]
     fn rejects_unknown_sort_orders() {
-        for (order, target, accepted) in [
-            (0, 0, true),
-            (2, 4, true),
-            (3, 0, false),
-            (0, 5, false),
-            (-1, 0, false),
-        ] {
-            let request = RangeRequest {
-                key: key(),
-                sort_order: order,
-                sort_target: target,
-                ..Default::default()
-            };
-            let expected = if accepted {
-                Ok(())
-            } else {
-                Err(error::INVALID_SORT_OPTION)
-            };
-            assert_eq!(range(&request), expected, "order {order}, target {target}");
+        assert_eq!(range(&sorted(0, 0)), Ok(()));
+        assert_eq!(range(&sorted(2, 4)), Ok(()));
+        for (order, target) in [(3, 0), (0, 5), (-1, 0)] {
+            let expected = Err(error::INVALID_SORT_OPTION);
+            assert_eq!(range(&sorted(order, target)), expected, "{order} {target}");
         }
     }
 
     #[test]
     fn rejects_range_streams_with_sorting_or_filters() {
-        let plain = RangeRequest {
-            key: key(),
-            ..Default::default()
-        };
-        assert_eq!(range_stream(&plain), Ok(()));
-        let ascending = RangeRequest {
-            sort_order: SortOrder::Ascend as i32,
-            ..plain.clone()
-        };
-        assert_eq!(range_stream(&ascending), Ok(()));
-        let descending = RangeRequest {
-            sort_order: SortOrder::Descend as i32,
-            ..plain.clone()
-        };
-        assert_eq!(range_stream(&descending), Err(error::RANGE_STREAM_SORT));
-        let target_without_order = RangeRequest {
-            sort_target: SortTarget::Version as i32,
-            ..plain.clone()
-        };
-        assert_eq!(range_stream(&target_without_order), Ok(()));
-        let by_version = RangeRequest {
-            sort_target: SortTarget::Version as i32,
-            sort_order: SortOrder::Ascend as i32,
-            ..plain.clone()
-        };
-        assert_eq!(range_stream(&by_version), Err(error::RANGE_STREAM_SORT));
+        let unsupported = || Err(error::RANGE_STREAM_SORT);
+        for (order, target, expected) in [
+            (SortOrder::None, SortTarget::Key, Ok(())),
+            (SortOrder::Ascend, SortTarget::Key, Ok(())),
+            (SortOrder::Descend, SortTarget::Key, unsupported()),
+            (SortOrder::None, SortTarget::Version, Ok(())),
+            (SortOrder::Ascend, SortTarget::Version, unsupported()),
+        ] {
+            let request = sorted(order.into(), target.into());
+            assert_eq!(range_stream(&request), expected, "{order:?} {target:?}");
+        }
         let filtered = RangeRequest {
             max_create_revision: 7,
-            ..plain
+            ..get("k")
         };
         assert_eq!(range_stream(&filtered), Err(error::RANGE_STREAM_FILTERS));
     }
 
     #[test]
     fn rejects_values_and_leases_that_are_ignored() {
-        let value = PutRequest {
-            key: key(),
-            value: key(),
-            ignore_value: true,
-            ..Default::default()
-        };
-        assert_eq!(put(&value), Err(error::VALUE_PROVIDED));
-        let lease = PutRequest {
-            key: key(),
-            lease: 1,
-            ignore_lease: true,
-            ..Default::default()
-        };
-        assert_eq!(put(&lease), Err(error::LEASE_PROVIDED));
-        let ignored_only = PutRequest {
-            key: key(),
+        let ignoring = |value: &'static str, lease| PutRequest {
+            lease,
             ignore_value: true,
             ignore_lease: true,
-            ..Default::default()
+            ..requests::put("k", value)
         };
-        assert_eq!(put(&ignored_only), Ok(()));
+        assert_eq!(put(&ignoring("v", 0)), Err(error::VALUE_PROVIDED));
+        assert_eq!(put(&ignoring("", 1)), Err(error::LEASE_PROVIDED));
+        assert_eq!(put(&ignoring("", 0)), Ok(()));
     }
 }

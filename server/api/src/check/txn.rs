@@ -15,7 +15,7 @@ const USUAL_MESSAGE_BYTES: usize = 8;
 
 /// Rejects an encoded transaction with far too many operations. An operation can have two bytes, and needs a hundred times as
 /// much when it is decoded.
-pub fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError> {
+pub(crate) fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError> {
     let max_messages = max_ops
         .saturating_mul(MESSAGES_PER_OP)
         .max(message.len() / USUAL_MESSAGE_BYTES);
@@ -28,7 +28,7 @@ pub fn encoded_txn(message: &[u8], max_ops: usize) -> Result<(), RpcError> {
 /// Rejects a transaction that is invalid, too large, or writes a key twice (`checkTxnRequest`, `checkIntervals`).
 ///
 /// `max_ops` limits the longest of compares, success and failure, summed over the nesting levels.
-pub fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {
+pub(crate) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {
     check_shape(request, max_ops)?;
     duplicate_keys::check_branch(&request.success)?;
     duplicate_keys::check_branch(&request.failure)
@@ -46,10 +46,8 @@ fn check_shape(request: &TxnRequest, max_ops: usize) -> Result<(), RpcError> {
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(error::EMPTY_KEY);
     }
-    let operations = request.success.iter().chain(&request.failure);
-    operations
-        .into_iter()
-        .try_for_each(|request_op| operation(request_op, remaining_ops))
+    let mut operations = request.success.iter().chain(&request.failure);
+    operations.try_for_each(|request_op| operation(request_op, remaining_ops))
 }
 
 fn operation(operation: &RequestOp, max_ops: usize) -> Result<(), RpcError> {
@@ -64,36 +62,17 @@ fn operation(operation: &RequestOp, max_ops: usize) -> Result<(), RpcError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use bytes::Bytes;
-    use metastore_proto::etcdserverpb::{Compare, PutRequest, RangeRequest};
+    use metastore_proto::requests::{self, IntoOp, get, put, unchanged_since};
     use prost::Message;
 
-    fn range() -> RequestOp {
-        let request = RangeRequest {
-            key: Bytes::from_static(b"k"),
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestRange(request)),
-        }
-    }
-
-    fn nested(success: Vec<RequestOp>) -> RequestOp {
-        let request = TxnRequest {
-            success,
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestTxn(request)),
-        }
-    }
+    use super::*;
 
     fn of(success: Vec<RequestOp>) -> TxnRequest {
-        TxnRequest {
-            success,
-            ..Default::default()
-        }
+        requests::txn([], success, [])
+    }
+
+    fn ranges(count: usize) -> Vec<RequestOp> {
+        vec![get("k").op(); count]
     }
 
     #[test]
@@ -103,80 +82,36 @@ mod tests {
         let many = operation.repeat(201);
         assert_eq!(encoded_txn(&many, 2), Err(error::TOO_MANY_OPS));
         // The value of a put has any size.
-        let put = PutRequest {
-            value: many.repeat(10).into(),
-            ..Default::default()
-        };
-        let request = Some(Request::RequestPut(put));
-        let large = of(vec![RequestOp { request }]).encode_to_vec();
-        assert_eq!(encoded_txn(&large, 2), Ok(()));
+        let large = of(vec![put("", many.repeat(10)).op()]);
+        assert_eq!(encoded_txn(&large.encode_to_vec(), 2), Ok(()));
     }
 
     #[test]
     fn accepts_nested_transactions_with_many_operations() {
-        let lists = |operation: RequestOp| TxnRequest {
-            success: vec![operation.clone(); 64],
-            failure: vec![operation; 64],
-            ..Default::default()
-        };
-        let range = RangeRequest {
-            key: Bytes::from_static(b"/registry/pods/a"),
-            ..Default::default()
-        };
-        let inner = lists(RequestOp {
-            request: Some(Request::RequestRange(range)),
-        });
-        let outer = lists(RequestOp {
-            request: Some(Request::RequestTxn(inner)),
-        });
+        let lists = |op: RequestOp| requests::txn([], vec![op.clone(); 64], vec![op; 64]);
+        let outer = lists(lists(get("/registry/pods/a").op()).op());
         assert_eq!(txn(&outer, 128), Ok(()));
         assert_eq!(encoded_txn(&outer.encode_to_vec(), 128), Ok(()));
     }
 
     #[test]
-    fn accepts_an_empty_transaction() {
-        assert_eq!(txn(&TxnRequest::default(), 128), Ok(()));
-    }
-
-    #[test]
-    fn limits_the_operations_of_each_list() {
-        let largest = TxnRequest {
-            success: vec![range(); 128],
-            failure: vec![range(); 128],
-            ..Default::default()
-        };
-        assert_eq!(txn(&largest, 128), Ok(()));
-        assert_eq!(txn(&of(vec![range(); 129]), 128), Err(error::TOO_MANY_OPS));
-        let compare = Compare {
-            key: Bytes::from_static(b"k"),
-            ..Default::default()
-        };
-        let compares = TxnRequest {
-            compare: vec![compare; 129],
-            ..Default::default()
-        };
-        assert_eq!(txn(&compares, 128), Err(error::TOO_MANY_OPS));
-    }
-
-    #[test]
-    fn nested_operations_count_towards_the_limit() {
-        assert_eq!(txn(&of(vec![nested(vec![range(); 127])]), 128), Ok(()));
-        assert_eq!(
-            txn(&of(vec![nested(vec![range(); 128])]), 128),
-            Err(error::TOO_MANY_OPS)
-        );
+    fn limits_the_operations_of_each_list_including_nested_ones() {
+        let check = |request| txn(&request, 128);
+        assert_eq!(check(TxnRequest::default()), Ok(()));
+        assert_eq!(check(requests::txn([], ranges(128), ranges(128))), Ok(()));
+        assert_eq!(check(of(ranges(129))), Err(error::TOO_MANY_OPS));
+        let compares = requests::txn(vec![unchanged_since("k", 0); 129], [], []);
+        assert_eq!(check(compares), Err(error::TOO_MANY_OPS));
+        let nested = |count| of(vec![of(ranges(count)).op()]);
+        assert_eq!(check(nested(127)), Ok(()));
+        assert_eq!(check(nested(128)), Err(error::TOO_MANY_OPS));
     }
 
     #[test]
     fn requires_keys_and_operations() {
-        let compare = TxnRequest {
-            compare: vec![Compare::default()],
-            ..Default::default()
-        };
+        let compare = requests::txn([unchanged_since("", 0)], [], []);
         assert_eq!(txn(&compare, 128), Err(error::EMPTY_KEY));
-        assert_eq!(
-            txn(&of(vec![RequestOp { request: None }]), 128),
-            Err(error::KEY_NOT_FOUND)
-        );
+        let empty = of(vec![RequestOp { request: None }]);
+        assert_eq!(txn(&empty, 128), Err(error::KEY_NOT_FOUND));
     }
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use super::own_wakeups::handle_own_wakeups;
 
-/// Responses with this total size are written before the next request is polled. They are still in the processor's
+/// Responses with this total size are written before the next request is polled. They are still in the CPU's
 /// cache then, and a hundred long responses do not need memory at the same time.
 const BATCH_BYTES: usize = 64 << 10;
 

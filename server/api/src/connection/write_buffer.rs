@@ -188,6 +188,10 @@ mod tests {
 
     use super::*;
 
+    async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) {
+        stream.write_all(bytes).await.expect("written");
+    }
+
     async fn send<S: AsyncWrite + Unpin>(sender: &BufferFlusher<S>) {
         poll_fn(|context| {
             sender.poll_send(context);
@@ -207,23 +211,15 @@ mod tests {
     async fn sends_buffered_writes_together() {
         let (server, mut client) = duplex(1 << 20);
         let (mut stream, sender) = buffer_writes(server);
-        stream.write_all(b"small").await.expect("written");
+        write(&mut stream, b"small").await;
         for frame in [1_u8, 2, 3, 4] {
-            stream
-                .write_all(&[frame; MAX_FRAME_BYTES])
-                .await
-                .expect("written");
+            write(&mut stream, &[frame; MAX_FRAME_BYTES]).await;
             stream.flush().await.expect("flushed");
         }
-        stream.write_all(b"end").await.expect("written");
+        write(&mut stream, b"end").await;
         assert!(read_available(&mut client).await.is_empty());
         send(&sender).await;
-        let frames = [
-            [1; MAX_FRAME_BYTES],
-            [2; MAX_FRAME_BYTES],
-            [3; MAX_FRAME_BYTES],
-            [4; MAX_FRAME_BYTES],
-        ];
+        let frames = [1, 2, 3, 4].map(|frame| [frame; MAX_FRAME_BYTES]);
         let expected = [b"small", &frames.concat()[..], b"end"].concat();
         assert_eq!(read_available(&mut client).await, expected);
     }
@@ -232,15 +228,9 @@ mod tests {
     async fn writes_directly_without_a_sender() {
         let (server, mut client) = duplex(1 << 20);
         let (mut stream, sender) = buffer_writes(server);
-        stream
-            .write_all(&[1; LARGE_WRITE_BYTES])
-            .await
-            .expect("waits");
+        write(&mut stream, &[1; LARGE_WRITE_BYTES]).await;
         drop(sender);
-        stream
-            .write_all(&[2; LARGE_WRITE_BYTES])
-            .await
-            .expect("written");
+        write(&mut stream, &[2; LARGE_WRITE_BYTES]).await;
         assert_eq!(
             read_available(&mut client).await,
             [[1; LARGE_WRITE_BYTES], [2; LARGE_WRITE_BYTES]].concat()
@@ -251,7 +241,7 @@ mod tests {
     async fn a_read_without_a_sender_sends_the_rest() {
         let (server, mut client) = duplex(1 << 20);
         let (mut stream, sender) = buffer_writes(server);
-        stream.write_all(b"upgraded").await.expect("waits");
+        write(&mut stream, b"upgraded").await;
         drop(sender);
         assert!(stream.read(&mut [0; 10]).now_or_never().is_none());
         assert_eq!(read_available(&mut client).await, b"upgraded");
@@ -272,14 +262,17 @@ mod tests {
         }
         assert!(
             (LARGE_WRITE_BYTES..=MAX_BUFFERED_BYTES).contains(&written),
-            "{written} bytes wait"
+            "{written} bytes are buffered"
         );
         let reading = tokio::spawn(async move {
             let mut bytes = Vec::new();
             client.read_to_end(&mut bytes).await.map(|_| bytes)
         });
-        stream.write_all(&all[written..]).await.expect("written");
-        stream.shutdown().await.expect("what waited is sent first");
+        write(&mut stream, &all[written..]).await;
+        stream
+            .shutdown()
+            .await
+            .expect("buffered data is sent first");
         drop((stream, sender));
         assert_eq!(reading.await.expect("read").expect("read"), all);
     }
@@ -325,10 +318,7 @@ mod tests {
     async fn send_errors_fail_the_next_read_or_write() {
         for reads in [true, false] {
             let (mut stream, sender) = buffer_writes(Faulty::default());
-            stream
-                .write_all(&[7; LARGE_WRITE_BYTES])
-                .await
-                .expect("waits");
+            write(&mut stream, &[7; LARGE_WRITE_BYTES]).await;
             send(&sender).await;
             let result = if reads {
                 stream.read(&mut [0; 10]).await

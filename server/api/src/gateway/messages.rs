@@ -23,8 +23,9 @@ type BodyStream = BoxStream<'static, Result<Bytes, RpcError>>;
 
 /// The text of a request, received in parts.
 pub(super) struct BodyText {
-    pieces: BodyStream,
-    connection_budget: ConnectionBudget,
+    pub(super) pieces: BodyStream,
+    /// Incomplete messages count towards it.
+    pub(super) connection_budget: ConnectionBudget,
 }
 
 /// The messages of a request.
@@ -37,14 +38,6 @@ pub(super) struct RequestMessages {
 }
 
 impl BodyText {
-    /// Incomplete messages count towards the `connection_budget` of the connection.
-    pub(super) fn new(pieces: BodyStream, connection_budget: ConnectionBudget) -> Self {
-        Self {
-            pieces,
-            connection_budget,
-        }
-    }
-
     /// Reads the text from an HTTP request.
     pub(super) fn of(body: RequestBody, connection_budget: ConnectionBudget) -> Self {
         let pieces = stream::unfold(body, |mut body| async {
@@ -58,7 +51,10 @@ impl BodyText {
                 }
             }
         });
-        Self::new(pieces.boxed(), connection_budget)
+        Self {
+            pieces: pieces.boxed(),
+            connection_budget,
+        }
     }
 }
 
@@ -177,34 +173,27 @@ mod tests {
         let pieces = pieces
             .iter()
             .map(|piece| Ok(Bytes::from_static(piece.as_bytes())));
-        of(
-            stream::iter(pieces).boxed(),
-            &ConnectionBudget::default(),
-            limit,
-        )
+        let pieces = stream::iter(pieces).boxed();
+        of(pieces, ConnectionBudget::default(), limit)
     }
 
     fn of(
         pieces: BodyStream,
-        connection_budget: &ConnectionBudget,
+        connection_budget: ConnectionBudget,
         limit: usize,
     ) -> RequestMessages {
         let method = Method::find("etcdserverpb.Lease", "LeaseKeepAlive").expect("described");
-        RequestMessages::new(
-            BodyText::new(pieces, connection_budget.clone()),
-            method.request,
-            limit,
-        )
+        let text = BodyText {
+            pieces,
+            connection_budget,
+        };
+        RequestMessages::new(text, method.request, limit)
     }
 
     /// Returns the messages of a client that has stopped sending but stays connected.
     fn stalled(text: impl Into<Bytes>, connection_budget: &ConnectionBudget) -> RequestMessages {
-        let first = stream::iter([Ok(text.into())]);
-        of(
-            first.chain(stream::pending()).boxed(),
-            connection_budget,
-            1 << 20,
-        )
+        let pieces = stream::iter([Ok(text.into())]).chain(stream::pending());
+        of(pieces.boxed(), connection_budget.clone(), 1 << 20)
     }
 
     #[tokio::test]
@@ -232,16 +221,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_message_above_the_limit_is_rejected_before_it_is_received() {
-        let rpc_error = messages(&["{\"ID\"", ":                 "], 10)
-            .into_first()
-            .await
-            .expect_err("large");
-        assert_eq!(rpc_error, grpc::too_large(23, 20).into());
-        let rpc_error = messages(&["{\"ID\":\"-1\"}"], 10)
-            .into_first()
-            .await
-            .expect_err("large");
-        assert_eq!(rpc_error, grpc::too_large(11, 10).into());
+        let incomplete = messages(&["{\"ID\"", ":                 "], 10).into_first();
+        assert_eq!(incomplete.await, Err(grpc::too_large(23, 20).into()));
+        let complete = messages(&["{\"ID\":\"-1\"}"], 10).into_first();
+        assert_eq!(complete.await, Err(grpc::too_large(11, 10).into()));
     }
 
     #[tokio::test(start_paused = true)]

@@ -50,21 +50,12 @@ mod tests {
 
     use super::*;
 
-    fn metadata(pairs: &[(&'static str, &'static str)]) -> Result<Vec<(String, String)>, RpcError> {
-        let pairs = pairs.iter().map(|(name, value)| {
-            (
-                HeaderName::from_static(name),
-                HeaderValue::from_static(value),
-            )
-        });
-        let metadata = of(&pairs.collect())?;
-        let text = |value: &HeaderValue| value.to_str().expect("text").to_owned();
-        let mut pairs: Vec<_> = metadata
-            .iter()
-            .map(|(name, value)| (name.to_string(), text(value)))
-            .collect();
-        pairs.sort();
-        Ok(pairs)
+    fn header_map(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        for &(name, value) in pairs {
+            headers.append(name, HeaderValue::from_static(value));
+        }
+        headers
     }
 
     #[test]
@@ -81,14 +72,13 @@ mod tests {
             ("grpc-timeout", "5S"),
             ("hasleader", "true"),
         ];
-        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        assert_eq!(metadata(&headers), Ok(expected.to_vec()));
+        assert_eq!(of(&header_map(&headers)), Ok(header_map(&expected)));
     }
 
     #[test]
     fn a_timeout_has_digits_and_a_unit() {
         for timeout in ["x", "5", "S", "-5S", "5s"] {
-            let rpc_error = metadata(&[("grpc-timeout", timeout)]).expect_err("no timeout");
+            let rpc_error = of(&header_map(&[("grpc-timeout", timeout)])).expect_err("no timeout");
             assert_eq!(rpc_error.text(), format!("invalid grpc-timeout: {timeout}"));
         }
     }

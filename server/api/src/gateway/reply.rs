@@ -21,7 +21,7 @@ const METADATA: (HeaderName, HeaderValue) = (
 /// Converting this number of bytes to JSON takes some milliseconds.
 const OFFLOAD_BYTES: usize = 1 << 20;
 const NOT_READABLE: RpcError =
-    RpcError::new(Code::Internal, "the answer cannot be written as JSON");
+    RpcError::new(Code::Internal, "the response cannot be written as JSON");
 
 /// Creates the response of a unary method. A large one is converted on a thread for blocking work.
 pub(super) async fn unary(

@@ -26,7 +26,6 @@ pub(super) struct Route {
 /// The path below which the gateway serves the current version of the API.
 pub(crate) const PATH: &str = "/v3";
 
-/// Returns whether this path belongs to the gateway.
 pub(crate) fn is_gateway_path(path: &str) -> bool {
     path.starts_with(PREFIX) || path.starts_with(BETA_PREFIX)
 }
@@ -60,14 +59,11 @@ mod tests {
     #[test]
     fn finds_the_method_of_every_path() {
         for method in Method::ALL {
-            for (path, prefix) in method
-                .json_paths()
-                .iter()
-                .flat_map(|path| [(path, PREFIX), (path, BETA_PREFIX)])
-            {
-                let route =
-                    Route::find(&Verb::POST, &format!("{prefix}{path}")).expect("described");
-                assert_eq!(route.method, *method);
+            for path in method.json_paths() {
+                for prefix in [PREFIX, BETA_PREFIX] {
+                    let route = Route::find(&Verb::POST, &format!("{prefix}{path}"));
+                    assert_eq!(route.expect("described").method, *method);
+                }
             }
         }
     }

@@ -24,13 +24,13 @@ use http::{Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
 use hyper_util::rt::TokioIo;
 use metastore_grpc::Body;
+use metastore_transport::http_response::http_error;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
 use super::messages::BodyText;
 use crate::connection::{ConnectionInfo, RequestBody};
-use crate::http_response::error_page;
 use crate::interceptor::Interceptor;
 use partial::{MeteredStream, PartialMessage};
 
@@ -58,7 +58,7 @@ pub(super) fn accept(
 ) -> Response<Body> {
     let key = match check(&request) {
         Ok(key) => key,
-        Err(status) => return error_page(status, status.canonical_reason().unwrap_or_default()),
+        Err(status) => return http_error(status, status.canonical_reason().unwrap_or_default()),
     };
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -157,7 +157,10 @@ async fn run_socket<S>(
         }
     };
     let writing = async {
-        let text = BodyText::new(pieces.map(Ok).boxed(), partial.share().clone());
+        let text = BodyText {
+            pieces: pieces.map(Ok).boxed(),
+            connection_budget: partial.connection_budget.clone(),
+        };
         let mut body = super::respond(interceptor, &Method::POST, path, headers, remote, text)
             .await
             .into_body();

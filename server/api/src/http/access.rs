@@ -1,4 +1,4 @@
-//! Access control of the HTTP pages: the host names of `--host-whitelist` and the origins of `--cors`
+//! Access control of the HTTP endpoints: the host names of `--host-whitelist` and the origins of `--cors`
 //! (`accessController` in `server/embed/serve.go`).
 
 use std::collections::HashSet;
@@ -9,8 +9,7 @@ use http::header::{
 };
 use http::{Request, Response, StatusCode};
 use metastore_grpc::Body;
-
-use crate::http_response::error_page;
+use metastore_transport::http_response::http_error;
 
 /// Stands for any host or origin.
 const WILDCARD: &str = "*";
@@ -52,7 +51,7 @@ impl AccessControl {
             host,
             "rejecting HTTP request to prevent DNS rebinding attacks"
         );
-        Some(error_page(
+        Some(http_error(
             StatusCode::MISDIRECTED_REQUEST,
             &unknown_host(host),
         ))

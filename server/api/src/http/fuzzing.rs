@@ -3,8 +3,9 @@
 use http::Request;
 use metastore_fuzzing::Decoder;
 use metastore_transport::clean_path::redirect_to_clean_path;
+use metastore_transport::query;
 
-use super::{AccessControl, gzip, query};
+use super::{AccessControl, gzip};
 use crate::gateway;
 use crate::interceptor::Metadata;
 

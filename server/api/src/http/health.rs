@@ -4,11 +4,11 @@ use http::{Response, StatusCode};
 use metastore_grpc::Body;
 use metastore_mvcc::Query;
 use metastore_proto::etcdserverpb::AlarmType;
+use metastore_transport::http_response::{PLAIN, document, http_error, plain};
+use metastore_transport::query;
 
-use super::Pages;
-use super::query;
+use super::Endpoints;
 use crate::error::{self, RpcError};
-use crate::http_response::{PLAIN, document, error_page, plain};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Check {
@@ -16,9 +16,7 @@ enum Check {
     DataCorruption,
     /// The member can read its own store.
     SerializableRead,
-    /// The member can execute a linearizable read.
     LinearizableRead,
-    /// The member is not a learner.
     NonLearner,
 }
 
@@ -45,7 +43,7 @@ const READYZ: &[Check] = &[
 pub(super) struct Checks {
     kind: &'static str,
     list: &'static [Check],
-    /// The page of a single check does not support `exclude`.
+    /// The endpoint of a single check does not support `exclude`.
     single: bool,
 }
 
@@ -70,7 +68,7 @@ pub(super) fn checks_at(path: &str) -> Option<Checks> {
 }
 
 /// Runs the checks and returns `ok`, or the failures.
-pub(super) async fn run(pages: &Pages, checks: Checks, query: &str) -> Response<Body> {
+pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> Response<Body> {
     let excluded: Vec<_> = if checks.single {
         Vec::new()
     } else {
@@ -84,17 +82,17 @@ pub(super) async fn run(pages: &Pages, checks: Checks, query: &str) -> Response<
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
         }
-        let result = run_check(pages, *check).await;
+        let result = run_check(endpoints, *check).await;
         match &result {
             Ok(()) => report.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => report.push_str(&format!("[-]{name} failed: {reason}\n")),
         }
         failed |= result.is_err();
-        record_result(pages, checks.kind, name, result.is_ok());
+        record_result(endpoints, checks.kind, name, result.is_ok());
     }
     if failed {
         tracing::error!(path = checks.kind, reason = report, "Health check error");
-        return error_page(StatusCode::SERVICE_UNAVAILABLE, &report);
+        return http_error(StatusCode::SERVICE_UNAVAILABLE, &report);
     }
     if query::values(query, "verbose").next().is_none() {
         report.clear();
@@ -103,28 +101,27 @@ pub(super) async fn run(pages: &Pages, checks: Checks, query: &str) -> Response<
     plain(report)
 }
 
-async fn run_check(pages: &Pages, check: Check) -> Result<(), String> {
+async fn run_check(endpoints: &Endpoints, check: Check) -> Result<(), String> {
     match check {
-        Check::DataCorruption if pages.node.view().has_alarm(AlarmType::Corrupt) => {
+        Check::DataCorruption if endpoints.node.view().has_alarm(AlarmType::Corrupt) => {
             Err("alarm activated: CORRUPT".to_owned())
         }
-        Check::NonLearner if pages.status.borrow().is_learner => {
+        Check::NonLearner if endpoints.status.borrow().is_learner => {
             Err("not supported for learner".to_owned())
         }
         Check::DataCorruption | Check::NonLearner => Ok(()),
-        Check::SerializableRead => read(pages, true)
-            .await
-            .map_err(|rpc_error| rpc_error.text().to_owned()),
-        Check::LinearizableRead => read(pages, false)
-            .await
-            .map_err(|rpc_error| rpc_error.text().to_owned()),
+        Check::SerializableRead | Check::LinearizableRead => {
+            let result = read(endpoints, check == Check::SerializableRead).await;
+            result.map_err(|rpc_error| rpc_error.text().to_owned())
+        }
     }
 }
 
 /// Executes a read like a client, and ignores its result.
-async fn read(pages: &Pages, serializable: bool) -> Result<(), RpcError> {
+async fn read(endpoints: &Endpoints, serializable: bool) -> Result<(), RpcError> {
     if !serializable {
-        let barrier = tokio::time::timeout(pages.request_timeout, pages.node.read_barrier());
+        let barrier =
+            tokio::time::timeout(endpoints.request_timeout, endpoints.node.read_barrier());
         barrier.await.map_err(|_| error::TIMEOUT)??;
     }
     let query = Query {
@@ -132,21 +129,15 @@ async fn read(pages: &Pages, serializable: bool) -> Result<(), RpcError> {
         keys_only: true,
         ..Query::default()
     };
-    pages.node.store().range(&query)?;
+    endpoints.node.store().range(&query)?;
     Ok(())
 }
 
-fn record_result(pages: &Pages, kind: &str, name: &str, success: bool) {
+fn record_result(endpoints: &Endpoints, kind: &str, name: &str, success: bool) {
     let result = if success { "success" } else { "error" };
-    let metrics = &pages.metrics;
-    metrics
-        .check_result
-        .with_label_values(&[kind, name])
-        .set(i64::from(success));
-    metrics
-        .checks
-        .with_label_values(&[kind, name, result])
-        .inc();
+    let metrics = &endpoints.metrics;
+    metrics.check_result.with([kind, name]).set(success.into());
+    metrics.checks.with([kind, name, result]).inc();
 }
 
 fn warn_of_unknown(excluded: &[String], list: &[Check]) {
@@ -163,31 +154,35 @@ fn query_values(query: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// `/health`: checks alarms, leader and a read. This is the older page, which fails if any alarm is active.
-pub(super) async fn health(pages: &Pages, query: &str) -> Response<Body> {
+/// `/health`: checks alarms, leader and a read. This is the older endpoint, which fails if any alarm is active.
+pub(super) async fn health(endpoints: &Endpoints, query: &str) -> Response<Body> {
     let excluded = query_values(query, "exclude");
     let serializable = query::values(query, "serializable")
         .next()
         .is_some_and(|value| value == "true");
-    match first_failure(pages, &excluded, serializable).await {
+    match first_failure(endpoints, &excluded, serializable).await {
         None => {
-            pages.metrics.health_success.inc();
+            endpoints.metrics.health_success.inc();
             document(PLAIN, r#"{"health":"true","reason":""}"#.to_owned())
         }
         Some(reason) => {
-            pages.metrics.health_failures.inc();
+            endpoints.metrics.health_failures.inc();
             let output = format!(
                 r#"{{"health":"false","reason":{}}}"#,
                 serde_json::Value::from(reason)
             );
             tracing::warn!(output, status_code = 503, "/health error");
-            error_page(StatusCode::SERVICE_UNAVAILABLE, &output)
+            http_error(StatusCode::SERVICE_UNAVAILABLE, &output)
         }
     }
 }
 
-async fn first_failure(pages: &Pages, excluded: &[String], serializable: bool) -> Option<String> {
-    for alarm in pages.node.view().alarms(AlarmType::None) {
+async fn first_failure(
+    endpoints: &Endpoints,
+    excluded: &[String],
+    serializable: bool,
+) -> Option<String> {
+    for alarm in endpoints.node.view().alarms(AlarmType::None) {
         let name = alarm.alarm().as_str_name();
         if excluded.iter().any(|excluded| excluded == name) {
             continue;
@@ -201,11 +196,11 @@ async fn first_failure(pages: &Pages, excluded: &[String], serializable: bool) -
             _ => format!("ALARM {name}"),
         });
     }
-    if !serializable && !pages.status.borrow().has_leader() {
+    if !serializable && !endpoints.status.borrow().has_leader() {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
-    let error = read(pages, serializable).await.err()?;
+    let error = read(endpoints, serializable).await.err()?;
     tracing::warn!(error = error.text(), "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{}", error.text()))
 }
@@ -215,34 +210,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_checks_of_each_page() {
-        let names = |path| {
-            let checks = checks_at(path)?;
-            Some(
-                checks
-                    .list
-                    .iter()
-                    .map(|check| check.name())
-                    .collect::<Vec<_>>(),
-            )
-        };
-        assert_eq!(names("/livez"), Some(vec!["serializable_read"]));
-        let ready = vec![
-            "data_corruption",
-            "serializable_read",
-            "linearizable_read",
-            "non_learner",
-        ];
-        assert_eq!(names("/readyz"), Some(ready));
-        assert_eq!(names("/readyz/non_learner"), Some(vec!["non_learner"]));
-        assert_eq!(
-            names("/livez/serializable_read"),
-            Some(vec!["serializable_read"])
-        );
+    fn finds_the_checks_of_each_endpoint() {
+        let checks = |path| checks_at(path).expect("an endpoint").list;
+        let names = |path| Vec::from_iter(checks(path).iter().map(|check| check.name()));
+        assert_eq!(names("/livez"), ["serializable_read"]);
+        assert_eq!(names("/livez/serializable_read"), ["serializable_read"]);
+        assert_eq!(names("/readyz/non_learner"), ["non_learner"]);
+        let ready = "data_corruption serializable_read linearizable_read non_learner";
+        assert_eq!(names("/readyz").join(" "), ready);
     }
 
     #[test]
-    fn rejects_unknown_pages() {
+    fn rejects_unknown_endpoints() {
         for path in [
             "/livez/non_learner",
             "/readyz/",

@@ -3,17 +3,17 @@
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
 
-use super::Pages;
+use super::Endpoints;
 
 /// Returns one variable per line, ordered by name. Go's `memstats` is omitted, because there is no equivalent.
-pub(super) fn page(pages: &Pages) -> String {
+pub(super) fn to_json(endpoints: &Endpoints) -> String {
     let variables = [
-        ("cmdline", json!(pages.command_line)),
+        ("cmdline", json!(endpoints.command_line)),
         (
             "file_descriptor_limit",
             json!(getrlimit(Resource::Nofile).current),
         ),
-        ("raft.status", raft_status(pages)),
+        ("raft.status", raft_status(endpoints)),
     ];
     let lines: Vec<_> = variables
         .iter()
@@ -22,9 +22,9 @@ pub(super) fn page(pages: &Pages) -> String {
     format!("{{\n{}\n}}\n", lines.join(",\n"))
 }
 
-fn raft_status(pages: &Pages) -> serde_json::Value {
-    let status = pages.node.status();
-    let indexes = pages.node.reported_indexes(&status);
+fn raft_status(endpoints: &Endpoints) -> serde_json::Value {
+    let status = endpoints.node.status();
+    let indexes = endpoints.node.reported_indexes(&status);
     let state = match status.leader {
         leader if leader == status.member_id => "StateLeader",
         0 => "StateCandidate",

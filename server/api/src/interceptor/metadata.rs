@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn the_metadata_of_a_client_are_parsed() {
+    fn parses_the_metadata_of_a_client() {
         let headers = headers(&[
             ("te", b"trailers"),
             ("grpc-timeout", b"7S"),

@@ -1,90 +1,38 @@
 //! Metrics of the process from the kernel, with the names of the Prometheus libraries and of etcd.
 
 use std::fs;
-use std::path::Path;
 
-use prometheus::Registry;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::MetricFamily;
+use metastore_metrics::{Scrape, report};
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 
-use super::family::{FamilyDesc, FamilyValues, counter, gauge};
-
-#[rustfmt::skip]
-pub(super) const PROCESS: &[FamilyDesc] = &[
-    gauge("os_fd_limit", &[], "The file descriptor limit."),
-    gauge("os_fd_used", &[], "The number of used file descriptors."),
-    counter("process_cpu_seconds_total", &[], "Total user and system CPU time spent in seconds."),
-    gauge("process_max_fds", &[], "Maximum number of open file descriptors."),
-    counter("process_network_receive_bytes_total", &[], "Number of bytes received by the process over the network."),
-    counter("process_network_transmit_bytes_total", &[], "Number of bytes sent by the process over the network."),
-    gauge("process_open_fds", &[], "Number of open file descriptors."),
-    gauge("process_resident_memory_bytes", &[], "Resident memory size in bytes."),
-    gauge("process_start_time_seconds", &[], "Start time of the process since unix epoch in seconds."),
-    gauge("process_virtual_memory_bytes", &[], "Virtual memory size in bytes."),
-    gauge("process_virtual_memory_max_bytes", &[], "Maximum amount of virtual memory available in bytes."),
-];
-
-struct ProcessCollector {
-    descriptions: Vec<Desc>,
-}
-
-/// Registers the metrics of the process.
-pub(super) fn register(registry: &Registry) -> Result<(), prometheus::Error> {
-    let descriptions = PROCESS.iter().map(|descriptor| descriptor.desc());
-    registry.register(Box::new(ProcessCollector {
-        descriptions: descriptions.collect::<Result<_, _>>()?,
-    }))
-}
-
-impl Collector for ProcessCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        self.descriptions.iter().collect()
-    }
-
-    /// Values that cannot be read are omitted.
-    fn collect(&self) -> Vec<MetricFamily> {
-        let mut families = FamilyValues::of(PROCESS);
-        let directory = Path::new("/proc/self");
-        if let Ok(open) = fs::read_dir(directory.join("fd")) {
-            let open = open.count() as f64;
-            families.add_value("os_fd_used", &[], open);
-            families.add_value("process_open_fds", &[], open);
-        }
-        let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX) as f64;
-        let files = limit(Resource::Nofile);
-        families.add_value("os_fd_limit", &[], files);
-        families.add_value("process_max_fds", &[], files);
-        families.add_value("process_virtual_memory_max_bytes", &[], limit(Resource::As));
-        let stat = fs::read_to_string(directory.join("stat")).ok();
-        if let Some(stat) = stat.and_then(|text| Stat::read(&text)) {
-            let seconds = |ticks: u64| ticks as f64 / clock_ticks_per_second() as f64;
-            families.add_value("process_cpu_seconds_total", &[], seconds(stat.cpu_ticks));
-            families.add_value(
-                "process_virtual_memory_bytes",
-                &[],
-                stat.virtual_bytes as f64,
-            );
-            let resident = stat.resident_pages * page_size() as u64;
-            families.add_value("process_resident_memory_bytes", &[], resident as f64);
-            let kernel = fs::read_to_string("/proc/stat").ok();
-            if let Some(boot) = kernel.and_then(|text| boot_time(&text)) {
-                let start = boot as f64 + seconds(stat.start_ticks);
-                families.add_value("process_start_time_seconds", &[], start);
-            }
-        }
-        let network = fs::read_to_string(directory.join("net/netstat")).ok();
-        if let Some((received, sent)) = network.and_then(|text| octets(&text)) {
-            families.add_value("process_network_receive_bytes_total", &[], received as f64);
-            families.add_value("process_network_transmit_bytes_total", &[], sent as f64);
-        }
-        families.finish()
+/// Values that cannot be read are omitted.
+pub(super) fn collect_metrics(scrape: &mut Scrape) {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
+    let seconds = |ticks: u64| ticks as f64 / clock_ticks_per_second() as f64;
+    let open_files = fs::read_dir("/proc/self/fd").ok().map(Iterator::count);
+    let stat = Stat::read(&read("/proc/self/stat"));
+    let start = stat.zip(boot_time(&read("/proc/stat")));
+    let start = start.map(|(stat, boot)| boot as f64 + seconds(stat.start_ticks));
+    let (received, sent) = octets(&read("/proc/self/net/netstat")).unzip();
+    report! { scrape,
+        Gauge "os_fd_limit" = limit(Resource::Nofile), "The file descriptor limit.";
+        Gauge "os_fd_used" = open_files, "The number of used file descriptors.";
+        Gauge "process_max_fds" = limit(Resource::Nofile), "Maximum number of open file descriptors.";
+        Gauge "process_open_fds" = open_files, "Number of open file descriptors.";
+        Counter "process_cpu_seconds_total" = stat.map(|stat| seconds(stat.cpu_ticks)), "Total user and system CPU time spent in seconds.";
+        Gauge "process_start_time_seconds" = start, "Start time of the process since unix epoch in seconds.";
+        Gauge "process_resident_memory_bytes" = stat.map(|stat| stat.resident_pages * page_size() as u64), "Resident memory size in bytes.";
+        Gauge "process_virtual_memory_bytes" = stat.map(|stat| stat.virtual_bytes), "Virtual memory size in bytes.";
+        Gauge "process_virtual_memory_max_bytes" = limit(Resource::As), "Maximum amount of virtual memory available in bytes.";
+        Counter "process_network_receive_bytes_total" = received, "Number of bytes received by the process over the network.";
+        Counter "process_network_transmit_bytes_total" = sent, "Number of bytes sent by the process over the network.";
     }
 }
 
 /// The required fields of `/proc/<pid>/stat` (proc_pid_stat(5)).
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stat {
     cpu_ticks: u64,
     /// Start time of the process, relative to the start of the kernel.
@@ -108,7 +56,7 @@ impl Stat {
     }
 }
 
-/// Returns the start time of the kernel in seconds since 1970, from `/proc/stat`.
+/// Returns the Unix time at which the kernel started, from `/proc/stat`.
 fn boot_time(text: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix("btime "))?;
     line.trim().parse().ok()
@@ -154,10 +102,11 @@ mod tests {
 
     #[test]
     fn collects_all_metrics_of_this_process() {
-        let collector = ProcessCollector {
-            descriptions: Vec::new(),
-        };
-        assert_eq!(collector.collect().len(), PROCESS.len());
+        let mut scrape = Scrape::default();
+        collect_metrics(&mut scrape);
+        for family in scrape.families {
+            assert_eq!(family.series.len(), 1, "{}", family.name);
+        }
         assert_eq!(boot_time("cpu 1\nbtime 1700000000\n"), Some(1_700_000_000));
     }
 }

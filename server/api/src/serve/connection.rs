@@ -28,7 +28,7 @@ use crate::connection::{
     ConnectionEvent, ConnectionInfo, HEADER_READ_TIMEOUT, HeaderTimer, RequestBody,
     RequestExecutor, Socket, UpgradedConnections, buffer_writes,
 };
-use crate::http::PageSet;
+use crate::http::EndpointSet;
 
 /// Maximum number of headers of an HTTP/1.1 request. Go limits only their size.
 const MAX_HEADERS: usize = 1_000;
@@ -58,7 +58,7 @@ impl ConnectionContext {
     /// Serves the connection until it is closed. Each step has a separate future, so that an open connection does not need
     /// the memory of a handshake, and one without TLS not that of one with it.
     pub(super) async fn serve(self: Arc<Self>, socket: Limited<Socket>) {
-        let _open = self.api.interceptor.metrics.open_connection();
+        let _open = self.api.exporter.metrics.connections.track();
         let remote = socket.get_ref().remote();
         // Only spans use the address.
         let is_traced = self.api.interceptor.tracing.is_enabled();
@@ -200,7 +200,7 @@ impl ConnectionContext {
         remote: Option<SocketAddr>,
         connection_budget: ConnectionBudget,
     ) -> Response<Body> {
-        let pages = match self.traffic {
+        let served = match self.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
                 let (interceptor, name) = (&self.api.interceptor, client.name.as_ref());
                 return match interceptor.accept(request, name, remote, connection_budget) {
@@ -215,12 +215,12 @@ impl ConnectionContext {
                     .and_then(|value| value.to_str().ok());
                 return grpc::unsupported_media_type(content_type.unwrap_or_default());
             }
-            ListenerRole::Both | ListenerRole::Http => PageSet::All,
-            ListenerRole::Metrics => PageSet::Metrics,
+            ListenerRole::Both | ListenerRole::Http => EndpointSet::All,
+            ListenerRole::Metrics => EndpointSet::Metrics,
         };
-        Box::pin(self.api.pages.handle_request(
+        Box::pin(self.api.endpoints.handle_request(
             RequestBody::wrap(request),
-            pages,
+            served,
             ConnectionInfo {
                 secure: client.secure,
                 client: client.name.as_ref(),

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use metastore_grpc::{EncodedMessage, decode};
-use metastore_node::{Node, SimpleTokens};
+use metastore_node::{Node, RequestKind, SimpleTokens};
 use metastore_proto::authpb::{Permission, User, permission::Type};
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Caller, UserAdd, UserPassword};
@@ -29,7 +29,7 @@ use super::response_writer::ResponseWriter;
 use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError, unexpected_response_error};
-use crate::metrics::{Metrics, RequestKind as Kind};
+use crate::metrics::Metrics;
 use crate::token::{SimpleTokenSecret, TokenClaims, TokenProvider};
 use password::cost_of;
 
@@ -48,93 +48,74 @@ pub(super) struct AuthService {
 
 impl AuthService {
     pub(super) async fn enable(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthEnable, Request::AuthEnable);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::AuthEnable, message).await
     }
 
     pub(super) async fn disable(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthDisable, Request::AuthDisable);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::AuthDisable, message)
+            .await
     }
 
     pub(super) async fn user_add(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let request = Request::UserAdd(self.new_user(credentials, decode(message)?).await?);
-        self.commit(credentials, Kind::AuthUserAdd, request, size)
-            .await
+        self.commit(credentials, request, size).await
     }
 
     pub(super) async fn change_password(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let password = self.new_password(credentials, decode(message)?).await?;
         let request = Request::UserPassword(password);
-        self.commit(credentials, Kind::AuthUserChangePassword, request, size)
-            .await
+        self.commit(credentials, request, size).await
     }
 
     pub(super) async fn user_delete(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthUserDelete, Request::UserDelete);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::UserDelete, message).await
     }
 
     pub(super) async fn user_grant(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthUserGrantRole, Request::UserGrantRole);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::UserGrantRole, message)
+            .await
     }
 
     pub(super) async fn user_revoke(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthUserRevokeRole, Request::UserRevokeRole);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::UserRevokeRole, message)
+            .await
     }
 
     pub(super) async fn role_add(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthRoleAdd, Request::RoleAdd);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::RoleAdd, message).await
     }
 
     pub(super) async fn role_delete(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthRoleDelete, Request::RoleDelete);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::RoleDelete, message).await
     }
 
     pub(super) async fn role_grant(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (Kind::AuthRoleGrantPermission, Request::RoleGrantPermission);
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::RoleGrantPermission, message)
+            .await
     }
 
     pub(super) async fn role_revoke(&self, credentials: &Credentials, message: Bytes) -> Reply {
-        let (kind, request) = (
-            Kind::AuthRoleRevokePermission,
-            Request::RoleRevokePermission,
-        );
-        self.change(credentials, kind, request, message).await
+        self.change(credentials, Request::RoleRevokePermission, message)
+            .await
     }
 
     /// Commits a change whose command is the client's message.
     async fn change<T: Message + Default + Described>(
         &self,
         credentials: &Credentials,
-        kind: Kind,
         request: fn(T) -> Request,
         message: Bytes,
     ) -> Reply {
         let size = message.len();
         let request = request(decode(message)?);
-        self.commit(credentials, kind, request, size).await
+        self.commit(credentials, request, size).await
     }
 
     /// Commits a change of users or roles. The response has only a header.
-    async fn commit(
-        &self,
-        credentials: &Credentials,
-        kind: Kind,
-        request: Request,
-        size: usize,
-    ) -> Reply {
-        let applied = self
-            .proposer
-            .propose(credentials, kind, request, size)
-            .await?;
+    async fn commit(&self, credentials: &Credentials, request: Request, size: usize) -> Reply {
+        let applied = self.proposer.propose(credentials, request, size).await?;
         Ok(ResponseWriter::new(&self.node.header(applied.revision)).finish())
     }
 
@@ -202,16 +183,16 @@ impl AuthService {
         Ok((self.node.view().auth(), caller))
     }
 
-    async fn handle_auth_query(
+    async fn query(
         &self,
         credentials: &Credentials,
-        kind: Kind,
+        kind: RequestKind,
         respond: impl FnOnce(&Auth, Option<&Caller>) -> Reply,
     ) -> Reply {
         let since = Instant::now();
         let permissions = self.auth_state_and_caller(credentials).await;
         let result = permissions.and_then(|(auth, caller)| respond(&auth, caller.as_ref()));
-        self.metrics.timing.request(kind, result.is_ok(), since);
+        self.metrics.record_request(kind, result.is_ok(), since);
         result
     }
 
@@ -223,7 +204,7 @@ impl AuthService {
                 auth_revision: auth.revision(),
             }))
         };
-        self.handle_auth_query(credentials, Kind::AuthStatus, respond)
+        self.query(credentials, RequestKind::AuthStatus, respond)
             .await
     }
 
@@ -240,7 +221,7 @@ impl AuthService {
                 roles: user.roles.clone(),
             }))
         };
-        self.handle_auth_query(credentials, Kind::AuthUserGet, respond)
+        self.query(credentials, RequestKind::AuthUserGet, respond)
             .await
     }
 
@@ -252,7 +233,7 @@ impl AuthService {
                 users: auth.users().map(|(name, _)| name.to_owned()).collect(),
             }))
         };
-        self.handle_auth_query(credentials, Kind::AuthUserList, respond)
+        self.query(credentials, RequestKind::AuthUserList, respond)
             .await
     }
 
@@ -275,7 +256,7 @@ impl AuthService {
                 perm,
             }))
         };
-        self.handle_auth_query(credentials, Kind::AuthRoleGet, respond)
+        self.query(credentials, RequestKind::AuthRoleGet, respond)
             .await
     }
 
@@ -287,7 +268,7 @@ impl AuthService {
                 roles: auth.roles().map(|(name, _)| name.to_owned()).collect(),
             }))
         };
-        self.handle_auth_query(credentials, Kind::AuthRoleList, respond)
+        self.query(credentials, RequestKind::AuthRoleList, respond)
             .await
     }
 
@@ -351,10 +332,7 @@ impl AuthService {
         let request = SimpleTokens::new_authentication(user, &secret.hash(), auth_revision);
         let request = Request::Authentication(request);
         let anonymous = Credentials::default();
-        let applied = self
-            .proposer
-            .propose(&anonymous, Kind::Authenticate, request, 0)
-            .await?;
+        let applied = self.proposer.propose(&anonymous, request, 0).await?;
         match applied.response {
             Response::Authentication { index } => Ok(secret.into_token(index)),
             other => Err(unexpected_response_error(&other)),

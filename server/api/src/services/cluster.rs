@@ -44,7 +44,8 @@ impl ClusterService {
     pub(super) async fn member_add(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberAddRequest = decode(message)?;
         let peer_urls = self.peer_urls(&request.peer_urls)?;
-        let (id, members) = self.node.add_member(peer_urls, request.is_learner).await?;
+        let membership = self.node.membership();
+        let (id, members) = membership.add_member(peer_urls, request.is_learner).await?;
         Ok(EncodedMessage::encode(&MemberAddResponse {
             header: Some(self.node.header(0)),
             member: members.get(id).cloned(),
@@ -54,14 +55,14 @@ impl ClusterService {
 
     pub(super) async fn member_remove(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberRemoveRequest = decode(message)?;
-        let members = self.node.remove_member(request.id).await?;
+        let members = self.node.membership().remove_member(request.id).await?;
         Ok(EncodedMessage::encode(&MemberRemoveResponse {
             header: Some(self.node.header(0)),
             members: encode_members(&members),
         }))
     }
 
-    /// Etcd's server does not check the URLs, only its clients do.
+    /// etcd's server does not check the URLs, only its clients do.
     pub(super) async fn member_update(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberUpdateRequest = decode(message)?;
         let peer_urls = match self.peer_urls(&request.peer_urls) {
@@ -71,7 +72,8 @@ impl ClusterService {
             }
             peer_urls => peer_urls?,
         };
-        let members = self.node.update_member(request.id, peer_urls).await?;
+        let membership = self.node.membership();
+        let members = membership.update_member(request.id, peer_urls).await?;
         Ok(EncodedMessage::encode(&MemberUpdateResponse {
             header: Some(self.node.header(0)),
             members: encode_members(&members),
@@ -80,10 +82,11 @@ impl ClusterService {
 
     pub(super) async fn member_promote(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberPromoteRequest = decode(message)?;
-        let result = self.node.promote_member(request.id).await;
+        let result = self.node.membership().promote_member(request.id).await;
         let members = result.map_err(|error| {
             let rpc_error = RpcError::from(error);
-            self.metrics.promotion_failed(&rpc_error);
+            let failures = &self.metrics.promotion_failures;
+            failures.with([rpc_error.text()]).inc();
             rpc_error
         })?;
         Ok(EncodedMessage::encode(&MemberPromoteResponse {

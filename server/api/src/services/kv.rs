@@ -10,18 +10,18 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use metastore_grpc::decode;
-use metastore_node::{Node, Status};
+use metastore_node::{Node, RequestKind, Status};
 use metastore_proto::commandpb::command::Request;
 use metastore_state_machine::Response;
 use tokio::sync::watch;
 
-use super::Reply;
 use super::proposer::Proposer;
 use super::response_writer::ResponseWriter;
+use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::{self, RpcError, unexpected_response_error};
-use crate::metrics::{Metrics, RequestKind};
+use crate::metrics::Metrics;
 use crate::rpc::Method;
 use crate::slow_log::SlowLog;
 use crate::trace::Tracing;
@@ -45,14 +45,11 @@ impl KvService {
     pub(super) async fn put(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let request = Request::Put(decode(message)?);
-        self.node.check_quota(&request).await?;
+        self.node.quota().check(&request).await?;
         if let Request::Put(put) = &request {
             check::put(put)?;
         }
-        let applied = self
-            .proposer
-            .propose(credentials, RequestKind::Put, request, size)
-            .await?;
+        let applied = self.proposer.propose(credentials, request, size).await?;
         let header = self.node.header(applied.revision);
         match applied.response {
             Response::Put { prev } => Ok(ResponseWriter::new(&header)
@@ -67,10 +64,7 @@ impl KvService {
         let request = decode(message)?;
         check::delete_range(&request)?;
         let request = Request::DeleteRange(request);
-        let applied = self
-            .proposer
-            .propose(credentials, RequestKind::DeleteRange, request, size)
-            .await?;
+        let applied = self.proposer.propose(credentials, request, size).await?;
         let header = self.node.header(applied.revision);
         match applied.response {
             Response::DeleteRange { deleted, prev_kvs } => Ok(ResponseWriter::new(&header)
@@ -87,12 +81,7 @@ impl KvService {
         let physical = request.physical;
         let applied = self
             .proposer
-            .propose(
-                credentials,
-                RequestKind::Compaction,
-                Request::Compaction(request),
-                size,
-            )
+            .propose(credentials, Request::Compaction(request), size)
             .await?;
         let Response::Compaction { done } = applied.response else {
             return Err(unexpected_response_error(&applied.response));
@@ -105,7 +94,7 @@ impl KvService {
             }));
             finished.await.map_err(|_| error::STOPPED)?;
         }
-        Ok(ResponseWriter::new(&self.node.header(self.node.store().revision())).finish())
+        Ok(ResponseWriter::new(&current_header(&self.node)).finish())
     }
 
     /// Waits until this member has applied everything that any member had responded to before.
@@ -133,9 +122,9 @@ impl KvService {
         } else {
             RequestKind::ReadonlyTxn
         };
-        let took = self.metrics.timing.request(kind, result.is_ok(), since);
+        let took = self.metrics.record_request(kind, result.is_ok(), since);
         if took > self.slow_log.slow_read {
-            self.node.metrics().count_slow_read();
+            self.node.metrics().slow_applies.inc();
             self.slow_log
                 .warn_slow_read(credentials, method, message, result, took);
         }

@@ -24,7 +24,7 @@ use super::proposer::Proposer;
 use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{RpcError, unexpected_response_error};
-use crate::metrics::{Metrics, RequestKind};
+use crate::metrics::Metrics;
 use crate::trace::{self, Tracing};
 
 /// The TTL in responses for a lease that does not exist.
@@ -57,12 +57,9 @@ impl LeaseService {
         }
         request.ttl = request.ttl.max(self.node.min_lease_ttl());
         let request = Request::LeaseGrant(request);
-        self.node.check_quota(&request).await?;
+        self.node.quota().check(&request).await?;
         self.authorizer.require_authenticated(credentials).await?;
-        let applied = self
-            .proposer
-            .propose(credentials, RequestKind::LeaseGrant, request, size)
-            .await?;
+        let applied = self.proposer.propose(credentials, request, size).await?;
         let Response::LeaseGrant { id, ttl } = applied.response else {
             return Err(unexpected_response_error(&applied.response));
         };
@@ -79,10 +76,7 @@ impl LeaseService {
         let request: LeaseRevokeRequest = decode(message)?;
         self.authorizer.require_authenticated(credentials).await?;
         let request = Request::LeaseRevoke(request);
-        let applied = self
-            .proposer
-            .propose(credentials, RequestKind::LeaseRevoke, request, size)
-            .await?;
+        let applied = self.proposer.propose(credentials, request, size).await?;
         Ok(EncodedMessage::encode(&LeaseRevokeResponse {
             header: Some(self.node.header(applied.revision)),
         }))

@@ -23,7 +23,7 @@ use super::proposer::Proposer;
 use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, unexpected_response_error};
-use crate::metrics::{Metrics, RequestKind, history_bytes, required_memory};
+use crate::metrics::Metrics;
 
 pub(super) use snapshot::MAX_CONCURRENT_SNAPSHOTS;
 
@@ -45,17 +45,13 @@ impl MaintenanceService {
         let size = bytes(store.logical_bytes());
         let members = self.node.view().members();
         let downgrade = members.downgrade_target().map(str::to_owned);
+        let memory = self.node.required_memory(self.metrics.connections.get());
         let mut errors = Vec::new();
         if !status.has_leader() {
             errors.push(error::NO_LEADER.text().to_owned());
         }
-        errors.extend(
-            self.node
-                .view()
-                .alarms(AlarmType::None)
-                .iter()
-                .map(describe),
-        );
+        let alarms = self.node.view().alarms(AlarmType::None);
+        errors.extend(alarms.iter().map(describe));
         Ok(EncodedMessage::encode(&StatusResponse {
             header: Some(self.node.header(indexes.revision)),
             version: versions.server.clone(),
@@ -69,15 +65,15 @@ impl MaintenanceService {
             db_size_in_use: size,
             is_learner: status.is_learner,
             storage_version: self.node.storage_version(),
-            db_size_quota: quota(self.node.limits().quota_backend_bytes),
+            db_size_quota: self.node.limits().reported_quota(),
             downgrade_info: Some(DowngradeInfo {
                 enabled: downgrade.is_some(),
                 target_version: downgrade.unwrap_or_default(),
             }),
-            required_memory: bytes(required_memory(&self.node, &self.metrics.connections)),
+            required_memory: bytes(memory),
             committed_log_index: status.committed_index,
             applied_log_index: status.applied_index,
-            history_size: bytes(history_bytes(store)),
+            history_size: bytes(store.history_bytes()),
         }))
     }
 
@@ -91,12 +87,7 @@ impl MaintenanceService {
         }
         let applied = self
             .proposer
-            .propose(
-                credentials,
-                RequestKind::Alarm,
-                Request::Alarm(request),
-                size,
-            )
+            .propose(credentials, Request::Alarm(request), size)
             .await?;
         let Response::Alarm { alarms } = applied.response else {
             return Err(unexpected_response_error(&applied.response));
@@ -110,7 +101,10 @@ impl MaintenanceService {
     /// The response has a header, as from etcd 3.8 on.
     pub(super) async fn move_leader(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MoveLeaderRequest = decode(message)?;
-        self.node.move_leader(request.target_id).await?;
+        self.node
+            .membership()
+            .move_leader(request.target_id)
+            .await?;
         Ok(EncodedMessage::encode(&MoveLeaderResponse {
             header: Some(current_header(&self.node)),
         }))
@@ -119,25 +113,17 @@ impl MaintenanceService {
     /// Validates, enables or cancels a downgrade to the previous minor version.
     pub(super) async fn downgrade(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: DowngradeRequest = decode(message)?;
+        let downgrade = self.node.downgrade();
         let result = match DowngradeAction::try_from(request.action) {
-            Ok(DowngradeAction::Validate) => {
-                let checked = self.node.check_downgrade(&request.version).await;
-                checked.map(drop)
-            }
-            Ok(DowngradeAction::Enable) => self.node.enable_downgrade(&request.version).await,
-            Ok(DowngradeAction::Cancel) => self.node.cancel_downgrade().await,
+            Ok(DowngradeAction::Validate) => downgrade.check(&request.version).await.map(drop),
+            Ok(DowngradeAction::Enable) => downgrade.enable(&request.version).await,
+            Ok(DowngradeAction::Cancel) => downgrade.cancel().await,
             Err(_) => return Err(error::UNKNOWN_METHOD),
         };
         result.inspect_err(|error| tracing::warn!(%error, "reject downgrade request"))?;
-        let members = self.node.view().members();
-        // Only major and minor (etcd: version.Cluster).
-        let version = members.cluster_version().unwrap_or_default();
-        let version = version
-            .rsplit_once('.')
-            .map_or(version, |(major_minor, _)| major_minor);
         Ok(EncodedMessage::encode(&DowngradeResponse {
             header: Some(current_header(&self.node)),
-            version: version.to_owned(),
+            version: self.node.short_cluster_version().unwrap_or_default(),
         }))
     }
 
@@ -177,16 +163,8 @@ impl MaintenanceService {
 
 /// Formats an alarm in protobuf's text format, like etcd's `errors`.
 fn describe(alarm: &AlarmMember) -> String {
-    format!(
-        "memberID:{} alarm:{}",
-        alarm.member_id,
-        alarm.alarm().as_str_name()
-    )
-}
-
-/// Returns the quota like etcd: -1 if there is none.
-fn quota(limit: u64) -> i64 {
-    if limit == 0 { -1 } else { bytes(limit) }
+    let kind = alarm.alarm().as_str_name();
+    format!("memberID:{} alarm:{kind}", alarm.member_id)
 }
 
 fn bytes(number: u64) -> i64 {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use metastore_node::Node;
+use metastore_node::{Node, RequestKind};
 use metastore_proto::commandpb::Command;
 use metastore_proto::commandpb::command::Request;
 use metastore_state_machine::AppliedCommand;
@@ -11,7 +11,7 @@ use metastore_state_machine::AppliedCommand;
 use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::RpcError;
-use crate::metrics::{Metrics, RequestKind};
+use crate::metrics::Metrics;
 use crate::trace::Tracing;
 
 /// Proposes commands in the name of the caller. The state machine checks the permissions when it applies them.
@@ -28,7 +28,6 @@ impl Proposer {
     pub(super) async fn propose(
         &self,
         credentials: &Credentials,
-        kind: RequestKind,
         request: Request,
         size: usize,
     ) -> Result<AppliedCommand, RpcError> {
@@ -37,13 +36,13 @@ impl Proposer {
             request: Some(request),
         };
         check::proposal_size(size, self.node.limits().max_request_bytes)?;
-        let since = Instant::now();
+        let (kind, since) = (RequestKind::of(&command), Instant::now());
         self.tracing.add_event("Send raft proposal");
         let result = self.node.propose(command).await;
         self.tracing.add_event("Receive raft result");
         // As in etcd, a command that was applied and rejected is the client's mistake, not a failure of the member.
         let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));
-        self.metrics.timing.request(kind, is_applied, since);
+        self.metrics.record_request(kind, is_applied, since);
         Ok(result?)
     }
 }

@@ -107,23 +107,18 @@ impl<'a> ResponseWriter<'a> {
         }
     }
 
-    /// Adds an integer or boolean field. Like in proto3, zero is omitted.
+    /// Adds an integer field. As in proto3, zero is omitted.
     #[must_use]
-    pub(super) fn varint(self, tag: u32, value: u64) -> Self {
+    pub(super) fn int(self, tag: u32, value: i64) -> Self {
         if value == 0 {
             return self;
         }
-        self.field(Field::Varint(tag, value))
-    }
-
-    #[must_use]
-    pub(super) fn int(self, tag: u32, value: i64) -> Self {
-        self.varint(tag, value.cast_unsigned())
+        self.field(Field::Varint(tag, value.cast_unsigned()))
     }
 
     #[must_use]
     pub(super) fn flag(self, tag: u32, value: bool) -> Self {
-        self.varint(tag, u64::from(value))
+        self.int(tag, value.into())
     }
 
     /// Adds an encoded message. `None` omits the field.
@@ -147,14 +142,13 @@ impl<'a> ResponseWriter<'a> {
     fn field(mut self, field: Field<'a>) -> Self {
         debug_assert!(
             self.count < FIELDS,
-            "an answer has at most {FIELDS} single fields"
+            "a response has at most {FIELDS} single fields"
         );
         self.fields[self.count] = Some(field);
         self.count += 1;
         self
     }
 
-    /// Returns the response without further fields.
     pub(super) fn finish(self) -> EncodedMessage {
         self.finish_with_body(Bytes::new())
     }

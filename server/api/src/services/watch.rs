@@ -152,9 +152,7 @@ impl WatchService {
         };
         if let Some(response) = response {
             sink.send(response).await;
-            self.metrics
-                .watch_control
-                .observe(since.elapsed().as_secs_f64());
+            self.metrics.watch_control.observe_duration(since.elapsed());
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod connections;
 mod fixture;
+mod metrics;
 mod permissions;
 mod services;
 mod snapshots;

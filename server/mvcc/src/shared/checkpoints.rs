@@ -71,7 +71,6 @@ struct PersisterState {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PersisterCounters {
     pub(crate) back_pressure_waits: u64,
-    pub(crate) batches_written: u64,
     pub(crate) write_errors: u64,
     pub(crate) pending_bytes: usize,
 }
@@ -297,7 +296,6 @@ impl Persister {
         if checkpoint.applied.is_some() {
             state.applied = checkpoint.applied;
         }
-        state.counts.batches_written += 1;
         state.failure = None;
         self.progress.notify_all();
         std::mem::replace(&mut state.health, Health::Healthy) != Health::Healthy

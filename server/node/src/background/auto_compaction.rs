@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use metastore_proto::commandpb::{Command, command::Request};
+use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::CompactionRequest;
-use metastore_state_machine::Error as Refused;
+use metastore_proto::requests::command;
+use metastore_state_machine::Error as ApplyError;
 use tracing::field::debug;
 
 use crate::error::Error;
@@ -76,12 +77,8 @@ async fn compact(node: &Node, term: u64, retention: AutoCompaction, revision: i6
         revision,
         physical: false,
     });
-    let command = Command {
-        caller: None,
-        request: Some(request),
-    };
-    match node.propose_as_leader(term, command).await {
-        Ok(_) | Err(Error::Apply(Refused::Compacted)) => {
+    match node.propose_as_leader(term, command(request)).await {
+        Ok(_) | Err(Error::Apply(ApplyError::Compacted)) => {
             tracing::info!(
                 revision,
                 compact_period,

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use metastore_proto::commandpb::{ClusterVersion, Command, command::Request};
+use metastore_proto::commandpb::{ClusterVersion, command::Request};
+use metastore_proto::requests::command;
 
 use crate::node::Node;
 use crate::versions::Version;
@@ -22,22 +23,13 @@ pub(crate) async fn run_version_monitor(node: Node) {
             let version = version.to_string();
             tracing::info!(cluster_version = version, "updating cluster version");
             let request = Request::ClusterVersion(ClusterVersion { version });
-            if let Err(error) = node
-                .propose_as_leader(
-                    term,
-                    Command {
-                        caller: None,
-                        request: Some(request),
-                    },
-                )
-                .await
-            {
+            if let Err(error) = node.propose_as_leader(term, command(request)).await {
                 tracing::debug!(error = %error, "failed to set the cluster version; retrying");
             }
         }
         tokio::select! {
             changed = status.changed() => if changed.is_err() { return },
-            () = node.inner.version_due.notified() => {}
+            () = node.downgrade().changed.notified() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
@@ -54,7 +46,7 @@ pub(crate) async fn run_downgrade_monitor(node: Node, interval: Duration) {
             && lowest_and_highest(&node).await == Some((target, target))
         {
             tracing::info!(cluster_version = %target, "the cluster has been downgraded");
-            if let Err(error) = node.finish_downgrade(term).await {
+            if let Err(error) = node.downgrade().finish(term).await {
                 tracing::warn!(%error, "failed to cancel downgrade");
             }
         }
@@ -64,7 +56,7 @@ pub(crate) async fn run_downgrade_monitor(node: Node, interval: Duration) {
 /// Returns the new cluster version if it must change.
 async fn next(node: &Node) -> Option<Version> {
     let local = local_version(node)?;
-    let Some(cluster) = node.cluster_version() else {
+    let Some(cluster) = Version::of_cluster(node.view()) else {
         // A new cluster needs a version before all members have started.
         return versions(node).await.into_iter().flatten().min();
     };
@@ -126,25 +118,22 @@ mod tests {
     #[test]
     fn follows_the_lowest_version_and_requested_downgrades() {
         let version = |minor: u32| Version::read(&format!("3.{minor}.0")).expect("a version");
-        assert_eq!(decide_cluster_version(version(7), version(7), None), None);
-        assert_eq!(
-            decide_cluster_version(version(6), version(7), None),
-            Some(version(7))
-        );
-        assert_eq!(decide_cluster_version(version(7), version(6), None), None);
-        let downgrade = Some(version(6));
-        assert_eq!(
-            decide_cluster_version(version(7), version(7), downgrade),
-            downgrade
-        );
-        assert_eq!(
-            decide_cluster_version(version(6), version(7), downgrade),
-            None
-        );
-        assert_eq!(
-            decide_cluster_version(version(7), version(8), downgrade),
-            None,
-            "a member is too new"
-        );
+        for (cluster, lowest, target, expected) in [
+            (7, 7, None, None),
+            (6, 7, None, Some(7)),
+            (7, 6, None, None),
+            (7, 7, Some(6), Some(6)),
+            (6, 7, Some(6), None),
+            // A member is too new.
+            (7, 8, Some(6), None),
+        ] {
+            let decided =
+                decide_cluster_version(version(cluster), version(lowest), target.map(version));
+            assert_eq!(
+                decided,
+                expected.map(version),
+                "{cluster} {lowest} {target:?}"
+            );
+        }
     }
 }

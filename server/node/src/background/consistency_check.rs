@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use metastore_mvcc::{HashKv, Store};
-use metastore_proto::commandpb::{Command, command::Request};
+use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+use metastore_proto::requests::command;
 use metastore_raft::{HashError, PeerQuery};
 use metastore_state_machine::Members;
 
@@ -162,7 +163,7 @@ async fn fetch_hashes(node: &Node, revision: i64) -> Vec<(u64, HashKv)> {
 fn successful_hashes(results: Vec<(u64, Result<HashKv, HashError>)>) -> Vec<(u64, HashKv)> {
     let results = results.into_iter().filter_map(|(member, result)| {
         let hash = result.inspect_err(|error| {
-            let member = format_args!("{member:x}").to_string();
+            let member = format!("{member:x}");
             tracing::warn!(remote_peer_id = member, %error, "cannot fetch hash from remote peer");
         });
         Some((member, hash.ok()?))
@@ -176,10 +177,7 @@ async fn raise_corrupt_alarm(node: &Node, term: u64, member_id: u64) {
         member_id,
         alarm: AlarmType::Corrupt.into(),
     };
-    let command = Command {
-        caller: None,
-        request: Some(Request::Alarm(alarm)),
-    };
+    let command = command(Request::Alarm(alarm));
     if let Err(error) = node.propose_as_leader(term, command).await {
         tracing::warn!(%error, "failed to raise the alarm CORRUPT; the next check retries");
     }
@@ -193,10 +191,8 @@ pub(crate) async fn initial_check(
     peer_query: &PeerQuery,
 ) -> Result<bool, metastore_mvcc::Error> {
     tracing::info!(timeout = ?peer_query.hash_timeout, "starting initial corruption check");
-    let result = {
-        let store = store.clone();
-        metastore_blocking::spawn_blocking(move || store.hash_kv(0)).await
-    };
+    let store = store.clone();
+    let result = metastore_blocking::spawn_blocking(move || store.hash_kv(0)).await;
     let local_hash = result.map_err(|error| metastore_mvcc::Error::Thread(error.to_string()))??;
     let peer_hashes = peer_query
         .hashes(members.iter(), local_hash.hash_revision)

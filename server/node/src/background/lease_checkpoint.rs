@@ -3,8 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use metastore_proto::commandpb::{Command, command::Request};
+use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest};
+use metastore_proto::requests::command;
 
 use crate::error::Error;
 use crate::lessor::InTerm;
@@ -20,11 +21,8 @@ pub(crate) async fn run_lease_checkpointer(node: Node, interval: Duration) {
     tick.tick().await;
     while !node.is_stopped() {
         tick.tick().await;
-        for ids in node
-            .lessor()
-            .long_leases(interval)
-            .chunks(MAX_CHECKPOINTS_PER_ENTRY)
-        {
+        let long_leases = node.lessor().long_leases(interval);
+        for ids in long_leases.chunks(MAX_CHECKPOINTS_PER_ENTRY) {
             let remainders = node.lessor().begin_checkpoint(Instant::now(), ids);
             let result = write(&node, remainders).await;
             node.lessor().end_checkpoint(ids);
@@ -41,12 +39,8 @@ async fn write(node: &Node, remainders: InTerm<(i64, i64)>) -> Result<(), Error>
     }
     let checkpoint = |(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl };
     let checkpoints = remainders.leases.into_iter().map(checkpoint).collect();
-    let command = Command {
-        caller: None,
-        request: Some(Request::LeaseCheckpoint(LeaseCheckpointRequest {
-            checkpoints,
-        })),
-    };
-    node.propose_as_leader(remainders.term, command).await?;
+    let request = Request::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints });
+    node.propose_as_leader(remainders.term, command(request))
+        .await?;
     Ok(())
 }

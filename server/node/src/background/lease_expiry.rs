@@ -1,6 +1,5 @@
 //! The leader revokes expired leases.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -43,10 +42,7 @@ async fn revoke(node: &Node, term: u64, id: i64) {
         request: Some(request),
     };
     match node.propose_as_leader(term, command).await {
-        Ok(_) => {
-            let expired = &node.metrics().leases_expired;
-            expired.fetch_add(1, Ordering::Relaxed);
-        }
+        Ok(_) => node.metrics().leases_expired.inc(),
         Err(error) => {
             tracing::warn!(lease_id = format_args!("{id:016x}"), %error, "failed to revoke lease");
         }

@@ -175,8 +175,9 @@ async fn matches_responses_to_requests_on_one_connection() {
         assert_eq!(response.expect("a response"), id as i64);
     }
     assert_eq!(member.connections.load(SeqCst), 1);
-    let counted = member.metrics.read(3);
-    assert!(counted.active && counted.sent_bytes > 500 * 13 && counted.received_bytes > 500 * 13);
+    let counted = &member.metrics;
+    assert!(counted.active_for().is_some());
+    assert!(counted.sent_bytes.get() > 500 * 13 && counted.received_bytes.get() > 500 * 13);
 }
 
 #[tokio::test(start_paused = true)]
@@ -207,7 +208,7 @@ async fn a_broken_connection_is_reported_and_replaced() {
     ));
     assert_eq!(renew(&member.client, 2).await.expect("a response"), 2);
     assert_eq!(member.connections.load(SeqCst), 2);
-    assert_eq!(member.metrics.read(3).receive_failures, 1);
+    assert_eq!(member.metrics.receive_failures.get(), 1);
 }
 
 #[tokio::test]
@@ -221,7 +222,7 @@ async fn a_member_of_another_cluster_is_rejected_with_the_reason() {
             .contains("cluster ID mismatch: 7 is not 1"),
         "{error}"
     );
-    assert_eq!(member.metrics.read(3).send_failures, 1);
+    assert_eq!(member.metrics.send_failures.get(), 1);
     let reason = member
         .client
         .rejection_reason()

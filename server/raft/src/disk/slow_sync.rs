@@ -14,7 +14,7 @@ pub(crate) async fn log_hanging_syncs(replica: Arc<Replica>) {
     let mut logged = Duration::ZERO;
     while !replica.shared.is_stopped() {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let running = replica.log.metrics().running_sync_time;
+        let running = replica.log.metrics().running_sync_time();
         if running < logged {
             logged = Duration::ZERO;
         }

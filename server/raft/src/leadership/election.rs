@@ -138,7 +138,7 @@ impl Elections {
 
     /// Returns the time for the syncs and the messages of one vote. The other member's disk is assumed to be like this one.
     fn vote_time(&self, round_trip: Duration) -> Duration {
-        (round_trip + self.replica.log.metrics().last_sync_time) * 2
+        (round_trip + self.replica.log.metrics().last_sync_time()) * 2
     }
 
     /// Resolves when a quorum would vote for this member, and the voters that go first have had their turn.

@@ -8,7 +8,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -110,8 +109,7 @@ impl HeartbeatLink {
 
     #[cold]
     fn report_late(&self, exceeded: Duration) {
-        let late = &self.shared.group_metrics.late_heartbeats;
-        late.fetch_add(1, Relaxed);
+        self.shared.group_metrics.late_heartbeats.inc();
         tracing::warn!(
             to = format_args!("{:x}", self.target),
             heartbeat_interval = ?self.timeouts.heartbeat,

@@ -81,7 +81,7 @@ impl LogStore {
     /// Returns the number of bytes written since the log was opened.
     #[must_use]
     pub fn bytes_appended(&self) -> u64 {
-        self.wal.metrics().bytes
+        self.wal.metrics().bytes()
     }
 
     /// Returns the size of the retained log.
@@ -140,16 +140,8 @@ impl LogStore {
         purged.map(|position| position.index)
     }
 
-    /// Returns the counters since the log was opened.
-    #[must_use]
-    pub fn metrics(&self) -> wal::Metrics {
+    pub fn metrics(&self) -> &wal::Metrics {
         self.wal.metrics()
-    }
-
-    /// Returns the durations of writes and syncs since the log was opened.
-    #[must_use]
-    pub fn times(&self) -> wal::DurationHistograms {
-        self.wal.times()
     }
 
     /// Appends entries before raft runs, and waits until they are durable.

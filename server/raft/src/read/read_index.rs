@@ -1,6 +1,5 @@
 //! One ReadIndex round: gets the leader's commit index, and waits until this member has applied the log up to it.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use metastore_peer::Kind;
@@ -68,8 +67,7 @@ impl Replica {
             }
             // As in etcd, a round counts as failed only once.
             if leader != 0 && !std::mem::replace(&mut has_failed, true) {
-                let failed = &group_metrics.failed_read_indexes;
-                failed.fetch_add(1, Ordering::Relaxed);
+                group_metrics.failed_read_indexes.inc();
             }
             tokio::time::sleep(READ_INDEX_RETRY_INTERVAL).await;
         }

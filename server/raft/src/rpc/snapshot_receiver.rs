@@ -239,7 +239,7 @@ impl SnapshotReceiver {
             .state_sync
             .observe_duration(flush_start.elapsed());
         group_metrics.state_saving.observe_duration(since.elapsed());
-        let _installing = group_metrics.start_install();
+        let _installing = group_metrics.installing.track();
         let membership = types::decode_stored_membership(&header.membership)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let meta = SnapshotMeta {

@@ -1,11 +1,10 @@
 //! `/debug/pprof/` of the proxy, as for a member.
 
 use axum::Router;
-use axum::body::Body;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use metastore_api::profile_page;
+use metastore_transport::pprof;
 
 use crate::profiles::ProcessProfiler;
 
@@ -22,9 +21,6 @@ async fn page(uri: Uri) -> Response {
         .map(|argument| argument.to_string_lossy().into_owned())
         .collect();
     let query = uri.query().unwrap_or_default();
-    let page = profile_page(&ProcessProfiler, &command_line, uri.path(), query).await;
-    match page {
-        Some(page) => page.map(Body::new),
-        None => StatusCode::NOT_FOUND.into_response(),
-    }
+    let response = pprof::respond(&ProcessProfiler, &command_line, uri.path(), query).await;
+    response.unwrap_or_else(|| StatusCode::NOT_FOUND.into_response())
 }

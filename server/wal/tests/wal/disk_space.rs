@@ -32,11 +32,11 @@ fn sequential_appends_need_one_sync_each() {
     vote(&log, 3);
     let metrics = log.metrics();
     assert_eq!(
-        (metrics.syncs, metrics.records, metrics.entries),
+        (metrics.syncs(), metrics.records(), metrics.entries()),
         (51, 51, 50)
     );
     assert_eq!(*sync_count.lock().unwrap(), 51);
-    assert!(metrics.bytes >= 50 * 900);
+    assert!(metrics.bytes() >= 50 * 900);
 }
 
 /// `--unsafe-no-fsync`.
@@ -50,7 +50,7 @@ fn without_fsync_nothing_waits_for_the_disk_and_everything_can_be_read_back() {
         append(&log, vec![item(1, index, 900)]);
     }
     let metrics = log.metrics();
-    assert_eq!((metrics.syncs, metrics.records), (0, 50));
+    assert_eq!((metrics.syncs(), metrics.records()), (0, 50));
     drop(log);
     let log = Log::open(options).unwrap();
     assert_eq!(log.read(0..50).unwrap().len(), 50);
@@ -86,7 +86,7 @@ fn appends_during_a_sync_share_the_next_one() {
         assert_eq!(reported, index);
         result.unwrap();
     }
-    assert_eq!(log.metrics().syncs, 2);
+    assert_eq!(log.metrics().syncs(), 2);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn large_batches_are_split_into_records() {
     options.record_bytes = 3000;
     let log = Log::open(options.clone()).unwrap();
     append(&log, items(1, 0..500, 700));
-    assert!(log.metrics().records > 100);
+    assert!(log.metrics().records() > 100);
     let scratch = crate::support::directory();
     let log = Log::open(copy(&options, scratch.path())).unwrap();
     assert_eq!(log.read(0..u64::MAX).unwrap(), items(1, 0..500, 700));
@@ -178,20 +178,20 @@ fn committed_position_is_written_after_the_lazy_delay() {
     options.lazy_delay = Duration::from_millis(20);
     let log = Log::open(options.clone()).unwrap();
     append(&log, items(1, 0..10, 10));
-    let syncs = log.metrics().syncs;
+    let syncs = log.metrics().syncs();
     let since = Instant::now();
     for index in 0..8 {
         log.save_committed(at(1, index)).unwrap();
     }
     // Positions that are saved within one delay share a sync.
     let delays = since.elapsed().div_duration_f64(options.lazy_delay) as u64;
-    eventually("it is synced", || log.metrics().syncs > syncs);
+    eventually("it is synced", || log.metrics().syncs() > syncs);
     eventually("the last one is written", || {
         let scratch = crate::support::directory();
         let copied = Log::open(copy(&options, scratch.path())).unwrap();
         copied.log_summary().committed == Some(at(1, 7))
     });
-    assert!(log.metrics().syncs <= syncs + 1 + delays);
+    assert!(log.metrics().syncs() <= syncs + 1 + delays);
 }
 
 #[test]
@@ -204,9 +204,9 @@ fn committed_position_is_written_after_an_idle_time() {
     for index in 0..3 {
         // After this time the log's thread no longer wakes by itself.
         std::thread::sleep(4 * options.lazy_delay);
-        let syncs = log.metrics().syncs;
+        let syncs = log.metrics().syncs();
         log.save_committed(at(1, index)).unwrap();
-        eventually("it is written", || log.metrics().syncs > syncs);
+        eventually("it is written", || log.metrics().syncs() > syncs);
     }
 }
 

@@ -169,22 +169,24 @@ async fn execute(
     let listed = listed.map(|member| (member.id, member.is_learner));
     match (step, listed) {
         (Step::Add, None) => {
-            let (id, _) = node.add_member(urls, true).await?;
+            let (id, _) = node.membership().add_member(urls, true).await?;
             Ok(id)
         }
         (Step::Promote, Some((id, true))) => {
-            node.promote_member(id).await?;
+            node.membership().promote_member(id).await?;
             Ok(id)
         }
         (Step::Remove, Some((id, _))) => {
-            node.remove_member(id).await?;
+            node.membership().remove_member(id).await?;
             Ok(id)
         }
         // The member is no longer listed, but its vote can still count. Only the response to a removal tells that.
-        (Step::Remove, None) if let Some(id) = id => match node.remove_member(id).await {
-            Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
-            Err(error) => Err(error),
-        },
+        (Step::Remove, None) if let Some(id) = id => {
+            match node.membership().remove_member(id).await {
+                Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
+                Err(error) => Err(error),
+            }
+        }
         (_, listed) => Ok(listed.map_or(0, |(id, _)| id)),
     }
 }

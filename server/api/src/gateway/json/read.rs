@@ -385,6 +385,7 @@ fn name_of(kind: Kind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use metastore_proto::description::Method;
+    use metastore_proto::etcdserverpb::watch_request::RequestUnion;
     use metastore_proto::etcdserverpb::{
         RangeRequest, TxnRequest, WatchCreateRequest, WatchRequest,
     };
@@ -450,12 +451,8 @@ mod tests {
             "a".repeat(40_000)
         );
         let wire = self::wire("etcdserverpb.KV", "Txn", &long).expect("valid");
-        assert_eq!(
-            TxnRequest::decode(&wire[..])
-                .expect("valid")
-                .encode_to_vec(),
-            wire
-        );
+        let message = TxnRequest::decode(&wire[..]).expect("valid");
+        assert_eq!(message.encode_to_vec(), wire);
     }
 
     #[test]
@@ -469,14 +466,8 @@ mod tests {
         };
         let message = WatchRequest::decode(&wire[..]).expect("valid");
         assert_eq!(
-            message,
-            WatchRequest {
-                request_union: Some(
-                    metastore_proto::etcdserverpb::watch_request::RequestUnion::CreateRequest(
-                        create
-                    )
-                )
-            }
+            message.request_union,
+            Some(RequestUnion::CreateRequest(create))
         );
     }
 

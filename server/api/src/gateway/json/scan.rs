@@ -19,7 +19,6 @@ pub(in crate::gateway) struct JsonSplitter {
 }
 
 impl JsonSplitter {
-    /// Appends received text.
     pub(in crate::gateway) fn add(&mut self, text: &[u8]) {
         self.text.extend_from_slice(text);
     }

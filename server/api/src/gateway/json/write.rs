@@ -11,7 +11,6 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 /// The characters to escape in addition to the required ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::gateway) enum Escape {
-    /// None.
     Plain,
     /// Also characters with a meaning in HTML, because Go's own encoder writes the elements of a stream.
     Html,
@@ -24,7 +23,6 @@ pub(in crate::gateway) struct JsonEncoder {
 }
 
 impl JsonEncoder {
-    /// Creates an empty text with a capacity of `capacity` bytes.
     pub(in crate::gateway) fn new(escape: Escape, capacity: usize) -> Self {
         let json = Vec::with_capacity(capacity);
         Self { json, escape }
@@ -302,13 +300,9 @@ mod tests {
             header: None,
             alarms: vec![alarm(1), alarm(9), alarm(0)],
         };
+        let wire = message.encode_to_vec();
         assert_eq!(
-            json(
-                "etcdserverpb.Maintenance",
-                "Alarm",
-                &message.encode_to_vec(),
-                Escape::Plain
-            ),
+            json("etcdserverpb.Maintenance", "Alarm", &wire, Escape::Plain),
             r#"{"alarms":[{"alarm":"NOSPACE"},{"alarm":9},{}]}"#
         );
     }

@@ -14,7 +14,7 @@ use super::super::messages::UNMETERED_BYTES;
 /// The bytes since the last complete message. Clones belong to the same socket.
 #[derive(Clone)]
 pub(super) struct PartialMessage {
-    connection_budget: ConnectionBudget,
+    pub(super) connection_budget: ConnectionBudget,
     received: Arc<Mutex<ReceivedPart>>,
 }
 
@@ -25,16 +25,11 @@ struct ReceivedPart {
 }
 
 impl PartialMessage {
-    /// Counts towards the `connection_budget` of the connection.
     pub(super) fn of(connection_budget: ConnectionBudget) -> Self {
         Self {
             connection_budget,
             received: Arc::default(),
         }
-    }
-
-    pub(super) fn share(&self) -> &ConnectionBudget {
-        &self.connection_budget
     }
 
     pub(super) fn message_complete(&self) {
@@ -131,17 +126,17 @@ mod tests {
         let mut server = MeteredStream::new(server, partial.clone());
         let mut bytes = vec![7; UNMETERED_BYTES];
         client.write_all(&bytes).await.expect("written");
-        server.read_exact(&mut bytes).await.expect("small as yet");
+        server.read_exact(&mut bytes).await.expect("still small");
         partial.message_complete();
         client.write_all(&bytes).await.expect("written");
         client.write_all(b"more").await.expect("written");
         server.read_exact(&mut bytes).await.expect("read");
         server.read_exact(&mut bytes[..4]).await.expect("read");
         let since = Instant::now();
-        server.read_u8().await.expect_err("given up");
+        server.read_u8().await.expect_err("timed out");
         assert_eq!(since.elapsed().as_secs(), 30);
         partial.message_complete();
         let idle = tokio::time::timeout(Duration::from_secs(300), server.read_u8());
-        idle.await.expect_err("between messages there is time");
+        idle.await.expect_err("an idle connection has no timeout");
     }
 }

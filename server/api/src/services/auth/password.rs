@@ -20,7 +20,6 @@ const MAX_PASSWORD_BYTES: usize = 72;
 /// The costs that bcrypt supports.
 const VALID_COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
-/// Hashes passwords and compares them with hashes.
 pub(crate) struct PasswordHasher {
     cost: u32,
     /// Limits the number of passwords that are waiting or being processed.
@@ -31,16 +30,15 @@ pub(crate) struct PasswordHasher {
 impl PasswordHasher {
     /// Each step of the cost doubles the duration (`--bcrypt-cost`).
     pub(crate) fn new(cost: u32) -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cost,
             queue_permits: Arc::new(Semaphore::new(MAX_QUEUED)),
-            // The other processors are left to authenticated users.
-            running_permits: Arc::new(Semaphore::new(processors.div_ceil(2))),
+            // The other CPUs are left to authenticated users.
+            running_permits: Arc::new(Semaphore::new(cpus.div_ceil(2))),
         }
     }
 
-    /// Returns the hash to store.
     pub(crate) async fn hash(&self, password: String) -> Result<Bytes, RpcError> {
         check_length(&password)?;
         let cost = self.cost;
@@ -127,15 +125,12 @@ mod tests {
 
     #[tokio::test]
     async fn hashes_have_the_format_of_etcd() {
-        let password_hasher = PasswordHasher::new(4);
-        let hash = password_hasher
-            .hash("secret".to_owned())
-            .await
-            .expect("a hash");
+        let hasher = PasswordHasher::new(4);
+        let hash = hasher.hash("secret".to_owned()).await.expect("a hash");
         assert!(hash.starts_with(b"$2a$04$") && hash.len() == 60, "{hash:?}");
         let matches = async |password: &str, hash: &Bytes| {
             let hash = Some(hash.clone());
-            password_hasher
+            hasher
                 .verify(password.to_owned(), hash, || None)
                 .await
                 .expect("a response")
@@ -154,23 +149,22 @@ mod tests {
 
     #[tokio::test]
     async fn passwords_that_bcrypt_would_truncate_are_rejected() {
-        let password_hasher = PasswordHasher::new(4);
-        assert!(password_hasher.hash("x".repeat(72)).await.is_ok());
+        let hasher = PasswordHasher::new(4);
+        assert!(hasher.hash("x".repeat(72)).await.is_ok());
         assert_eq!(
-            password_hasher.hash("x".repeat(73)).await,
+            hasher.hash("x".repeat(73)).await,
             Err(error::PASSWORD_TOO_LONG)
         );
     }
 
     #[tokio::test]
     async fn cancelled_password_checks_still_count_towards_the_limit() {
-        let password_hasher = PasswordHasher::new(4);
-        let running_permits = password_hasher.running_permits.available_permits();
-        let (running, max_running) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        let (running, max_running) = (Arc::new(running), Arc::new(max_running));
+        let hasher = PasswordHasher::new(4);
+        let running_permits = hasher.running_permits.available_permits();
+        let [running, max_running] = <[Arc<AtomicUsize>; 2]>::default();
         for _ in 0..20 {
             let (running, max_running) = (running.clone(), max_running.clone());
-            let work = password_hasher.run_on_pool(move || {
+            let work = hasher.run_on_pool(move || {
                 max_running.fetch_max(running.fetch_add(1, Relaxed) + 1, Relaxed);
                 std::thread::sleep(Duration::from_millis(20));
                 running.fetch_sub(1, Relaxed);
@@ -179,15 +173,12 @@ mod tests {
             let _ = tokio::time::timeout(Duration::from_millis(1), work).await;
         }
         let all = u32::try_from(running_permits).expect("few");
-        let _all = password_hasher
+        let _all = hasher
             .running_permits
             .acquire_many(all)
             .await
             .expect("open");
-        assert_eq!(
-            password_hasher.queue_permits.available_permits(),
-            MAX_QUEUED
-        );
+        assert_eq!(hasher.queue_permits.available_permits(), MAX_QUEUED);
         let max_running = max_running.load(Relaxed);
         assert!(
             (1..=running_permits).contains(&max_running),
@@ -209,8 +200,8 @@ mod tests {
     async fn soak_every_password_check_takes_the_same_time() {
         // The configured cost was 9 before, and is 4 now.
         let hash = |cost| async move {
-            let password_hasher = PasswordHasher::new(cost);
-            let hash = password_hasher.hash("secret".to_owned());
+            let hasher = PasswordHasher::new(cost);
+            let hash = hasher.hash("secret".to_owned());
             Some(hash.await.expect("a hash"))
         };
         let hashes = [
@@ -220,13 +211,13 @@ mod tests {
             Some(Bytes::from_static(b"no hash")),
             None,
         ];
-        let password_hasher = PasswordHasher::new(4);
+        let hasher = PasswordHasher::new(4);
         // Uses the minimum of several measurements, because other processes may be running.
         let mut best = [f64::MAX; 5];
         for _ in 0..10 {
             for (best, hash) in best.iter_mut().zip(&hashes) {
                 let since = Instant::now();
-                let matches = password_hasher.verify("wrong".to_owned(), hash.clone(), || Some(9));
+                let matches = hasher.verify("wrong".to_owned(), hash.clone(), || Some(9));
                 assert_eq!(matches.await, Ok(false));
                 *best = best.min(since.elapsed().as_secs_f64());
             }

@@ -62,7 +62,7 @@ impl KvService {
         if !self.node.view().is_auth_enabled() && is_single_page(&query) {
             let since = Instant::now();
             let result = self.read_single_page(&query);
-            self.metrics.timing.range(result.is_ok(), since);
+            self.metrics.record_range(result.is_ok(), since);
             return result;
         }
         // The future of a frequent read must be small, because it is moved several times.
@@ -86,7 +86,7 @@ impl KvService {
     async fn timed_range(&self, query: Query) -> Reply {
         let since = Instant::now();
         let result = self.read_page(query).await;
-        self.metrics.timing.range(result.is_ok(), since);
+        self.metrics.record_range(result.is_ok(), since);
         result
     }
 
@@ -165,31 +165,22 @@ impl KvService {
     async fn stream_range(&self, query: Query, sink: &mut ResponseSink) -> Result<(), RpcError> {
         if query.count_only {
             let page = self.node.store().range(&query)?;
-            sink.send(self.last_part(&page)).await;
+            let response = self.range_response(page);
+            sink.send(EncodedMessage::wrap_in_field_1(response)).await;
             return Ok(());
         }
         let mut cursor = self.node.store().range_cursor(query)?;
         let mut part = cursor.next(FIRST_RESPONSE_BYTES)?;
         while let Some(page) = part {
             part = cursor.next(RESPONSE_BYTES)?;
-            let encoded = match part {
-                Some(_) => EncodedMessage::wrap_in_field_1(
-                    ResponseWriter::without_header().finish_with_body(page.kvs),
-                ),
-                None => self.last_part(&page),
+            // Only the last message has the fields that are not key-values.
+            let response = match part {
+                Some(_) => ResponseWriter::without_header().finish_with_body(page.kvs),
+                None => self.range_response(page),
             };
-            sink.send(encoded).await;
+            sink.send(EncodedMessage::wrap_in_field_1(response)).await;
         }
         Ok(())
-    }
-
-    /// Creates the message with the fields that are not key-values.
-    fn last_part(&self, page: &RangeResult) -> EncodedMessage {
-        let header = self.node.header(page.revision);
-        let writer = ResponseWriter::new(&header)
-            .flag(RANGE_MORE, page.more)
-            .int(RANGE_COUNT, page.count);
-        EncodedMessage::wrap_in_field_1(writer.finish_with_body(page.kvs.clone()))
     }
 }
 
@@ -245,7 +236,7 @@ mod tests {
         };
         assert!(
             !is_single_page(&newest),
-            "the newest key is found only after all are looked at"
+            "finding the newest key needs all of them"
         );
     }
 }

@@ -14,7 +14,6 @@ use super::KvService;
 use crate::caller::Credentials;
 use crate::check;
 use crate::error::{RpcError, internal_error, unexpected_response_error};
-use crate::metrics::RequestKind;
 use crate::rpc::Method;
 use crate::services::Reply;
 use crate::services::response_writer::ResponseWriter;
@@ -29,7 +28,7 @@ impl KvService {
         let size = message.len();
         check::encoded_txn(&message, self.node.limits().max_txn_ops)?;
         let request = Request::Txn(decode(message.clone())?);
-        self.node.check_quota(&request).await?;
+        self.node.quota().check(&request).await?;
         let Request::Txn(txn) = &request else {
             return Err(unexpected_response_error(&request));
         };
@@ -38,10 +37,7 @@ impl KvService {
             // Boxed, because the futures of writes would contain it, too.
             return Box::pin(self.timed_read_txn(credentials, txn, &message)).await;
         }
-        let applied = self
-            .proposer
-            .propose(credentials, RequestKind::Txn, request, size)
-            .await?;
+        let applied = self.proposer.propose(credentials, request, size).await?;
         self.txn_response(applied)
     }
 
@@ -111,27 +107,21 @@ fn is_serializable(txn: &TxnRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use metastore_proto::etcdserverpb::RangeRequest;
+    use metastore_proto::requests::{IntoOp, get, txn};
 
     use super::*;
 
     #[test]
     fn transactions_with_only_serializable_reads_are_serializable() {
-        let range = |serializable| RequestOp {
-            request: Some(Operation::RequestRange(RangeRequest {
+        let range = |serializable| {
+            let request = RangeRequest {
                 serializable,
-                ..Default::default()
-            })),
+                ..get("k")
+            };
+            [request.op()]
         };
-        let txn = |success, failure| TxnRequest {
-            success,
-            failure,
-            ..Default::default()
-        };
-        assert!(is_serializable(&txn(vec![], vec![])));
-        assert!(is_serializable(&txn(vec![range(true)], vec![range(true)])));
-        assert!(!is_serializable(&txn(
-            vec![range(true)],
-            vec![range(false)]
-        )));
+        assert!(is_serializable(&txn([], [], [])));
+        assert!(is_serializable(&txn([], range(true), range(true))));
+        assert!(!is_serializable(&txn([], range(true), range(false))));
     }
 }

@@ -249,11 +249,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_have_thirty_seconds_for_each_mebibyte() {
-        assert_eq!(
-            chunks_before_timeout(Duration::from_millis(2_700)).await,
-            100
-        );
-        assert_eq!(chunks_before_timeout(Duration::from_millis(3_100)).await, 9);
-        assert_eq!(chunks_before_timeout(Duration::from_secs(31)).await, 0);
+        for (millis, chunks) in [(2_700, 100), (3_100, 9), (31_000, 0)] {
+            let pause = Duration::from_millis(millis);
+            assert_eq!(chunks_before_timeout(pause).await, chunks, "{pause:?}");
+        }
     }
 }

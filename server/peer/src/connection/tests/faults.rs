@@ -280,10 +280,10 @@ async fn both_members_send_requests_over_one_connection() {
         2,
         "one for the log, one for the rest"
     );
-    for id in MEMBERS {
-        let counters = network.node(id).peers.counters();
-        let counted = &counters[0];
-        assert!(counted.active && counted.sent_bytes > 1000 && counted.received_bytes > 1000);
+    for (id, other) in [(2, 3), (3, 2)] {
+        let counted = network.node(id).peers.metrics(other).expect("a peer");
+        assert!(counted.active_for().is_some());
+        assert!(counted.sent_bytes.get() > 1000 && counted.received_bytes.get() > 1000);
     }
 }
 

@@ -1,22 +1,20 @@
 //! `/debug/pprof/`: profiles of the process for `go tool pprof`, with the URLs of Go's `net/http/pprof`.
 //!
-//! Guarantees: CPU and memory profiles have pprof's format. Pages that only apply to Go's runtime say so in plain text.
+//! Guarantees: CPU and memory profiles have pprof's format. Endpoints that only apply to Go's runtime say so in plain text.
 
 use std::fs;
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::{CONTENT_DISPOSITION, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Response, StatusCode};
-use metastore_grpc::Body;
 
-use super::Pages;
-use super::query;
-use crate::http_response::{document, error_page, plain};
+use crate::http_response::{document, http_error, plain};
+use crate::query;
 
-/// The path of the pages.
-pub(super) const PATH: &str = "/debug/pprof";
+pub const PATH: &str = "/debug/pprof";
 
 /// The default duration of a CPU profile in Go.
 const DEFAULT_SECONDS: u64 = 30;
@@ -46,24 +44,18 @@ pub trait Profiler: Send + Sync {
     fn heap_profile(&self) -> Profile;
 }
 
-/// Returns the page at `path`, if it exists and profiles are enabled.
-pub(super) async fn page(pages: &Pages, path: &str, query: &str) -> Option<Response<Body>> {
-    let profiler = pages.profiles.as_ref()?;
-    profile_page(profiler.as_ref(), &pages.command_line, path, query).await
-}
-
-/// Returns the page at `path` for any process, if it exists.
-pub async fn profile_page(
+/// Returns the response of the endpoint at `path`, if there is one.
+pub async fn respond<B: From<Bytes>>(
     profiler: &dyn Profiler,
     command_line: &[String],
     path: &str,
     query: &str,
-) -> Option<Response<Body>> {
+) -> Option<Response<B>> {
     let name = path.strip_prefix(PATH)?.strip_prefix('/')?;
     Some(match name {
         "" => plain(INDEX.to_owned()),
         "profile" => download("profile", profiler.cpu_profile(time(query)).await),
-        "heap" | "allocs" if query::values(query, "seconds").next().is_some() => error_page(
+        "heap" | "allocs" if query::values(query, "seconds").next().is_some() => http_error(
             StatusCode::BAD_REQUEST,
             "memory is shown as it is, not over a time",
         ),
@@ -71,13 +63,13 @@ pub async fn profile_page(
         "allocs" => download("allocs", profiler.heap_profile().await),
         "goroutine" | "threadcreate" => plain(threads()),
         "cmdline" => plain(command_line.join("\0")),
-        // pprof requests this page, but the profiles already contain the names.
+        // pprof requests this endpoint, but the profiles already contain the names.
         "symbol" => plain("num_symbols: 0\n".to_owned()),
-        "block" | "mutex" | "trace" => error_page(
+        "block" | "mutex" | "trace" => http_error(
             StatusCode::NOT_IMPLEMENTED,
             "only Go's runtime has this profile",
         ),
-        _ => error_page(StatusCode::NOT_FOUND, "Unknown profile"),
+        _ => http_error(StatusCode::NOT_FOUND, "Unknown profile"),
     })
 }
 
@@ -90,7 +82,7 @@ fn time(query: &str) -> Duration {
     Duration::from_secs(seconds.min(MAX_SECONDS))
 }
 
-fn download(name: &str, profile: Result<Vec<u8>, String>) -> Response<Body> {
+fn download<B: From<Bytes>>(name: &str, profile: Result<Vec<u8>, String>) -> Response<B> {
     match profile {
         Ok(profile) => {
             let mut response = document(BINARY, profile);
@@ -102,7 +94,7 @@ fn download(name: &str, profile: Result<Vec<u8>, String>) -> Response<Body> {
             }
             response
         }
-        Err(reason) => error_page(
+        Err(reason) => http_error(
             StatusCode::INTERNAL_SERVER_ERROR,
             &format!("Could not take the profile: {reason}"),
         ),

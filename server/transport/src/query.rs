@@ -1,7 +1,7 @@
 //! Parses the query string of a URL.
 
 /// Returns the decoded values of `name` in order. As in Go, invalid pairs are ignored.
-pub(super) fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = String> + 'a {
+pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = String> + 'a {
     let pairs = query
         .split('&')
         .filter(|pair| !pair.is_empty() && !pair.contains(';'));

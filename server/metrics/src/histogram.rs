@@ -1,11 +1,8 @@
-//! A histogram that any crate can fill and that `/metrics` reports: a count for each bucket, and the sum of the values.
-//!
-//! Guarantees: observing a value takes no lock and allocates no memory.
+//! Histograms: a count for each bucket, and the sum of the values.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Counts values by size.
 #[derive(Debug)]
 pub struct Histogram {
     /// Upper bounds of the buckets in ascending order. A value equal to a bound belongs to the bucket of that bound.
@@ -16,32 +13,35 @@ pub struct Histogram {
     sum: AtomicU64,
 }
 
-/// The content of a histogram at one point in time.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HistogramSnapshot {
     /// For each bound, the number of values that are not greater.
     pub buckets: Vec<(f64, u64)>,
-    /// Number of all values.
     pub count: u64,
-    /// Sum of all values.
     pub sum: f64,
 }
 
 impl Histogram {
     /// Creates a histogram with `buckets` buckets. The bound of the first one is `start`, and each following bound is
     /// `factor` times the previous one (Prometheus' `ExponentialBuckets`).
-    #[must_use]
-    pub fn exponential(start: f64, factor: f64, buckets: usize) -> Self {
+    pub fn new(start: f64, factor: f64, buckets: usize) -> Self {
         let bounds = std::iter::successors(Some(start), |bound| Some(bound * factor));
+        Self::with_bounds(bounds.take(buckets).collect())
+    }
+
+    fn with_bounds(bounds: Box<[f64]>) -> Self {
         Self {
-            bounds: bounds.take(buckets).collect(),
-            counts: (0..=buckets).map(|_| AtomicU64::new(0)).collect(),
+            counts: (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect(),
+            bounds,
             sum: AtomicU64::new(0f64.to_bits()),
         }
     }
 
+    #[inline]
     pub fn observe(&self, value: f64) {
-        let bucket = self.bounds.partition_point(|bound| *bound < value);
+        // Most values are in the first buckets, so this is cheaper than a binary search.
+        let bucket = self.bounds.iter().position(|bound| value <= *bound);
+        let bucket = bucket.unwrap_or(self.bounds.len());
         self.counts[bucket].fetch_add(1, Relaxed);
         let add = |sum| Some((f64::from_bits(sum) + value).to_bits());
         // `add` always returns a value, so the update cannot fail.
@@ -49,6 +49,7 @@ impl Histogram {
     }
 
     /// Adds a duration in seconds.
+    #[inline]
     pub fn observe_duration(&self, time: Duration) {
         self.observe(time.as_secs_f64());
     }
@@ -58,8 +59,11 @@ impl Histogram {
         self.observe(time.as_millis() as f64);
     }
 
-    /// Returns the current content.
-    #[must_use]
+    /// Adds the seconds until the timer is dropped.
+    pub fn start_timer(&self) -> Timer<'_> {
+        Timer(self, Instant::now())
+    }
+
     pub fn snapshot(&self) -> HistogramSnapshot {
         let mut count = 0;
         let mut buckets = Vec::with_capacity(self.bounds.len());
@@ -76,13 +80,32 @@ impl Histogram {
     }
 }
 
+impl Default for Histogram {
+    /// Has the default buckets of Prometheus' libraries.
+    fn default() -> Self {
+        let bounds = [
+            0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
+        ];
+        Self::with_bounds(bounds.into())
+    }
+}
+
+#[must_use]
+pub struct Timer<'a>(&'a Histogram, Instant);
+
+impl Drop for Timer<'_> {
+    fn drop(&mut self) {
+        self.0.observe_duration(self.1.elapsed());
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn buckets_are_cumulative_and_include_their_bound() {
-        let histogram = Histogram::exponential(1.0, 2.0, 3);
+        let histogram = Histogram::new(1.0, 2.0, 3);
         for value in [0.5, 1.0, 1.5, 4.0, 5.0] {
             histogram.observe(value);
         }
@@ -94,17 +117,17 @@ mod tests {
 
     #[test]
     fn durations_are_observed_in_seconds_or_whole_milliseconds() {
-        let seconds = Histogram::exponential(0.001, 2.0, 14);
+        let seconds = Histogram::new(0.001, 2.0, 14);
         seconds.observe_duration(Duration::from_millis(3));
         assert_eq!(seconds.snapshot().buckets[2], (0.004, 1));
-        let millis = Histogram::exponential(1.0, 2.0, 13);
+        let millis = Histogram::new(1.0, 2.0, 13);
         millis.observe_millis(Duration::from_micros(2900));
         assert!((millis.snapshot().sum - 2.0).abs() < f64::EPSILON);
     }
 
     #[test]
     fn concurrent_observations_are_counted() {
-        let histogram = Histogram::exponential(1.0, 2.0, 2);
+        let histogram = Histogram::new(1.0, 2.0, 2);
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| (0..1000).for_each(|_| histogram.observe(2.0)));

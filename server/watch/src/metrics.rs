@@ -1,0 +1,18 @@
+//! Metrics of the watches.
+
+use metastore_metrics::{Collect, Scrape, report};
+
+use crate::hub::Hub;
+
+impl Collect for Hub {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let counts = self.counts();
+        report! { scrape,
+            Gauge "etcd_debugging_mvcc_watch_stream_total" = counts.streams, "Total number of watch streams.";
+            Gauge "etcd_debugging_mvcc_watcher_total" = counts.watchers, "Total number of watchers.";
+            Gauge "etcd_debugging_mvcc_slow_watcher_total" = counts.slow_watchers, "Total number of unsynced slow watchers.";
+            Counter "etcd_debugging_mvcc_events_total" = counts.events, "Total number of events sent by this member.";
+            Gauge "etcd_debugging_mvcc_pending_events_total" = counts.pending_events, "Total number of pending events to be sent.";
+        }
+    }
+}
