@@ -13,14 +13,15 @@ use metastore_grpc::{
 use metastore_node::{Error as NodeError, Node};
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseLeasesResponse,
+    LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, ResponseHeader,
 };
 use metastore_state_machine::Response;
 use tokio::sync::Semaphore;
 
 use super::proposer::Proposer;
+use super::response_writer::ResponseWriter;
 use super::{Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{RpcError, unexpected_response_error};
@@ -45,6 +46,22 @@ pub(super) struct LeaseService {
     pub(super) tracing: Tracing,
     /// Limits the renewals that are executed in batches.
     pub(super) renewals: Arc<Semaphore>,
+}
+
+/// A `LeaseKeepAliveResponse`. It is frequent, and [`ResponseWriter`] encodes a header faster than prost.
+struct KeepAliveResponse {
+    header: ResponseHeader,
+    id: i64,
+    ttl: i64,
+}
+
+impl KeepAliveResponse {
+    fn encode(&self) -> EncodedMessage {
+        const ID: u32 = 2;
+        const TTL: u32 = 3;
+        let writer = ResponseWriter::new(&self.header);
+        writer.int(ID, self.id).int(TTL, self.ttl).finish()
+    }
 }
 
 impl LeaseService {
@@ -101,7 +118,7 @@ impl LeaseService {
                 }
                 renewal.await?
             };
-            sink.send(EncodedMessage::encode(&response)).await;
+            sink.send(response.encode()).await;
         }
         Ok(())
     }
@@ -111,7 +128,7 @@ impl LeaseService {
     async fn renew_batch(
         &self,
         credentials: &Credentials,
-        first: impl Future<Output = Result<LeaseKeepAliveResponse, RpcError>>,
+        first: impl Future<Output = Result<KeepAliveResponse, RpcError>>,
         received: Vec<Result<Bytes, Status>>,
         sink: &mut ResponseSink,
     ) -> Result<(), RpcError> {
@@ -129,7 +146,7 @@ impl LeaseService {
             // The client counts the TTL from the response, which may have waited for a slow renewal.
             let waited = renewed.elapsed().as_secs() as i64;
             response.ttl = (response.ttl - waited).max(response.ttl.min(1));
-            sink.feed(|| EncodedMessage::encode(&response)).await;
+            sink.feed(|| response.encode()).await;
         }
         sink.flush().await;
         Ok(())
@@ -140,25 +157,23 @@ impl LeaseService {
         &self,
         credentials: &Credentials,
         message: Result<Bytes, Status>,
-    ) -> Result<LeaseKeepAliveResponse, RpcError> {
+    ) -> Result<KeepAliveResponse, RpcError> {
         let LeaseKeepAliveRequest { id } = message
             .and_then(decode_streamed)
             .inspect_err(|status| self.metrics.stream_failed("lease-keepalive", status))?;
         // Read the header first, so that the response never shows a lease as existing at a revision at which it was
         // revoked.
         let header = current_header(&self.node);
-        self.authorize_renewal(credentials, id).await?;
+        if self.node.view().is_auth_enabled() {
+            self.authorize_renewal(credentials, id).await?;
+        }
         let span = self.tracing.span(|| trace::lease_renewal(id));
         let ttl = match trace::with_span(span.as_ref(), self.node.lease_renew(id)).await {
             Ok(ttl) => ttl,
             Err(NodeError::LeaseNotFound) => 0,
             Err(error) => return Err(error.into()),
         };
-        Ok(LeaseKeepAliveResponse {
-            header: Some(header),
-            id,
-            ttl,
-        })
+        Ok(KeepAliveResponse { header, id, ttl })
     }
 
     /// Requires write permission for all keys of a lease to renew it (etcd: `checkLeaseRenew`).
@@ -228,5 +243,27 @@ impl LeaseService {
             header: Some(current_header(&self.node)),
             leases: ids.map(|id| LeaseStatus { id }).collect(),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metastore_proto::etcdserverpb::LeaseKeepAliveResponse;
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn keepalive_responses_equal_those_of_prost() {
+        for (id, ttl) in [(i64::MAX, 60), (-1, 0)] {
+            let header = ResponseHeader {
+                revision: 7,
+                ..Default::default()
+            };
+            let encoded = KeepAliveResponse { header, id, ttl }.encode();
+            let header = Some(header);
+            let expected = LeaseKeepAliveResponse { header, id, ttl };
+            assert_eq!(encoded.message(), expected.encode_to_vec());
+        }
     }
 }
