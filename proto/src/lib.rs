@@ -12,6 +12,7 @@ pub mod description;
 #[cfg(feature = "gzip")]
 pub mod gzip;
 pub mod nesting;
+pub mod requests;
 mod status;
 
 /// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
