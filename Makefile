@@ -164,7 +164,7 @@ cluster:
 	@tests/cluster/run.sh
 
 FAULTS ?= --faults
-## simulate: run the optimised simulation under ten seeds; SEEDS="--seed 7 --story" repeats one and describes what happened
+## simulate: run the optimised simulation under ten seeds; SEEDS="--seed 7 --trace" repeats one and describes what happened
 simulate:
 	@$(CARGO) run --quiet --profile simulation --package metastore-simulation --locked -- $(FAULTS) $(SEEDS)
 

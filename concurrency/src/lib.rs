@@ -5,8 +5,7 @@
 //! that package, or of `etcdctl lock` and `etcdctl elect`, exclude each other.
 //!
 //! Guarantees: a lock or leadership ends on the server when the lease of its session expires at the latest, and [`Session::lost`]
-//! resolves no later than that. A waiter watches only its predecessor. A dropped guard releases its lock. Does not depend on: which
-//! server responds.
+//! resolves no later than that. A waiter watches only its predecessor. A dropped guard releases its lock.
 //!
 //! ```no_run
 //! use std::time::Duration;

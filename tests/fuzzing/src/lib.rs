@@ -75,7 +75,7 @@ impl Decoder {
     /// called by a test, which runs again in a process of its own, so that the memory of all threads can be counted.
     ///
     /// # Panics
-    /// Generated input is invalid, [`Decoder::check`] panics, or the program lacks the [`CountingAllocator`].
+    /// Generated input is invalid, [`Decoder::check`] panics, or the binary lacks the [`CountingAllocator`].
     pub fn test(&self) {
         if !process::has_one_test() {
             return process::run_current_test();
@@ -87,7 +87,7 @@ impl Decoder {
     fn run(&self) {
         assert!(
             memory::is_counted(),
-            "the program lacks the CountingAllocator"
+            "the binary lacks the CountingAllocator"
         );
         let mut current = CurrentInput::new(self.name);
         if let Some(path) = env::var_os("METASTORE_FUZZ_INPUT") {

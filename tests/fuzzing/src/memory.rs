@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 /// Further allocations of a measured function fail, which ends the process.
 const MAX_BYTES: usize = 1 << 30;
 
-/// The allocator of the system, with counters for each thread or for the process. Programs that run a [`crate::Decoder`]
+/// The allocator of the system, with counters for each thread or for the process. Binaries that run a [`crate::Decoder`]
 /// need it as their global allocator.
 #[derive(Debug)]
 pub struct CountingAllocator;
@@ -35,7 +35,7 @@ pub fn count_all_threads() {
     COUNTS_ALL_THREADS.store(true, Relaxed);
 }
 
-/// Returns whether this program uses the allocator.
+/// Returns whether this binary uses the allocator.
 pub(crate) fn is_counted() -> bool {
     let (bytes, used) = measure(|| black_box(vec![1_u8; 100]));
     used >= bytes.len()

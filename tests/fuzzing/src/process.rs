@@ -18,14 +18,14 @@ pub(crate) fn has_one_test() -> bool {
 pub(crate) fn run_current_test() {
     let thread = thread::current();
     let test = thread.name().expect("the thread has the name of its test");
-    let output = Command::new(env::current_exe().expect("the test program"))
+    let output = Command::new(env::current_exe().expect("the test binary"))
         .args([test, "--exact", "--nocapture"])
         .env(VARIABLE, "1")
         .output()
-        .expect("the test program can be started");
+        .expect("the test binary can be started");
     let stdout = String::from_utf8_lossy(&output.stdout);
     eprintln!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    // A program without this test succeeds, too.
+    // A binary without this test succeeds, too.
     let has_passed = output.status.success() && stdout.contains("1 passed");
     assert!(has_passed, "{test} failed in a process of its own");
 }

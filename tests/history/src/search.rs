@@ -41,7 +41,7 @@ pub struct Operation {
 }
 
 impl Action {
-    /// Returns the next value of the register, if the response is correct for the present value.
+    /// Returns the next value of the register, if the response is correct for the current value.
     fn step(self, value: Value) -> Option<Value> {
         match self {
             Self::Write(new) => Some(Some(new)),

@@ -1,7 +1,7 @@
 //! The clocks of the processes, which can differ from the time of the simulation.
 //!
-//! A monotonic clock can only run fast or slow, or stand still together with its process, because no kernel lets it jump.
-//! The wall clock can also jump in both directions, and stand still.
+//! A monotonic clock can only run fast or slow, or stop together with its process, because no kernel lets it jump.
+//! The wall clock can also jump in both directions, and stop.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -25,9 +25,9 @@ pub(crate) struct Clock {
     since: Duration,
     monotonic: Duration,
     rate: u32,
-    calendar_shift_seconds: i64,
+    wall_clock_shift_seconds: i64,
     /// The value of the monotonic clock at which the wall clock has stopped.
-    calendar_stopped: Option<Duration>,
+    wall_clock_stopped: Option<Duration>,
 }
 
 impl Default for Clock {
@@ -41,8 +41,8 @@ impl Clock {
         since: Duration::ZERO,
         monotonic: Duration::ZERO,
         rate: CORRECT_RATE,
-        calendar_shift_seconds: 0,
-        calendar_stopped: None,
+        wall_clock_shift_seconds: 0,
+        wall_clock_stopped: None,
     };
 
     /// Returns the value of the monotonic clock at a time of the simulation.
@@ -70,7 +70,7 @@ impl Clock {
         }
     }
 
-    /// Returns the clock after it has stood still between two times.
+    /// Returns the clock after it was stopped between two times.
     pub(crate) fn after_pause(self, begin: Duration, end: Duration) -> Self {
         Self {
             since: end,
@@ -80,17 +80,17 @@ impl Clock {
     }
 
     /// Returns the clock whose wall clock is ahead by some seconds, or behind.
-    pub(crate) fn with_calendar_shift(self, seconds: i64) -> Self {
+    pub(crate) fn with_wall_clock_shift(self, seconds: i64) -> Self {
         Self {
-            calendar_shift_seconds: seconds,
+            wall_clock_shift_seconds: seconds,
             ..self
         }
     }
 
-    /// Returns the clock whose wall clock stands still from `now` on, or shows the correct time again.
-    pub(crate) fn with_stopped_calendar(self, now: Duration, is_stopped: bool) -> Self {
+    /// Returns the clock whose wall clock is stopped from `now` on, or shows the correct time again.
+    pub(crate) fn with_stopped_wall_clock(self, now: Duration, is_stopped: bool) -> Self {
         Self {
-            calendar_stopped: is_stopped.then(|| self.monotonic_at(now)),
+            wall_clock_stopped: is_stopped.then(|| self.monotonic_at(now)),
             ..self
         }
     }
@@ -98,7 +98,7 @@ impl Clock {
     /// Returns the clock of a new process on the same host.
     pub(crate) fn after_restart(self) -> Self {
         Self {
-            calendar_shift_seconds: self.calendar_shift_seconds,
+            wall_clock_shift_seconds: self.wall_clock_shift_seconds,
             ..Self::CORRECT
         }
     }
@@ -131,13 +131,13 @@ pub(crate) fn instant(time: Duration) -> Instant {
     virtual_time::instant(CURRENT.get().monotonic_at(time))
 }
 
-/// Returns the wall clock of the running process, since 1970. `begin` is the beginning of the simulation, `elapsed` the
+/// Returns the wall clock of the running process as Unix time. `begin` is the beginning of the simulation, `elapsed` the
 /// value of the monotonic clock.
-pub(crate) fn calendar(begin: Duration, elapsed: Duration) -> Duration {
+pub(crate) fn wall_clock(begin: Duration, elapsed: Duration) -> Duration {
     let clock = CURRENT.get();
-    let time = begin + clock.calendar_stopped.unwrap_or(elapsed);
-    let shift = Duration::from_secs(clock.calendar_shift_seconds.unsigned_abs());
-    if clock.calendar_shift_seconds < 0 {
+    let time = begin + clock.wall_clock_stopped.unwrap_or(elapsed);
+    let shift = Duration::from_secs(clock.wall_clock_shift_seconds.unsigned_abs());
+    if clock.wall_clock_shift_seconds < 0 {
         time.saturating_sub(shift)
     } else {
         time + shift
@@ -170,12 +170,12 @@ mod tests {
     }
 
     #[test]
-    fn the_calendar_jumps_and_stops() {
+    fn the_wall_clock_jumps_and_stops() {
         let (begin, now) = (seconds(1_000), seconds(20));
-        let late = Clock::default().with_calendar_shift(-30);
-        assert_eq!(with(late, || calendar(begin, now)), seconds(990));
-        let stopped = Clock::default().with_stopped_calendar(seconds(5), true);
-        assert_eq!(with(stopped, || calendar(begin, now)), seconds(1_005));
-        assert_eq!(calendar(begin, now), seconds(1_020));
+        let late = Clock::default().with_wall_clock_shift(-30);
+        assert_eq!(with(late, || wall_clock(begin, now)), seconds(990));
+        let stopped = Clock::default().with_stopped_wall_clock(seconds(5), true);
+        assert_eq!(with(stopped, || wall_clock(begin, now)), seconds(1_005));
+        assert_eq!(wall_clock(begin, now), seconds(1_020));
     }
 }

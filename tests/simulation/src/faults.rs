@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 
 use crate::cluster::Cluster;
 use crate::disk::DiskFaults;
-use crate::story;
+use crate::trace_writer;
 pub(crate) use generation::{generate, is_from_first_start};
 use membership::MembershipChange;
 pub(crate) use plan::Fault;
@@ -140,7 +140,7 @@ impl Faults {
             return Ok(());
         }
         tracing::info!(%fault, "a fault begins");
-        story::add_sentence(&fault.beginning());
+        trace_writer::add_sentence(&fault.beginning());
         self.current.push(fault);
         self.count += 1;
         match fault.kind {
@@ -171,7 +171,7 @@ impl Faults {
         self.current.remove(at);
         if let Some(ending) = fault.ending() {
             tracing::info!(%fault, "a fault ends");
-            story::add_sentence(&ending);
+            trace_writer::add_sentence(&ending);
         }
         match fault.kind {
             Kind::Kill | Kind::PowerFailure | Kind::Lag => cluster.start_member(fault.member)?,
@@ -213,13 +213,13 @@ fn set_condition(cluster: &mut Cluster, fault: Fault, is_faulty: bool) {
             let rate = if is_faulty { faulty } else { CORRECT_RATE };
             world.change_clock(member, |clock, now| clock.with_rate(now, rate));
         }
-        Kind::CalendarJump => {
+        Kind::WallClockJump => {
             let shift = if is_faulty { value } else { 0 };
-            world.change_clock(member, |clock, _| clock.with_calendar_shift(shift));
+            world.change_clock(member, |clock, _| clock.with_wall_clock_shift(shift));
         }
-        Kind::CalendarStop => {
+        Kind::WallClockStop => {
             world.change_clock(member, |clock, now| {
-                clock.with_stopped_calendar(now, is_faulty)
+                clock.with_stopped_wall_clock(now, is_faulty)
             });
         }
         // These are events, not conditions.

@@ -1,8 +1,8 @@
 //! Runs clusters in one thread, with virtual time, under a seed.
 //!
 //! A simulation consists of complete members, from the client API to the files of the log, and of clients. Its seed
-//! determines everything that happens, so a failure can be repeated. Guarantees: no sockets are opened. Does not depend
-//! on the time that the simulation takes.
+//! determines everything that happens, so a failure can be repeated. Guarantees: no sockets are opened. The result does not
+//! depend on the real time that the simulation takes.
 
 mod address;
 mod checks;
@@ -17,9 +17,9 @@ mod panics;
 mod seeds;
 mod shrink;
 mod simulation;
-mod story;
 mod system_calls;
 mod trace;
+mod trace_writer;
 mod trial;
 mod virtual_time;
 mod world;
@@ -40,8 +40,8 @@ use faults::Fault;
 use seeds::Seeds;
 use simulation::conditions::Condition;
 use simulation::{Bug, Plan, Summary, simulate};
-use story::Detail;
 use trace::Log;
+use trace_writer::Detail;
 use trial::Trial;
 
 /// The allocator of members, which is also faster than glibc's.
@@ -94,11 +94,11 @@ struct Arguments {
     /// Prints the logs of the members up to this level, with the simulated time
     #[arg(long)]
     log: Option<Level>,
-    /// Describes in sentences what happened
-    #[arg(long, requires = "seed")]
-    story: bool,
-    /// Prints the whole story, with the content of each message
-    #[arg(long, requires = "seed", conflicts_with = "story")]
+    /// Prints a summary of the trace: faults, leaders and the numbers of messages
+    #[arg(long, alias = "story", requires = "seed")]
+    trace: bool,
+    /// Prints the whole trace, with the content of each message
+    #[arg(long, requires = "seed", conflicts_with = "trace")]
     transcript: bool,
     /// If the simulation fails, searches for the smallest one with the same error, as for a range of seeds
     #[arg(long, requires = "seed")]
@@ -106,10 +106,10 @@ struct Arguments {
 }
 
 impl Arguments {
-    /// Returns the form of the story, if one is requested.
-    fn story_detail(&self) -> Option<Detail> {
+    /// Returns the form of the trace, if one is requested.
+    fn trace_detail(&self) -> Option<Detail> {
         let transcript = self.transcript.then_some(Detail::Transcript);
-        transcript.or(self.story.then_some(Detail::Summary))
+        transcript.or(self.trace.then_some(Detail::Summary))
     }
 
     /// Returns the simulation of a seed.
@@ -232,8 +232,8 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         level: arguments.log.unwrap_or(Level::INFO),
         is_printed: arguments.log.is_some(),
     };
-    let detail = arguments.story_detail();
-    let (sender, events) = story::queue();
+    let detail = arguments.trace_detail();
+    let (sender, events) = trace_writer::queue();
     let directory = tempfile::tempdir()?;
     std::env::set_current_dir(directory.path())?;
     // A simulation waits for the reader of its transcript.
@@ -246,18 +246,18 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
         .spawn(move || {
             tracing::subscriber::set_global_default(log)?;
             if detail.is_some() {
-                story::begin(sender);
+                trace_writer::begin(sender);
             }
             let ended = catch_unwind(AssertUnwindSafe(|| simulate(plan)));
             // Other errors can be a consequence of a panic.
             let ended = panics::check().and(ended.unwrap_or_else(|_| Err(anyhow!("a panic"))));
             if let Err(error) = &ended {
-                story::add_sentence(&format!("The simulation fails: {error:#}"));
+                trace_writer::add_sentence(&format!("The simulation fails: {error:#}"));
             }
-            story::end();
+            trace_writer::end();
             ended
         })?;
-    let printed = detail.map(|detail| story::write(events, detail, &mut io::stdout()));
+    let printed = detail.map(|detail| trace_writer::write(events, detail, &mut io::stdout()));
     let ended = simulation.join().map_err(|_| anyhow!("a panic"));
     let Summary {
         responses,
@@ -268,7 +268,7 @@ fn run_seed(arguments: &Arguments, seed: u64) -> Result<()> {
     } = ended
         .and_then(|ended| ended)
         .with_context(|| format!("seed {seed}, {members} members"))?;
-    printed.transpose().context("printing the story")?;
+    printed.transpose().context("printing the trace")?;
     let speed = elapsed.as_secs_f64() / system_calls::processor_time().as_secs_f64();
     println!(
         "seed {seed}: {members} members, {responses} responses, {faults} faults, revision {revision}, {:.1} s, {speed:.0} s per second of a processor, trace {trace:016x}",

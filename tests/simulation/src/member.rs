@@ -1,4 +1,4 @@
-//! A member as the program `metastore` runs it, with simulated connections.
+//! A member as the binary `metastore` runs it, with simulated connections.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use crate::address::{Address, CLIENTS};
 use crate::clock;
-use crate::story::Tap;
+use crate::trace_writer::Tap;
 use pipe::Pipe;
 pub(crate) use pipe::Stream;
 

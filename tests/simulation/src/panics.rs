@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 /// The place of the first panic.
 static PLACE: OnceLock<String> = OnceLock::new();
 
-/// Records all panics of this program from now on. Their messages are still printed.
+/// Records all panics of this binary from now on. Their messages are still printed.
 pub(crate) fn record() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -9,11 +9,11 @@ use crate::trial::{Trial, error_kind};
 
 /// The search ends after this time, with the smallest simulation so far.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
-/// The number of lines that are printed of an error and of its story.
+/// The number of lines that are printed of an error and of its trace.
 const ERROR_LINES: usize = 15;
-const STORY_LINES: usize = 60;
+const TRACE_LINES: usize = 60;
 
-/// Reports a failed simulation: its error, the smallest one that fails alike, the command that repeats it, and its story.
+/// Reports a failed simulation: its error, the smallest one that fails alike, the command that repeats it, and its trace.
 /// Always returns an error.
 pub(crate) fn report(trial: &Trial, output: &str) -> Result<()> {
     eprintln!("{}", first_lines(output, ERROR_LINES));
@@ -25,11 +25,11 @@ pub(crate) fn report(trial: &Trial, output: &str) -> Result<()> {
             trial.seed
         );
     };
-    let story = match smallest.run(true)? {
+    let trace = match smallest.run(true)? {
         Ok(output) | Err(output) => output,
     };
     eprintln!("the smallest simulation with this error:");
-    eprintln!("{}", first_lines(&story, STORY_LINES));
+    eprintln!("{}", first_lines(&trace, TRACE_LINES));
     eprintln!("to repeat it: {}", smallest.command()?);
     eprintln!("with --transcript, this command prints all messages");
     bail!("seed {} has failed: {kind}", trial.seed)

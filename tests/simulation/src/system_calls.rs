@@ -1,6 +1,6 @@
 //! The clock, the random numbers and the disk of the operating system, for the thread that runs a simulation.
 //!
-//! This program defines the functions of libc that return the time and random bytes, and change files. So everything
+//! This binary defines the functions of libc that return the time and random bytes, and change files. So everything
 //! on the thread uses them, also std, tokio and openraft: the order of the elements of a `HashMap`, for example, follows
 //! from the seed. Other threads still call the kernel, except for the free space of a disk. So does the allocator for its
 //! clock.
@@ -17,7 +17,7 @@ use libc::{c_int, c_uint, c_void, clockid_t, size_t, ssize_t, time_t, timespec};
 use crate::clock;
 use crate::virtual_time::{self, FIRST_UPTIME, is_simulated, uptime};
 
-/// The time of the system's start since 1970: a day in 2026.
+/// The Unix time of the system's start: a day in 2026.
 const BOOT_TIME: Duration = Duration::from_secs(1_780_000_000);
 
 /// The clocks that are not simulated. Only the allocator reads the coarse one, and it must not call tokio.
@@ -39,7 +39,7 @@ pub(crate) fn simulate(seed: u64) {
     virtual_time::simulate();
 }
 
-/// Returns the processor time of this program, and of its children that have ended.
+/// Returns the processor time of this binary, and of its children that have ended.
 pub(crate) fn processor_time() -> Duration {
     let time_of = |processes| {
         // SAFETY: all fields are numbers.
@@ -75,9 +75,9 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
         // SAFETY: the caller fulfils the conditions of the system call.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) as c_int };
     };
-    let is_calendar = [libc::CLOCK_REALTIME, libc::CLOCK_REALTIME_COARSE].contains(&clock);
-    let now = if is_calendar {
-        clock::calendar(BOOT_TIME + FIRST_UPTIME, uptime - FIRST_UPTIME)
+    let is_wall_clock = [libc::CLOCK_REALTIME, libc::CLOCK_REALTIME_COARSE].contains(&clock);
+    let now = if is_wall_clock {
+        clock::wall_clock(BOOT_TIME + FIRST_UPTIME, uptime - FIRST_UPTIME)
     } else {
         uptime
     };

@@ -10,7 +10,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::{clock, story};
+use crate::{clock, trace_writer};
 
 /// The name that stands for the simulation itself.
 pub(crate) const NO_PROCESS: &str = "world";
@@ -75,7 +75,7 @@ impl Subscriber for Log {
         let mut line = Line(format!("{elapsed:9.4} {process:7} {level:5} {target}:"));
         event.record(&mut line);
         record(line.0.as_bytes());
-        story::read_log(process, &line.0);
+        trace_writer::read_log(process, &line.0);
         if self.is_printed {
             eprintln!("{}", line.0);
         }

@@ -28,7 +28,7 @@ pub(crate) struct Trial {
 }
 
 impl Trial {
-    /// Returns the arguments with which this program repeats the simulation.
+    /// Returns the arguments with which this binary repeats the simulation.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let clients: Vec<String> = self.clients.iter().map(value_name).collect();
         let mut arguments = vec![
@@ -54,20 +54,20 @@ impl Trial {
 
     /// Returns the command that repeats the simulation.
     pub(crate) fn command(&self) -> io::Result<String> {
-        let program = std::env::current_exe()?;
+        let binary = std::env::current_exe()?;
         Ok(format!(
             "{} {}",
-            program.display(),
+            binary.display(),
             self.arguments().join(" ")
         ))
     }
 
-    /// Runs the simulation. Returns its summary or, if it fails, its errors. With `has_story`, the story comes first.
-    pub(crate) fn run(&self, has_story: bool) -> io::Result<Result<String, String>> {
+    /// Runs the simulation. Returns its summary or, if it fails, its errors. With `has_trace`, the trace comes first.
+    pub(crate) fn run(&self, has_trace: bool) -> io::Result<Result<String, String>> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(self.arguments()).stdin(Stdio::null());
-        if has_story {
-            command.arg("--story");
+        if has_trace {
+            command.arg("--trace");
         }
         let ended = command.output()?;
         let result = String::from_utf8_lossy(&ended.stdout).into_owned();
@@ -92,7 +92,7 @@ pub(crate) fn error_kind(output: &str) -> String {
         let (_, error) = line.strip_prefix("seed ")?.split_once(" members: ")?;
         Some(error)
     });
-    // The program can also end without its own message.
+    // The binary can also end without its own message.
     let error = error.or(output.lines().next_back()).unwrap_or("no error");
     if error.starts_with("a panic at ") {
         return error.to_owned();

@@ -92,7 +92,7 @@ impl World {
         let (name, host_clock) = (NAMES[address], process.clock);
         trace::set_process(name);
         self.network.close_ports(address);
-        // Syncs call this program from libc's callers, which cannot be unwound. So they end first, with an error. Nothing
+        // Syncs call this binary from libc's callers, which cannot be unwound. So they end first, with an error. Nothing
         // that the process does meanwhile can be seen.
         self.network.set_unresponsive(address, true);
         disk::change_faults(name, |disk| disk.steps_until_failure = Some(0));
@@ -111,7 +111,7 @@ impl World {
         self.processes[address].stopped_since = Some(self.elapsed);
     }
 
-    /// Lets a stopped process continue. With `did_clock_stop`, its host was suspended, and its monotonic clock stood still.
+    /// Lets a stopped process continue. With `did_clock_stop`, its host was suspended, and its monotonic clock was stopped.
     pub(crate) fn resume(&mut self, address: Address, did_clock_stop: bool) {
         let process = &mut self.processes[address];
         let Some(since) = process.stopped_since.take() else {

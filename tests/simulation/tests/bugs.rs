@@ -5,8 +5,8 @@ use std::process::Command;
 /// Runs simulations until one fails, and returns its error.
 fn find(arguments: &[&str]) -> String {
     for seed in 1..=50 {
-        let program = env!("CARGO_BIN_EXE_metastore-simulation");
-        let mut simulation = Command::new(program);
+        let binary = env!("CARGO_BIN_EXE_metastore-simulation");
+        let mut simulation = Command::new(binary);
         let simulation = simulation.args(arguments).arg(format!("--seed={seed}"));
         let ended = simulation.output().expect("started");
         if !ended.status.success() {

@@ -4,9 +4,9 @@ use std::process::Command;
 
 /// Returns the line of the log with the numbers of records.
 fn records(seed: u32) -> String {
-    let program = env!("CARGO_BIN_EXE_metastore-simulation");
+    let binary = env!("CARGO_BIN_EXE_metastore-simulation");
     let arguments = ["--members=3", "--seconds=20", "--log=info"];
-    let mut simulation = Command::new(program);
+    let mut simulation = Command::new(binary);
     let simulation = simulation.args(arguments).arg(format!("--seed={seed}"));
     let ended = simulation.output().expect("started");
     let log = String::from_utf8_lossy(&ended.stderr);

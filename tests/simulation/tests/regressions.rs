@@ -4,8 +4,8 @@ use std::process::Command;
 
 /// Runs a simulation, which must not fail. Returns its output.
 fn simulate(arguments: &[&str]) -> String {
-    let program = env!("CARGO_BIN_EXE_metastore-simulation");
-    let ended = Command::new(program).args(arguments).output();
+    let binary = env!("CARGO_BIN_EXE_metastore-simulation");
+    let ended = Command::new(binary).args(arguments).output();
     let ended = ended.expect("started");
     let error = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{arguments:?}: {error}");

@@ -4,8 +4,8 @@ use std::process::Command;
 
 /// Returns the hash of the trace of a simulation that has no errors.
 fn trace(arguments: &[&str]) -> String {
-    let program = env!("CARGO_BIN_EXE_metastore-simulation");
-    let ended = Command::new(program).args(arguments).output();
+    let binary = env!("CARGO_BIN_EXE_metastore-simulation");
+    let ended = Command::new(binary).args(arguments).output();
     let ended = ended.expect("started");
     let (result, error) = (ended.stdout, ended.stderr);
     let error = String::from_utf8_lossy(&error);
@@ -33,7 +33,7 @@ fn the_same_seed_does_the_same() {
         let other_again = trace(&[&arguments[..], &["8"]].concat());
         assert_eq!(other, other_again, "{members} members");
         assert_ne!(first, other, "{members} members");
-        let with_story = trace(&[&arguments[..], &["7", "--transcript"]].concat());
-        assert_eq!(first, with_story, "{members} members");
+        let with_trace = trace(&[&arguments[..], &["7", "--transcript"]].concat());
+        assert_eq!(first, with_trace, "{members} members");
     }
 }

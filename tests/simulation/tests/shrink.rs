@@ -3,8 +3,8 @@
 use std::process::{Command, Output};
 
 fn run<'a>(arguments: impl IntoIterator<Item = &'a str>) -> (Output, String) {
-    let program = env!("CARGO_BIN_EXE_metastore-simulation");
-    let ended = Command::new(program).args(arguments).output();
+    let binary = env!("CARGO_BIN_EXE_metastore-simulation");
+    let ended = Command::new(binary).args(arguments).output();
     let ended = ended.expect("started");
     let errors = String::from_utf8_lossy(&ended.stderr).into_owned();
     (ended, errors)

@@ -71,7 +71,7 @@ fn weight(kind: Kind) -> usize {
         // Each takes many seconds or much work of the processor.
         Kind::Join | Kind::Replace | Kind::Lag => 2,
         // Few decisions depend on the wall clock.
-        Kind::CalendarJump | Kind::CalendarStop => 1,
+        Kind::WallClockJump | Kind::WallClockStop => 1,
     }
 }
 
@@ -168,7 +168,7 @@ impl Generator {
                 self.random.random_range(10..limit)
             }
             Kind::ClockRate => self.select(&[500, 950, 990, 1_010, 1_050, 1_500]),
-            Kind::CalendarJump => self.random.random_range(-3_600..3_600),
+            Kind::WallClockJump => self.random.random_range(-3_600..3_600),
             _ => 0,
         }
     }

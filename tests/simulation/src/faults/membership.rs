@@ -13,7 +13,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use crate::address::Address;
 use crate::cluster::Cluster;
 use crate::member::{Member, MemberFailure, peer_url};
-use crate::story;
+use crate::trace_writer;
 
 /// What happens to the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,13 +104,13 @@ impl MembershipChange {
         self.remaining = remaining;
         match step {
             Step::Add => {
-                story::add_sentence(&format!("member{address} was added as a learner."));
+                trace_writer::add_sentence(&format!("member{address} was added as a learner."));
                 cluster.start_added_member(address, id)?;
             }
             Step::Promote => {
-                story::add_sentence(&format!("member{address} was promoted."));
+                trace_writer::add_sentence(&format!("member{address} was promoted."));
                 if rand::random() {
-                    story::add_sentence(&format!(
+                    trace_writer::add_sentence(&format!(
                         "The leader transfers leadership to member{address}."
                     ));
                     cluster.transfer_leadership(address)?;
@@ -118,7 +118,7 @@ impl MembershipChange {
             }
             Step::Stay => {}
             Step::Remove => {
-                story::add_sentence(&format!("member{address} was removed."));
+                trace_writer::add_sentence(&format!("member{address} was removed."));
                 cluster.delete_removed_member(address)?;
             }
         }

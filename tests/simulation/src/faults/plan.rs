@@ -19,7 +19,7 @@ pub(crate) enum Kind {
     PowerFailure,
     /// The member is stopped, and then continues. Its clocks run meanwhile.
     Freeze,
-    /// The member's host is suspended, and then continues. Its monotonic clock stands still meanwhile.
+    /// The member's host is suspended, and then continues. Its monotonic clock is stopped meanwhile.
     Suspend,
     /// The member's disk is full.
     FullDisk,
@@ -37,10 +37,12 @@ pub(crate) enum Kind {
     Reset,
     /// The member's monotonic clock advances so many milliseconds in 1,000 ms.
     ClockRate,
-    /// The member's calendar is ahead by so many seconds, or behind.
-    CalendarJump,
-    /// The member's calendar stands still.
-    CalendarStop,
+    /// The member's wall clock is ahead by so many seconds, or behind.
+    #[value(alias = "calendar-jump")]
+    WallClockJump,
+    /// The member's wall clock is stopped.
+    #[value(alias = "calendar-stop")]
+    WallClockStop,
     /// The member becomes the leader. This takes no time.
     Transfer,
     /// Another member is added as a learner, promoted and removed. The list has the member 0. For other faults, it has the
@@ -135,7 +137,7 @@ impl Fault {
             Kind::Kill | Kind::PowerFailure => self.value >= 0,
             Kind::FullDisk | Kind::Lag | Kind::Transfer | Kind::Replace => is_initial,
             Kind::Freeze | Kind::Suspend | Kind::Reset => true,
-            Kind::CalendarJump | Kind::CalendarStop => true,
+            Kind::WallClockJump | Kind::WallClockStop => true,
         };
         let lacks_others = members == 1 && is_initial && self.kind.needs_other_members();
         fits && is_member(self.member) && !lacks_others
@@ -185,8 +187,8 @@ impl Fault {
             Kind::ClockRate => {
                 format!("The clock of member{member} advances {value} ms in 1,000 ms.")
             }
-            Kind::CalendarJump => format!("The calendar of member{member} jumps by {value} s."),
-            Kind::CalendarStop => format!("The calendar of member{member} stands still."),
+            Kind::WallClockJump => format!("The wall clock of member{member} jumps by {value} s."),
+            Kind::WallClockStop => format!("The wall clock of member{member} is stopped."),
             Kind::Transfer => format!("The leader transfers leadership to member{member}."),
             Kind::Join => "Another member is being added.".to_owned(),
             Kind::Replace => format!("member{member} is being replaced."),
@@ -204,7 +206,7 @@ impl Fault {
             Kind::Cut | Kind::Isolate | Kind::Delay | Kind::Reset => {
                 format!("The network of member{member} works again.")
             }
-            Kind::ClockRate | Kind::CalendarJump | Kind::CalendarStop => {
+            Kind::ClockRate | Kind::WallClockJump | Kind::WallClockStop => {
                 format!("The clock of member{member} is correct again.")
             }
             Kind::Transfer | Kind::Replace => return None,

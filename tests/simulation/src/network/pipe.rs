@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Address, Network};
-use crate::story::Tap;
+use crate::trace_writer::Tap;
 use crate::{clock, trace};
 
 /// A writer waits while more bytes are on their way.
@@ -27,7 +27,7 @@ pub(super) struct Pipe {
     network: Network,
     from: Address,
     to: Address,
-    /// None if the story is not written.
+    /// None if the trace is not written.
     tap: Option<Tap>,
     state: Mutex<PipeState>,
 }

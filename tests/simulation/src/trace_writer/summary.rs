@@ -1,4 +1,4 @@
-//! The short form of a story: its last sentences, and the numbers of the messages between them.
+//! The short form of a trace: its last sentences, and the numbers of the messages between them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +11,7 @@ const MAX_LINES: usize = 50;
 const MAX_KINDS: usize = 5;
 
 #[derive(Default)]
-pub(super) struct StorySummary {
+pub(super) struct TraceSummary {
     lines: VecDeque<String>,
     /// The number of lines that were left out.
     omitted: usize,
@@ -19,7 +19,7 @@ pub(super) struct StorySummary {
     counts: BTreeMap<(String, String), usize>,
 }
 
-impl StorySummary {
+impl TraceSummary {
     /// Adds a line, after one about the messages since the previous line.
     pub(super) fn add_line(&mut self, line: String) {
         self.push_counts();
@@ -81,7 +81,7 @@ mod tests {
         let method = Method::from_path("/etcdserverpb.KV/Put").expect("a method");
         let request = method.message(1, MessageBody::Request(Bytes::new()));
         let response = method.message(1, MessageBody::Response(Bytes::new()));
-        let mut summary = StorySummary::default();
+        let mut summary = TraceSummary::default();
         for number in 0..1_000 {
             for message in [&request, &request, &response] {
                 summary.count("a to b".to_owned(), message);

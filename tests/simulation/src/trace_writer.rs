@@ -1,7 +1,7 @@
-//! The story of a simulation: its faults, its leaders and its messages.
+//! Writes the trace of a simulation for a reader: its faults, its leaders and its messages.
 //!
 //! The thread of the simulation only reports events, and another one decodes and prints them. So a simulation does the
-//! same whether its story is written or not: even a new `HashMap` would change its random numbers.
+//! same whether its trace is written or not: even a new `HashMap` would change its random numbers.
 
 mod connection;
 mod frames;
@@ -21,30 +21,30 @@ use parking_lot::Mutex;
 use crate::address::Address;
 use crate::clock;
 use connection::{ConnectionParser, Direction};
-use summary::StorySummary;
+use summary::TraceSummary;
 
 /// A simulation waits while so many events are not printed.
 const MAX_QUEUED_EVENTS: usize = 1_000;
 const MAX_SENTENCE_CHARACTERS: usize = 200;
 
 thread_local! {
-    /// None if the story is not written.
-    static EVENTS: RefCell<Option<SyncSender<StoryEvent>>> = const { RefCell::new(None) };
+    /// None if the trace is not written.
+    static EVENTS: RefCell<Option<SyncSender<TraceEvent>>> = const { RefCell::new(None) };
     /// The number of connections so far.
     static CONNECTIONS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// How much a story says about messages.
+/// How much a trace says about messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// The most frequent kinds between two sentences. Only the end of the story is printed.
+    /// The most frequent kinds between two sentences. Only the end of the trace is printed.
     Summary,
     /// Each message with its content.
     Transcript,
 }
 
 /// Something that happens in a simulation, with its time.
-pub(crate) enum StoryEvent {
+pub(crate) enum TraceEvent {
     Sentence(Duration, String),
     Bytes(Duration, Tap, Bytes),
 }
@@ -60,7 +60,7 @@ pub(crate) struct Tap {
 }
 
 impl Tap {
-    /// Returns the taps from the client and from the server of a new connection; none if the story is not written.
+    /// Returns the taps from the client and from the server of a new connection; none if the trace is not written.
     pub(crate) fn open(client: Address, server: Address) -> Option<(Self, Self)> {
         if !is_written() {
             return None;
@@ -84,7 +84,7 @@ impl Tap {
 
     /// Reports bytes that are sent now.
     pub(crate) fn record(&self, bytes: &[u8]) {
-        report(|now| StoryEvent::Bytes(now, self.clone(), Bytes::copy_from_slice(bytes)));
+        report(|now| TraceEvent::Bytes(now, self.clone(), Bytes::copy_from_slice(bytes)));
     }
 
     /// Returns the sender and the receiver: `clients to member2`.
@@ -98,12 +98,12 @@ impl Tap {
 }
 
 /// Creates the queue from [`begin`] to [`write`].
-pub(crate) fn queue() -> (SyncSender<StoryEvent>, Receiver<StoryEvent>) {
+pub(crate) fn queue() -> (SyncSender<TraceEvent>, Receiver<TraceEvent>) {
     sync_channel(MAX_QUEUED_EVENTS)
 }
 
 /// Reports the events of the simulation on this thread until [`end`].
-pub(crate) fn begin(events: SyncSender<StoryEvent>) {
+pub(crate) fn begin(events: SyncSender<TraceEvent>) {
     EVENTS.set(Some(events));
 }
 
@@ -115,10 +115,10 @@ fn is_written() -> bool {
     EVENTS.with_borrow(Option::is_some)
 }
 
-fn report(event: impl FnOnce(Duration) -> StoryEvent) {
+fn report(event: impl FnOnce(Duration) -> TraceEvent) {
     EVENTS.with_borrow(|events| {
         if let Some(events) = events {
-            // If the story cannot be printed, `write` returns the error.
+            // If the trace cannot be printed, `write` returns the error.
             events.send(event(clock::now())).unwrap_or_default();
         }
     });
@@ -129,7 +129,7 @@ pub(crate) fn add_sentence(sentence: &str) {
     report(|now| {
         // Errors can have many lines.
         let line = sentence.lines().next().unwrap_or_default();
-        StoryEvent::Sentence(now, line.chars().take(MAX_SENTENCE_CHARACTERS).collect())
+        TraceEvent::Sentence(now, line.chars().take(MAX_SENTENCE_CHARACTERS).collect())
     });
 }
 
@@ -153,20 +153,20 @@ fn new_term(line: &str) -> Option<&str> {
     }
 }
 
-/// Writes the story of a simulation on another thread, until that story ends.
+/// Writes the trace of a simulation on another thread, until that trace ends.
 pub(crate) fn write(
-    events: Receiver<StoryEvent>,
+    events: Receiver<TraceEvent>,
     detail: Detail,
     output: &mut impl Write,
 ) -> io::Result<()> {
-    let mut summary = StorySummary::default();
+    let mut summary = TraceSummary::default();
     for event in events {
         match event {
-            StoryEvent::Sentence(time, sentence) => match detail {
+            TraceEvent::Sentence(time, sentence) => match detail {
                 Detail::Summary => summary.add_line(format_line(time, &sentence)),
                 Detail::Transcript => writeln!(output, "{}", format_line(time, &sentence))?,
             },
-            StoryEvent::Bytes(time, tap, bytes) => {
+            TraceEvent::Bytes(time, tap, bytes) => {
                 let messages = tap.parser.lock().parse(tap.direction, &bytes);
                 for message in messages {
                     match detail {
