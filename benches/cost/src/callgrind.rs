@@ -6,16 +6,16 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// When the instructions of a program are counted.
+/// When the instructions of a binary are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CountingStart {
     /// From its start on.
     Always,
-    /// After [`begin`]. Until then the program is several times faster.
+    /// After [`begin`]. Until then the binary is several times faster.
     Later,
 }
 
-/// Returns the command before a program that runs under callgrind. At the end of the program, callgrind writes a profile to
+/// Returns the command before a binary that runs under callgrind. At the end of the binary, callgrind writes a profile to
 /// `profile`.
 pub(crate) fn command(profile: &Path, start: CountingStart) -> Vec<OsString> {
     let mut file = OsString::from("--callgrind-out-file=");

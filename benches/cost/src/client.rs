@@ -1,11 +1,10 @@
 //! A client that sends one request after the other, so that members never find two to handle together.
 
 use anyhow::{Context, Result, ensure};
+use metastore_harness::requests::{IntoOp, RangeExt};
 use metastore_harness::{Clients, requests};
 use metastore_proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest,
-    RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse, compare,
-    request_op::Request, watch_request::RequestUnion,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchRequest, WatchResponse,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -97,21 +96,9 @@ impl Client {
 
     async fn txn(&mut self) -> Result<()> {
         let key = "/updated";
-        let unchanged = Compare {
-            key: key.into(),
-            target: compare::CompareTarget::Mod.into(),
-            result: compare::CompareResult::Equal.into(),
-            target_union: Some(compare::TargetUnion::ModRevision(self.revision)),
-            ..Default::default()
-        };
-        let request = |request| RequestOp {
-            request: Some(request),
-        };
-        let txn = TxnRequest {
-            compare: vec![unchanged],
-            success: vec![request(Request::RequestPut(requests::put(key, value())))],
-            failure: vec![request(Request::RequestRange(requests::get(key)))],
-        };
+        let unchanged = requests::unchanged_since(key, self.revision);
+        let (put, get) = (requests::put(key, value()), requests::get(key));
+        let txn = requests::txn([unchanged], [put.op()], [get.op()]);
         let response = self.clients.kv.txn(txn).await?.into_inner();
         ensure!(response.succeeded, "no other client writes the key");
         self.revision = response.header.context("a header")?.revision;
@@ -126,7 +113,7 @@ impl Client {
         renewals
             .requests
             .send(LeaseKeepAliveRequest { id: renewals.lease })?;
-        let response = renewals.responses.message().await?.context("an answer")?;
+        let response = renewals.responses.message().await?.context("a response")?;
         ensure!(response.ttl > 0, "the lease lives");
         Ok(())
     }
@@ -148,13 +135,7 @@ impl Client {
     async fn watch(&mut self) -> Result<()> {
         let (sender, receiver) = mpsc::unbounded_channel();
         for _ in 0..WATCHES {
-            let create = WatchCreateRequest {
-                key: WATCHED.into(),
-                ..Default::default()
-            };
-            sender.send(WatchRequest {
-                request_union: Some(RequestUnion::CreateRequest(create)),
-            })?;
+            sender.send(requests::create_watch(requests::watch(WATCHED)))?;
         }
         let stream = UnboundedReceiverStream::new(receiver);
         let mut watches = self.clients.watch.watch(stream).await?.into_inner();
@@ -177,7 +158,7 @@ impl Renewals {
         requests.send(LeaseKeepAliveRequest { id: lease })?;
         let stream = UnboundedReceiverStream::new(receiver);
         let mut responses = clients.lease.lease_keep_alive(stream).await?.into_inner();
-        responses.message().await?.context("an answer")?;
+        responses.message().await?.context("a response")?;
         Ok(Self {
             lease,
             requests,
@@ -188,10 +169,7 @@ impl Renewals {
 
 /// Returns whether a member itself has the key of the put with this number.
 pub(crate) async fn has_key(clients: &mut Clients, number: u64) -> Result<bool> {
-    let local = RangeRequest {
-        serializable: true,
-        ..requests::get(key(number))
-    };
+    let local = requests::get(key(number)).with_serializable();
     Ok(clients.kv.range(local).await?.into_inner().count == 1)
 }
 
@@ -199,17 +177,9 @@ pub(crate) async fn has_key(clients: &mut Clients, number: u64) -> Result<bool> 
 pub(crate) async fn fill(clients: &mut Clients, count: u64) -> Result<()> {
     const BATCH: u64 = 100;
     for first in (0..count).step_by(BATCH as usize) {
-        let put = |number| -> RequestOp {
-            let put: PutRequest = requests::put(key(number), value());
-            RequestOp {
-                request: Some(Request::RequestPut(put)),
-            }
-        };
-        let txn = TxnRequest {
-            success: (first..(first + BATCH).min(count)).map(put).collect(),
-            ..Default::default()
-        };
-        clients.kv.txn(txn).await?;
+        let numbers = first..(first + BATCH).min(count);
+        let puts = numbers.map(|number| requests::put(key(number), value()).op());
+        clients.kv.txn(requests::txn([], puts, [])).await?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ const FLAGS: [&str; 5] = [
 ];
 
 #[derive(Clone, Debug)]
-pub struct Programs {
+pub struct Binaries {
     /// The member.
     pub metastore: PathBuf,
     /// The compiled `frozen_clock.c`.
@@ -59,10 +59,10 @@ impl Load {
     pub const ALL: [Self; 3] = [Self::OneMember, Self::ThreeMembers, Self::Restart];
 
     /// Counts the instructions of each operation, and returns them with its name in the table.
-    pub async fn count(self, programs: &Programs) -> Result<Vec<(String, u64)>> {
+    pub async fn count(self, binaries: &Binaries) -> Result<Vec<(String, u64)>> {
         let rows = match self {
             Self::OneMember => {
-                let mut cluster = CountedCluster::start(programs, 1).await?;
+                let mut cluster = CountedCluster::start(binaries, 1).await?;
                 let put = cluster.count(Operation::Put).await?;
                 let range = cluster.count(Operation::Range).await?;
                 let txn = cluster.count(Operation::Txn).await?;
@@ -77,10 +77,10 @@ impl Load {
                 ]
             }
             Self::ThreeMembers => {
-                let mut cluster = CountedCluster::start(programs, 3).await?;
+                let mut cluster = CountedCluster::start(binaries, 3).await?;
                 vec![("put, 3 members", cluster.count(Operation::Put).await?)]
             }
-            Self::Restart => vec![("restart with 100,000 keys", restart(programs).await?)],
+            Self::Restart => vec![("restart with 100,000 keys", restart(binaries).await?)],
         };
         let rows = rows.into_iter();
         Ok(rows.map(|(name, count)| (name.to_owned(), count)).collect())
@@ -99,14 +99,14 @@ struct CountedCluster {
 
 impl CountedCluster {
     /// Starts clusters until one works without its clock.
-    async fn start(programs: &Programs, size: usize) -> Result<Self> {
+    async fn start(binaries: &Binaries, size: usize) -> Result<Self> {
         for _ in 0..START_ATTEMPTS {
-            let mut cluster = Self::start_once(programs, size).await?;
+            let mut cluster = Self::start_once(binaries, size).await?;
             if cluster.is_complete().await? {
                 return Ok(cluster);
             }
         }
-        bail!("a follower does not receive the leader's data while the clock stands still");
+        bail!("a follower does not receive the leader's data while the clock is stopped");
     }
 
     /// Returns whether all members receive the leader's data. If a connection has failed just before the clock was stopped, the
@@ -122,12 +122,12 @@ impl CountedCluster {
         Ok(true)
     }
 
-    async fn start_once(programs: &Programs, size: usize) -> Result<Self> {
-        let mut cluster = prepare(programs, Engine::Memory, size)?;
+    async fn start_once(binaries: &Binaries, size: usize) -> Result<Self> {
+        let mut cluster = prepare(binaries, Engine::Memory, size)?;
         let clock = Clock::new(cluster.directory())?;
         let mut processes = Vec::new();
         for index in 0..size {
-            let environment = clock.environment(&programs.clock);
+            let environment = clock.environment(&binaries.clock);
             cluster.member(index).environment_mut().extend(environment);
             processes.push(launch(&mut cluster, index, CountingStart::Later)?);
         }
@@ -188,8 +188,8 @@ impl CountedCluster {
 }
 
 /// Returns the instructions from the start of a member that has [`KEYS`] keys until it serves clients.
-async fn restart(programs: &Programs) -> Result<u64> {
-    let mut cluster = prepare(programs, Engine::RocksDb, 1)?;
+async fn restart(binaries: &Binaries) -> Result<u64> {
+    let mut cluster = prepare(binaries, Engine::RocksDb, 1)?;
     cluster.member(0).start().await?;
     client::fill(&mut cluster.clients(0).await?, KEYS).await?;
     cluster.member(0).stop().await?;
@@ -198,12 +198,12 @@ async fn restart(programs: &Programs) -> Result<u64> {
     callgrind::instructions(process)
 }
 
-fn prepare(programs: &Programs, engine: Engine, size: usize) -> Result<Cluster> {
+fn prepare(binaries: &Binaries, engine: Engine, size: usize) -> Result<Cluster> {
     let spec = Spec::new(Target::MetaStore(engine), size).with_flags(FLAGS);
     let mut cluster = Cluster::prepare(&spec)?;
     for index in 0..size {
         let member = cluster.member(index);
-        member.set_program(Some(programs.metastore.clone()));
+        member.set_binary(Some(binaries.metastore.clone()));
         // The same number of threads on every machine.
         let threads = ("TOKIO_WORKER_THREADS".to_owned(), "1".to_owned());
         member.environment_mut().push(threads);

@@ -21,7 +21,7 @@ pub(crate) async fn settle(processes: &[u32]) -> Result<()> {
     while asleep < CHECKS {
         ensure!(
             started.elapsed() < OPERATION_TIMEOUT,
-            "a member does not come to rest"
+            "a member does not become idle"
         );
         asleep = if processes.iter().all(|id| is_asleep(*id)) {
             asleep + 1

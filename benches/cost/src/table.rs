@@ -1,4 +1,4 @@
-//! The committed table: a page of the documents that the program reads and writes.
+//! The committed table: a page of the documents that the binary reads and writes.
 
 use std::fmt::Write;
 use std::fs;
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_written_page_is_read_back() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("cost.md");
         let written = table(&[("put", 1000), ("put, 3 members", 5000)]);
         written.write(&path).expect("written");

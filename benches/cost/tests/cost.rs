@@ -5,23 +5,23 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
-use metastore_cost::{Difference, Load, Programs, Table};
+use metastore_cost::{Binaries, Difference, Load, Table};
 
 /// How often a load is measured before growth counts as real.
 const ATTEMPTS: usize = 5;
-/// How often a load is measured for the table. Of a range, two clusters of the same program can differ by 4 %.
+/// How often a load is measured for the table. Of a range, two clusters of the same binary can differ by 4 %.
 const TABLE_COUNTS: usize = 5;
 
 #[derive(Parser)]
 #[command(about = "Counts the instructions that operations cost a member")]
 struct Arguments {
-    /// The member's program.
+    /// The member's binary.
     #[arg(long)]
     metastore: PathBuf,
     /// The compiled `frozen_clock.c`.
     #[arg(long)]
     clock: PathBuf,
-    /// The compiler of the member's program.
+    /// The compiler of the member's binary.
     #[arg(long)]
     compiler: String,
     /// The page with the table.
@@ -45,16 +45,16 @@ fn main() -> Result<ExitCode> {
     } else {
         Some(Table::read(&arguments.table)?)
     };
-    let programs = Programs {
+    let binaries = Binaries {
         metastore: arguments.metastore,
         clock: arguments.clock,
     };
     let counted = Table {
         compiler: arguments.compiler,
         rows: if arguments.update {
-            runtime.block_on(medians(&programs))?
+            runtime.block_on(medians(&binaries))?
         } else {
-            runtime.block_on(count(&programs, table.as_ref()))?
+            runtime.block_on(count(&binaries, table.as_ref()))?
         },
     };
     if arguments.print {
@@ -75,7 +75,7 @@ fn main() -> Result<ExitCode> {
     if !hints.is_empty() || !errors.is_empty() {
         if table.compiler != counted.compiler {
             print(&format!(
-                "the table is for {}, and the program was built with {}",
+                "the table is for {}, and the binary was built with {}",
                 table.compiler, counted.compiler
             ));
         }
@@ -91,11 +91,11 @@ fn main() -> Result<ExitCode> {
 }
 
 /// Counts all operations. A load with an operation that has grown is measured again, and the smaller results count,
-/// because a disturbance can be absent from the next measurement, but a change of the program cannot.
-async fn count(programs: &Programs, table: Option<&Table>) -> Result<Vec<(String, u64)>> {
+/// because a disturbance can be absent from the next measurement, but a change of the binary cannot.
+async fn count(binaries: &Binaries, table: Option<&Table>) -> Result<Vec<(String, u64)>> {
     let mut all = Vec::new();
     for load in Load::ALL {
-        let mut rows = load.count(programs).await?;
+        let mut rows = load.count(binaries).await?;
         for _ in 1..ATTEMPTS {
             if !table.is_some_and(|table| table.has_grown(&rows)) {
                 break;
@@ -103,7 +103,7 @@ async fn count(programs: &Programs, table: Option<&Table>) -> Result<Vec<(String
             print(&format!(
                 "more than the table says: {rows:?}; counting again"
             ));
-            for (row, repeated) in rows.iter_mut().zip(load.count(programs).await?) {
+            for (row, repeated) in rows.iter_mut().zip(load.count(binaries).await?) {
                 row.1 = row.1.min(repeated.1);
             }
         }
@@ -116,10 +116,10 @@ async fn count(programs: &Programs, table: Option<&Table>) -> Result<Vec<(String
 }
 
 /// Returns the medians of several counts of all operations.
-async fn medians(programs: &Programs) -> Result<Vec<(String, u64)>> {
+async fn medians(binaries: &Binaries) -> Result<Vec<(String, u64)>> {
     let mut counts = Vec::new();
     for _ in 0..TABLE_COUNTS {
-        counts.push(count(programs, None).await?);
+        counts.push(count(binaries, None).await?);
     }
     let median = |row: usize| {
         let mut figures: Vec<_> = counts.iter().map(|rows| rows[row].1).collect();
@@ -129,7 +129,7 @@ async fn medians(programs: &Programs) -> Result<Vec<(String, u64)>> {
     Ok((0..counts[0].len()).map(median).collect())
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what this program is for")]
+#[expect(clippy::print_stdout, reason = "the table is what this binary is for")]
 fn print(text: &str) {
     println!("{}", text.trim_end());
 }

@@ -9,12 +9,13 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use metastore_harness::Clients;
+use metastore_harness::requests::{IntoOp, PutExt, physical_compaction, put, txn, watch_prefix};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
-use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, PutRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
-    request_op::Request, watch_request::RequestUnion,
+    DefragmentRequest, LeaseGrantRequest, PutRequest, SnapshotRequest,
 };
 use tonic::transport::{Channel, Endpoint};
 
@@ -53,27 +54,14 @@ pub(crate) async fn grant(channel: Channel, id: i64) -> Result<()> {
     Ok(())
 }
 
-/// Writes `count` keys of `value_bytes` each, one put a request; returns the last revision.
-pub(crate) async fn fill(url: &str, count: u64, value_bytes: usize) -> Result<i64> {
-    fill_by(url, count, value_bytes, 1, 0).await
-}
-
-/// Writes them in transactions of a hundred, for a state whose creation is not measured.
-pub(crate) async fn fill_at_once(url: &str, count: u64, value_bytes: usize) -> Result<i64> {
-    fill_with_lease(url, count, value_bytes, 0).await
-}
-
-/// Does the same as [`fill_at_once`], with a lease for all keys.
-pub(crate) async fn fill_with_lease(
+/// Writes `count` keys, `batch` of them in each request. Returns the last revision.
+pub(crate) async fn fill(
     url: &str,
     count: u64,
     value_bytes: usize,
+    batch: u64,
     lease: i64,
 ) -> Result<i64> {
-    fill_by(url, count, value_bytes, 100, lease).await
-}
-
-async fn fill_by(url: &str, count: u64, value_bytes: usize, batch: u64, lease: i64) -> Result<i64> {
     let next = Arc::new(AtomicU64::new(0));
     let random = Bytes::from(bytes(RANDOM_BYTES + value_bytes));
     let mut tasks = tokio::task::JoinSet::new();
@@ -94,12 +82,8 @@ async fn fill_by(url: &str, count: u64, value_bytes: usize, batch: u64, lease: i
                         return Ok::<i64, tonic::Status>(revision);
                     }
                     let numbers = first..(first + batch).min(count);
-                    let puts = numbers.map(|number| PutRequest {
-                        key: key(number).into(),
-                        value: value(number),
-                        lease,
-                        ..Default::default()
-                    });
+                    let puts =
+                        numbers.map(|number| put(key(number), value(number)).with_lease(lease));
                     revision = write(&mut kv, puts.collect()).await?;
                 }
             });
@@ -120,14 +104,8 @@ async fn write(
     let header = if puts.len() == 1 {
         kv.put(puts.remove(0)).await?.into_inner().header
     } else {
-        let success = puts.into_iter().map(|put| RequestOp {
-            request: Some(Request::RequestPut(put)),
-        });
-        let txn = TxnRequest {
-            success: success.collect(),
-            ..Default::default()
-        };
-        kv.txn(txn).await?.into_inner().header
+        let success = puts.into_iter().map(IntoOp::op);
+        kv.txn(txn([], success, [])).await?.into_inner().header
     };
     Ok(header.map_or(0, |header| header.revision))
 }
@@ -187,7 +165,7 @@ pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> R
             due = tick.tick() => {
                 let mut kv = kv.clone();
                 number += 1;
-                let put = PutRequest { key: format!("steady-{}", number % 10_000).into(), value: value.clone().into(), ..Default::default() };
+                let put = put(format!("steady-{}", number % 10_000), value.clone());
                 waiting.push(async move { kv.put(put).await.map(|_| due.elapsed()) });
             }
             Some(response) = waiting.next(), if !waiting.is_empty() => latencies.push(response?.as_secs_f64() * 1e3),
@@ -226,12 +204,8 @@ pub(crate) async fn watch_delay(url: &str, load: WatchLoad) -> Result<Sample> {
     for number in 0..puts {
         tick.tick().await;
         sent[number as usize].store(started.elapsed().as_nanos() as u64, Ordering::Relaxed);
-        let put = PutRequest {
-            key: format!("watched/{}/key", number % prefixes).into(),
-            value: number.to_string().into(),
-            ..Default::default()
-        };
-        kv.put(put).await?;
+        let key = format!("watched/{}/key", number % prefixes);
+        kv.put(put(key, number.to_string())).await?;
     }
     gather(tasks, first).await
 }
@@ -240,26 +214,13 @@ pub(crate) type WatchStream = tonic::Streaming<metastore_proto::etcdserverpb::Wa
 
 /// Opens a connection with a watch for each of these numbered prefixes.
 pub(crate) async fn open_watches(url: &str, prefixes: &[u64]) -> Result<WatchStream> {
-    let count = prefixes.len();
-    let mut client = WatchClient::new(connect(url).await?).max_decoding_message_size(usize::MAX);
-    let (requests, receiver) = tokio::sync::mpsc::channel(count);
-    for prefix in prefixes {
-        let create = WatchCreateRequest {
-            key: format!("watched/{prefix}/").into(),
-            range_end: format!("watched/{prefix}0").into(),
-            ..Default::default()
-        };
-        requests
-            .send(WatchRequest {
-                request_union: Some(RequestUnion::CreateRequest(create)),
-            })
-            .await?;
-    }
-    // The request stream must stay open as long as the watches live.
-    let requests_stream =
-        tokio_stream::wrappers::ReceiverStream::new(receiver).chain(futures::stream::pending());
-    let mut stream = client.watch(requests_stream).await?.into_inner();
-    for _ in 0..count {
+    let watches = prefixes
+        .iter()
+        .map(|prefix| watch_prefix(&format!("watched/{prefix}/")));
+    let mut stream = Clients::new(connect(url).await?)
+        .open_watches(watches)
+        .await?;
+    for _ in prefixes {
         stream.message().await?;
     }
     Ok(stream)
@@ -290,8 +251,6 @@ async fn receive(
 }
 
 pub(crate) async fn defragment(url: &str) -> Result<()> {
-    use metastore_proto::etcdserverpb::DefragmentRequest;
-    use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
     MaintenanceClient::new(connect(url).await?)
         .defragment(DefragmentRequest {})
         .await?;
@@ -300,8 +259,6 @@ pub(crate) async fn defragment(url: &str) -> Result<()> {
 
 /// Reads a member's snapshot to its end, as a backup does.
 pub(crate) async fn take_snapshot(url: &str) -> Result<()> {
-    use metastore_proto::etcdserverpb::SnapshotRequest;
-    use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
     let response = MaintenanceClient::new(connect(url).await?)
         .snapshot(SnapshotRequest {})
         .await?;
@@ -309,18 +266,14 @@ pub(crate) async fn take_snapshot(url: &str) -> Result<()> {
     while let Some(piece) = pieces.message().await? {
         remaining = Some(piece.remaining_bytes);
     }
-    ensure!(remaining == Some(0), "a snapshot that is cut off");
+    ensure!(remaining == Some(0), "a truncated snapshot");
     Ok(())
 }
 
 /// Compacts and waits until the old revisions are removed.
 pub(crate) async fn compact(url: &str, revision: i64) -> Result<()> {
-    use metastore_proto::etcdserverpb::CompactionRequest;
     KvClient::new(connect(url).await?)
-        .compact(CompactionRequest {
-            revision,
-            physical: true,
-        })
+        .compact(physical_compaction(revision))
         .await?;
     Ok(())
 }

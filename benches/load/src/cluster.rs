@@ -1,15 +1,13 @@
 //! A cluster under load: real processes on loopback, one target at a time.
 
-use std::fs::File;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use metastore_harness::Port;
+use anyhow::{Context, Result, ensure};
+use metastore_harness::{self as harness, Engine, Member, Metrics, Spec};
 use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
 
 use crate::process;
 
@@ -31,225 +29,158 @@ impl Target {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Programs {
+pub(crate) struct Binaries {
     pub(crate) etcd: PathBuf,
     pub(crate) metastore: PathBuf,
     pub(crate) benchmark: PathBuf,
 }
 
-struct Member {
-    process: Child,
-    arguments: Vec<String>,
-    client_port: u16,
-}
+const FLAGS: [&str; 2] = ["--quota-backend-bytes=8589934592", "--log-level=warn"];
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A member that has been stopped.
-pub(crate) struct Stopped {
-    arguments: Vec<String>,
-    client_port: u16,
-}
-
-impl Stopped {
-    pub(crate) fn client_port(&self) -> u16 {
-        self.client_port
-    }
-}
-
-/// A running cluster with its data.
+/// A running cluster with its data. Its methods block, so they must not be called in a task.
 pub(crate) struct Cluster {
-    pub(crate) target: Target,
-    program: PathBuf,
-    directory: TempDir,
-    members: Vec<Member>,
-    /// Reserves the ports until they are used.
-    _ports: Vec<Port>,
+    cluster: harness::Cluster,
+    runtime: Handle,
+    /// For the report, without names, addresses and directories.
+    pub(crate) command_line: String,
 }
 
 impl Cluster {
     /// Starts a new cluster and waits until it serves clients.
     pub(crate) fn start(
         target: Target,
-        programs: &Programs,
+        binaries: &Binaries,
         size: usize,
         data: &Path,
         metastore_flags: &[&str],
+        runtime: Handle,
     ) -> Result<Self> {
-        let program = match target {
-            Target::Etcd => programs.etcd.clone(),
-            Target::MetaStore => programs.metastore.clone(),
+        let (kind, binary, flags) = match target {
+            Target::Etcd => (harness::Target::Etcd, &binaries.etcd, FLAGS.to_vec()),
+            Target::MetaStore => (
+                harness::Target::MetaStore(Engine::RocksDb),
+                &binaries.metastore,
+                [&FLAGS[..], &["--storage-engine=rocksdb"], metastore_flags].concat(),
+            ),
         };
-        let directory = tempfile::tempdir_in(data).context("make a data directory")?;
-        let ports = reserve_ports(size * 2)?;
-        let (clients, peers) = ports.split_at(size);
-        let initial: Vec<String> = peers
-            .iter()
-            .enumerate()
-            .map(|(i, port)| format!("m{i}=http://127.0.0.1:{}", port.number()))
-            .collect();
-        let mut cluster = Self {
-            target,
-            program,
-            directory,
-            members: Vec::new(),
-            _ports: Vec::new(),
-        };
-        for i in 0..size {
-            let client = format!("http://127.0.0.1:{}", clients[i].number());
-            let peer = format!("http://127.0.0.1:{}", peers[i].number());
-            let mut arguments: Vec<String> = [
-                format!("--name=m{i}"),
-                format!(
-                    "--data-dir={}",
-                    cluster.directory.path().join(format!("m{i}")).display()
-                ),
-                format!("--listen-client-urls={client}"),
-                format!("--advertise-client-urls={client}"),
-                format!("--listen-peer-urls={peer}"),
-                format!("--initial-advertise-peer-urls={peer}"),
-                format!("--initial-cluster={}", initial.join(",")),
-                "--quota-backend-bytes=8589934592".to_owned(),
-                "--log-level=warn".to_owned(),
-            ]
-            .into();
-            if target == Target::MetaStore {
-                arguments.push("--storage-engine=rocksdb".to_owned());
-                arguments.extend(metastore_flags.iter().map(|flag| (*flag).to_owned()));
-            }
-            cluster.launch(arguments, clients[i].number())?;
+        let mut spec = Spec::new(kind, size).with_flags(&flags);
+        spec.parent_directory = data.to_owned();
+        let mut cluster = harness::Cluster::prepare(&spec)?;
+        for index in 0..size {
+            cluster.member(index).set_binary(Some(binary.clone()));
         }
-        cluster.wait_ready()?;
-        cluster._ports = ports;
-        Ok(cluster)
+        let mut started = Self {
+            cluster,
+            runtime,
+            command_line: format!("{} {}", target.name(), flags.join(" ")),
+        };
+        started.start_members()?;
+        Ok(started)
     }
 
-    fn launch(&mut self, arguments: Vec<String>, client_port: u16) -> Result<()> {
-        let log = self.directory.path().join(format!("log-{client_port}"));
-        let log = File::options().create(true).append(true).open(log)?;
-        let process = Command::new(&self.program)
-            .args(&arguments)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("start {}", self.program.display()))?;
-        self.members.push(Member {
-            process,
-            arguments,
-            client_port,
-        });
-        Ok(())
-    }
-
-    fn wait_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        for member in &mut self.members {
-            while !is_healthy(member.client_port) {
-                if let Some(status) = member.process.try_wait()? {
-                    bail!(
-                        "{} ended with {status}; arguments {:?}",
-                        self.program.display(),
-                        member.arguments
+    /// Polls `/health`, because at the level `warn` members do not log that they are ready.
+    fn start_members(&mut self) -> Result<()> {
+        let size = self.size();
+        for index in 0..size {
+            self.launch(index)?;
+        }
+        let all_healthy = async {
+            for index in 0..size {
+                let member = self.cluster.member(index);
+                while !is_healthy(member.client_url()).await {
+                    let process = member.process()?;
+                    ensure!(
+                        process.is_running(),
+                        "a member has exited:\n{}",
+                        process.tail(20)
                     );
+                    sleep(Duration::from_millis(2)).await;
                 }
-                if Instant::now() > deadline {
-                    bail!("{} was not ready within a minute", self.program.display());
-                }
-                std::thread::sleep(Duration::from_millis(2));
             }
-        }
-        Ok(())
+            Ok(())
+        };
+        let result = self
+            .runtime
+            .block_on(async { timeout(START_TIMEOUT, all_healthy).await });
+        result.context("the members were not ready in time")?
     }
 
     /// Restarts all members with the same data. Returns the time until they serve clients.
     pub(crate) fn restart(&mut self) -> Result<Duration> {
-        let stopped: Vec<_> = self.members.drain(..).collect();
-        let mut commands = Vec::new();
-        for mut member in stopped {
-            terminate(&mut member.process)?;
-            commands.push((member.arguments, member.client_port));
+        for index in 0..self.size() {
+            self.runtime.block_on(self.cluster.member(index).stop())?;
         }
         let started = Instant::now();
-        for (arguments, port) in commands {
-            self.launch(arguments, port)?;
-        }
-        self.wait_ready()?;
+        self.start_members()?;
         Ok(started.elapsed())
     }
 
-    /// Stops a follower, but not the member of [`Cluster::url`].
-    pub(crate) fn stop_follower(&mut self) -> Result<Stopped> {
-        let is_follower =
-            |member: &Member| metric(member.client_port, "etcd_server_is_leader") == 0.0;
-        let index = (1..self.members.len()).find(|index| is_follower(&self.members[*index]));
-        let mut member = self.members.remove(index.context("a follower")?);
-        terminate(&mut member.process)?;
-        Ok(Stopped {
-            arguments: member.arguments,
-            client_port: member.client_port,
-        })
+    /// Stops a follower, but not the member of [`Cluster::url`]. Returns its index and its URL.
+    pub(crate) fn stop_follower(&mut self) -> Result<(usize, String)> {
+        let leader = self.runtime.block_on(self.cluster.leader())?;
+        let index = (1..self.size())
+            .find(|index| *index != leader)
+            .context("a follower")?;
+        let follower = self.cluster.member(index);
+        self.runtime.block_on(follower.stop())?;
+        Ok((index, follower.client_url().to_owned()))
     }
 
     /// Starts a stopped member without waiting until it is ready.
-    pub(crate) fn launch_again(&mut self, stopped: Stopped) -> Result<()> {
-        self.launch(stopped.arguments, stopped.client_port)
+    pub(crate) fn launch(&mut self, index: usize) -> Result<()> {
+        self.cluster.member(index).launch()
     }
 
-    /// Waits until the member at this port is healthy, which means that it has caught up with the other members.
-    pub(crate) async fn wait_until_healthy(client_port: u16) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(120);
-        while !tokio::task::spawn_blocking(move || is_healthy(client_port)).await? {
-            if Instant::now() > deadline {
-                bail!("a member was not ready within two minutes");
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        Ok(())
-    }
-
-    /// The number of snapshots that members have sent to each other, according to their metrics.
+    /// The number of snapshots that members have sent to each other.
     pub(crate) fn snapshots_sent(&self) -> u64 {
-        let sent = "etcd_network_snapshot_send_success";
-        let counts = self
-            .members
-            .iter()
-            .map(|member| metric(member.client_port, sent));
-        counts.sum::<f64>() as u64
+        self.sum_of_metric("etcd_network_snapshot_send_success")
+    }
+
+    /// Completed syncs of the logs of all members.
+    pub(crate) fn fsyncs(&self) -> u64 {
+        self.sum_of_metric("etcd_disk_wal_fsync_duration_seconds_count")
+    }
+
+    /// A member that does not respond counts as 0.
+    fn sum_of_metric(&self, name: &str) -> u64 {
+        let scrape = |url| self.runtime.block_on(Metrics::scrape(url)).ok();
+        let pages = self.urls().filter_map(scrape);
+        pages.map(|page| page.sum(name, &[])).sum::<f64>() as u64
+    }
+
+    fn urls(&self) -> impl Iterator<Item = &str> {
+        self.cluster.members().iter().map(Member::client_url)
     }
 
     /// Client endpoints, separated by commas.
     pub(crate) fn endpoints(&self) -> String {
-        let endpoints: Vec<String> = self
-            .members
-            .iter()
-            .map(|member| format!("127.0.0.1:{}", member.client_port))
-            .collect();
-        endpoints.join(",")
+        let endpoints = self.urls().map(|url| url.trim_start_matches("http://"));
+        endpoints.collect::<Vec<_>>().join(",")
     }
 
     /// One endpoint's URL.
     pub(crate) fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.members[0].client_port)
+        self.cluster.members()[0].client_url().to_owned()
+    }
+
+    fn process_ids(&self) -> impl Iterator<Item = u32> {
+        self.cluster.members().iter().filter_map(Member::process_id)
     }
 
     /// CPU seconds of all members together.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        self.members
-            .iter()
-            .map(|member| process::cpu_seconds(member.process.id()))
-            .sum()
+        self.process_ids().map(process::cpu_seconds).sum()
     }
 
     /// As [`Self::cpu_seconds`], more precisely, and without the threads that have ended.
     pub(crate) fn thread_cpu_seconds(&self) -> Result<f64> {
-        self.members
-            .iter()
-            .map(|member| process::thread_cpu_seconds(member.process.id()))
-            .sum()
+        self.process_ids().map(process::thread_cpu_seconds).sum()
     }
 
-    /// Number of running members.
     pub(crate) fn size(&self) -> usize {
-        self.members.len()
+        self.cluster.members().len()
     }
 
     /// Peak memory of the largest member, in bytes.
@@ -259,95 +190,31 @@ impl Cluster {
 
     /// A kind of memory (see [`process::memory_bytes`]) of the member that uses most of it, in bytes.
     pub(crate) fn memory_bytes(&self, field: &str) -> Result<u64> {
-        let members = self.members.iter();
-        let used: Result<Vec<u64>> = members
-            .map(|member| process::memory_bytes(member.process.id(), field))
-            .collect();
-        Ok(used?.into_iter().max().unwrap_or(0))
+        let mut used = self
+            .process_ids()
+            .map(|id| process::memory_bytes(id, field));
+        used.try_fold(0, |most, bytes| Ok(bytes?.max(most)))
     }
 
     /// Bytes on disk of the largest member.
     pub(crate) fn disk_bytes(&self) -> u64 {
-        (0..self.members.len())
-            .map(|i| process::disk_bytes(&self.directory.path().join(format!("m{i}"))))
-            .max()
-            .unwrap_or(0)
-    }
-
-    /// Completed syncs of the logs of all members, according to their metrics.
-    pub(crate) fn fsyncs(&self) -> u64 {
-        let syncs = "etcd_disk_wal_fsync_duration_seconds_count";
-        let counts = self
-            .members
-            .iter()
-            .map(|member| metric(member.client_port, syncs));
-        counts.sum::<f64>() as u64
-    }
-
-    /// The command line for the report, without names, addresses and directories.
-    pub(crate) fn command_line(&self) -> String {
-        let excluded = [
-            "--name=",
-            "--data-dir=",
-            "--initial-",
-            "--listen-",
-            "--advertise-",
-        ];
-        let flags = self.members[0].arguments.iter();
-        let flags_of_report =
-            flags.filter(|flag| !excluded.iter().any(|excluded| flag.starts_with(excluded)));
-        let words = std::iter::once(self.target.name()).chain(flags_of_report.map(String::as_str));
-        words.collect::<Vec<_>>().join(" ")
+        let directories = self.cluster.members().iter().map(Member::data_dir);
+        directories.map(process::disk_bytes).max().unwrap_or(0)
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for member in &mut self.members {
-            let _ = member.process.kill();
-            let _ = member.process.wait();
+/// Waits until a member is healthy, which means that it has caught up with the other members.
+pub(crate) async fn wait_until_healthy(url: &str) -> Result<()> {
+    let polling = async {
+        while !is_healthy(url).await {
+            sleep(Duration::from_millis(20)).await;
         }
-    }
-}
-
-/// The sum of a metric's series on a member's page; 0 where it has none.
-fn metric(client_port: u16, name: &str) -> f64 {
-    let page = http_get(client_port, "/metrics").unwrap_or_default();
-    let is_sample = |line: &&str| {
-        line.strip_prefix(name)
-            .is_some_and(|rest| rest.starts_with([' ', '{']))
     };
-    let values = page.lines().filter(is_sample);
-    values
-        .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
-        .sum()
+    let result = timeout(CATCH_UP_TIMEOUT, polling).await;
+    result.context("a member has not caught up in time")
 }
 
-fn terminate(process: &mut Child) -> Result<()> {
-    let pid = rustix::process::Pid::from_child(process);
-    rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
-    process.wait()?;
-    Ok(())
-}
-
-fn reserve_ports(count: usize) -> Result<Vec<Port>> {
-    (0..count).map(|_| Port::reserve()).collect()
-}
-
-fn is_healthy(port: u16) -> bool {
-    http_get(port, "/health").is_some_and(|body| body.contains("\"true\""))
-}
-
-fn http_get(port: u16, path: &str) -> Option<String> {
-    use std::io::{Read, Write};
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n"
-    )
-    .ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    Some(response)
+async fn is_healthy(url: &str) -> bool {
+    let response = timeout(Duration::from_secs(5), harness::get(url, "/health")).await;
+    matches!(response, Ok(Ok(response)) if response.body.contains("\"true\""))
 }

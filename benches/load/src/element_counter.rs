@@ -61,7 +61,7 @@ impl Elements {
     /// Returns the number of elements, or an error if the message is truncated.
     pub(crate) fn end(self) -> Result<u64> {
         if self.prefix > 0 || self.state != ParserState::Tag || self.shift > 0 {
-            bail!("an answer that is cut off");
+            bail!("a truncated response");
         }
         Ok(self.count)
     }

@@ -28,31 +28,22 @@ pub(crate) const fn ratio_at_most(figure: &'static str, bound: f64) -> Goal {
 
 pub(crate) const fn ratio_at_least(figure: &'static str, bound: f64) -> Goal {
     Goal {
-        figure,
-        ratio: true,
-        bound,
         at_least: true,
-        members: None,
+        ..ratio_at_most(figure, bound)
     }
 }
 
 pub(crate) const fn metastore_at_most(figure: &'static str, bound: f64) -> Goal {
     Goal {
-        figure,
         ratio: false,
-        bound,
-        at_least: false,
-        members: None,
+        ..ratio_at_most(figure, bound)
     }
 }
 
 pub(crate) const fn metastore_at_least(figure: &'static str, bound: f64) -> Goal {
     Goal {
-        figure,
         ratio: false,
-        bound,
-        at_least: true,
-        members: None,
+        ..ratio_at_least(figure, bound)
     }
 }
 

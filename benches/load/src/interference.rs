@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 
 use crate::bench::Bench;
 use crate::client;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, wait_until_healthy};
 use crate::sample::Sample;
 
 /// More entries than etcd retains in its log for an unreachable member.
@@ -45,23 +45,17 @@ where
 }
 
 pub(crate) fn during_defragment(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
     let keys = bench.scale.of(300_000);
-    bench
-        .runtime
-        .block_on(client::fill_at_once(&url, keys, 256))?;
-    bench
-        .runtime
-        .block_on(client::fill_at_once(&url, keys, 256))?;
+    bench.fill_at_once(keys, 256)?;
+    bench.fill_at_once(keys, 256)?;
     measure_during(bench, |_| Ok(()), async |url| client::defragment(url).await)
 }
 
 pub(crate) fn during_compaction(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
     let mut revision = 0;
     for _ in 0..10 {
         let keys = bench.scale.of(100_000);
-        revision = bench.runtime.block_on(client::fill(&url, keys, 256))?;
+        revision = bench.fill(keys, 256)?;
     }
     measure_during(
         bench,
@@ -72,11 +66,8 @@ pub(crate) fn during_compaction(bench: &mut Bench<'_>) -> Result<Sample> {
 
 /// A client takes a snapshot.
 pub(crate) fn during_backup(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
     let keys = bench.scale.of(300_000);
-    bench
-        .runtime
-        .block_on(client::fill_at_once(&url, keys, 1024))?;
+    bench.fill_at_once(keys, 1024)?;
     measure_during(
         bench,
         |_| Ok(()),
@@ -86,19 +77,14 @@ pub(crate) fn during_backup(bench: &mut Bench<'_>) -> Result<Sample> {
 
 /// A follower restarts after the log was purged, and receives a snapshot.
 pub(crate) fn during_snapshot(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
     let keys = bench.scale.of(300_000);
-    let stopped = bench.cluster.stop_follower()?;
-    bench
-        .runtime
-        .block_on(client::fill_at_once(&url, keys, 1024))?;
-    let entries = client::fill(&url, LOG_ENTRIES, 256);
-    bench.runtime.block_on(entries)?;
-    let port = stopped.client_port();
+    let (follower, follower_url) = bench.cluster.stop_follower()?;
+    bench.fill_at_once(keys, 1024)?;
+    bench.fill(LOG_ENTRIES, 256)?;
     let sample = measure_during(
         bench,
-        |cluster| cluster.launch_again(stopped),
-        async |_| Cluster::wait_until_healthy(port).await,
+        |cluster| cluster.launch(follower),
+        async |_| wait_until_healthy(&follower_url).await,
     )?;
     ensure!(
         bench.cluster.snapshots_sent() > 0,

@@ -1,4 +1,4 @@
-//! The loads, which use etcd's benchmark client or the client of this program.
+//! The loads, which use etcd's benchmark client or the client of this binary.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -209,93 +209,24 @@ pub(crate) const LOADS: &[Load] = &[
 
 impl Bench<'_> {
     fn put(&mut self, clients: u64, connections: u64, total: u64) -> Result<Sample> {
-        let (total, clients, connections) = (
-            self.scale.of(total),
-            clients.to_string(),
-            connections.to_string(),
-        );
-        let total_text = total.to_string();
-        self.benchmark(
-            total,
-            &[
-                "put",
-                "--clients",
-                &clients,
-                "--conns",
-                &connections,
-                "--total",
-                &total_text,
-                "--key-size",
-                "8",
-                "--val-size",
-                "256",
-                "--key-space-size",
-                "100000",
-            ],
-        )
+        let command = "put --key-size 8 --val-size 256 --key-space-size 100000";
+        self.benchmark(command, clients, connections, self.scale.of(total))
     }
 
     fn range(&mut self, consistency: &str) -> Result<Sample> {
-        self.runtime
-            .block_on(client::fill(&self.cluster.url(), 1000, 256))?;
-        let total = self.scale.of(200_000);
+        self.fill(1000, 256)?;
         let key = String::from_utf8(client::key(7))?;
-        let total_text = total.to_string();
-        self.benchmark(
-            total,
-            &[
-                "range",
-                &key,
-                "--consistency",
-                consistency,
-                "--clients",
-                "100",
-                "--conns",
-                "10",
-                "--total",
-                &total_text,
-            ],
-        )
+        let command = format!("range {key} --consistency {consistency}");
+        self.benchmark(&command, 100, 10, self.scale.of(200_000))
     }
 
     fn txn(&mut self) -> Result<Sample> {
-        let total = self.scale.of(60_000);
-        let total_text = total.to_string();
-        self.benchmark(
-            total,
-            &[
-                "txn-put",
-                "--txn-ops",
-                "8",
-                "--clients",
-                "100",
-                "--conns",
-                "10",
-                "--total",
-                &total_text,
-                "--val-size",
-                "256",
-                "--key-space-size",
-                "100000",
-            ],
-        )
+        let command = "txn-put --txn-ops 8 --val-size 256 --key-space-size 100000";
+        self.benchmark(command, 100, 10, self.scale.of(60_000))
     }
 
     fn keepalive(&mut self) -> Result<Sample> {
-        let total = self.scale.of(200_000);
-        let total_text = total.to_string();
-        self.benchmark(
-            total,
-            &[
-                "lease-keepalive",
-                "--clients",
-                "100",
-                "--conns",
-                "10",
-                "--total",
-                &total_text,
-            ],
-        )
+        self.benchmark("lease-keepalive", 100, 10, self.scale.of(200_000))
     }
 
     /// Puts keys below `prefixes` prefixes, among which 1,000 watchers are divided.
@@ -313,13 +244,22 @@ impl Bench<'_> {
     }
 
     /// Runs etcd's benchmark client and measures what the server and the client spent on it.
-    fn benchmark(&mut self, operations: u64, arguments: &[&str]) -> Result<Sample> {
+    fn benchmark(
+        &mut self,
+        command: &str,
+        clients: u64,
+        connections: u64,
+        operations: u64,
+    ) -> Result<Sample> {
         let (before, started) = (self.cluster.cpu_seconds()?, Instant::now());
         let client_before = process::ended_children_cpu_seconds()?;
-        let output = Command::new(&self.programs.benchmark)
+        let output = Command::new(&self.binaries.benchmark)
             .arg("--endpoints")
             .arg(self.cluster.endpoints())
-            .args(arguments)
+            .args(command.split(' '))
+            .arg(format!("--clients={clients}"))
+            .arg(format!("--conns={connections}"))
+            .arg(format!("--total={operations}"))
             .output()
             .context("run the benchmark client")?;
         let report = String::from_utf8_lossy(&output.stdout);
@@ -330,11 +270,7 @@ impl Bench<'_> {
             );
         }
         if let Some(errors) = report.split("Error distribution:").nth(1) {
-            bail!(
-                "{} after {:?}: errors:{errors}",
-                arguments[0],
-                started.elapsed()
-            );
+            bail!("{command} after {:?}: errors:{errors}", started.elapsed());
         }
         let mut sample = parse(&report)?;
         sample.set(
@@ -348,9 +284,10 @@ impl Bench<'_> {
         Ok(sample)
     }
 
-    fn pages(&mut self, url: &str, page: Page) -> Result<Sample> {
+    fn pages(&mut self, page: Page) -> Result<Sample> {
+        let url = self.cluster.url();
         let before = self.cluster.cpu_seconds()?;
-        let (mut sample, count) = self.runtime.block_on(page::read(url, PAGES_TIME, page))?;
+        let (mut sample, count) = self.runtime.block_on(page::read(&url, PAGES_TIME, page))?;
         let cpu_seconds = self.cluster.cpu_seconds()? - before;
         sample.set("server_cpu", cpu_seconds * 1e6 / count as f64);
         Ok(sample)
@@ -381,32 +318,25 @@ const NEWEST: Page = Page {
 };
 
 fn newest_page(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
-    bench
-        .runtime
-        .block_on(client::fill_at_once(&url, LIST_KEYS, 256))?;
-    bench.pages(&url, NEWEST)
+    bench.fill_at_once(LIST_KEYS, 256)?;
+    bench.pages(NEWEST)
 }
 
 fn pinned_page(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
-    let revision = bench
-        .runtime
-        .block_on(client::fill_at_once(&url, LIST_KEYS, 256))?;
-    bench.runtime.block_on(client::fill(&url, LIST_KEYS, 256))?;
+    let revision = bench.fill_at_once(LIST_KEYS, 256)?;
+    bench.fill(LIST_KEYS, 256)?;
     let page = Page {
         skip: 50,
         revision,
         ..NEWEST
     };
-    bench.pages(&url, page)
+    bench.pages(page)
 }
 
 fn fill_store(bench: &mut Bench<'_>) -> Result<Sample> {
-    let url = bench.cluster.url();
     let count = bench.scale.of(1_000_000);
     let (before, started) = (bench.cluster.cpu_seconds()?, Instant::now());
-    bench.runtime.block_on(client::fill(&url, count, 256))?;
+    bench.fill(count, 256)?;
     let mut sample = Sample::default();
     sample.set("rate", count as f64 / started.elapsed().as_secs_f64());
     sample.set(
@@ -433,28 +363,10 @@ fn fill_store(bench: &mut Bench<'_>) -> Result<Sample> {
 /// Compares the rate of the last tenth with that of the first.
 fn one_key(bench: &mut Bench<'_>) -> Result<Sample> {
     let total = bench.scale.of(1_000_000) / 10;
-    let total_text = total.to_string();
+    let command = "put --key-size 8 --val-size 64 --key-space-size 1";
     let mut rates = Vec::new();
     for _ in 0..10 {
-        let part = bench.benchmark(
-            total,
-            &[
-                "put",
-                "--clients",
-                "100",
-                "--conns",
-                "10",
-                "--total",
-                &total_text,
-                "--key-size",
-                "8",
-                "--val-size",
-                "64",
-                "--key-space-size",
-                "1",
-            ],
-        )?;
-        rates.push(part);
+        rates.push(bench.benchmark(command, 100, 10, total)?);
     }
     let (first, last) = (&rates[0], &rates[rates.len() - 1]);
     let mut sample = last.clone();

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use metastore_harness::requests::{get, put};
+use metastore_proto::etcdserverpb::LeaseKeepAliveRequest;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
-use metastore_proto::etcdserverpb::{LeaseKeepAliveRequest, PutRequest, RangeRequest};
 use tokio::sync::watch;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -70,27 +71,18 @@ fn milliseconds(time: Duration) -> f64 {
 }
 
 async fn longest_put(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let put = PutRequest {
-        key: "meanwhile".into(),
-        value: "x".into(),
-        ..Default::default()
-    };
     let send = move || {
-        let (mut kv, put) = (KvClient::new(channel.clone()), put.clone());
-        async move { kv.put(put).await }
+        let mut kv = KvClient::new(channel.clone());
+        async move { kv.put(put("meanwhile", "x")).await }
     };
     longest_call(send, is_stopped).await
 }
 
 /// Linearizable reads of one key.
 async fn longest_range(channel: Channel, is_stopped: watch::Receiver<bool>) -> Result<Duration> {
-    let range = RangeRequest {
-        key: "meanwhile".into(),
-        ..Default::default()
-    };
     let send = move || {
-        let (mut kv, range) = (KvClient::new(channel.clone()), range.clone());
-        async move { kv.range(range).await }
+        let mut kv = KvClient::new(channel.clone());
+        async move { kv.range(get("meanwhile")).await }
     };
     longest_call(send, is_stopped).await
 }

@@ -25,7 +25,7 @@ use anyhow::{Context, Result, bail};
 use clap::Parser;
 
 use bench::{Bench, Scale};
-use cluster::{Cluster, Programs, Target};
+use cluster::{Binaries, Cluster, Target};
 use loads::{LOADS, Load};
 use record::{Measurement, Record};
 
@@ -111,10 +111,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-#[expect(
-    clippy::print_stdout,
-    reason = "the report is what this program is for"
-)]
+#[expect(clippy::print_stdout, reason = "the report is what this binary is for")]
 fn print(text: &str) {
     println!("{}", text.trim_end());
 }
@@ -125,7 +122,7 @@ fn measure(
     arguments: &Arguments,
     runtime: &tokio::runtime::Runtime,
 ) -> Result<Measurement> {
-    let programs = Programs {
+    let binaries = Binaries {
         etcd: arguments.etcd.clone(),
         metastore: arguments.metastore.clone(),
         benchmark: arguments.benchmark.clone(),
@@ -140,13 +137,14 @@ fn measure(
         for target in arguments.targets()? {
             let mut cluster = Cluster::start(
                 target,
-                &programs,
+                &binaries,
                 arguments.members,
                 &arguments.data,
                 load.metastore_flags,
+                runtime.handle().clone(),
             )?;
             let mut bench = Bench {
-                programs: &programs,
+                binaries: &binaries,
                 cluster: &mut cluster,
                 scale: Scale(arguments.scale),
                 runtime,
@@ -162,7 +160,7 @@ fn measure(
             ] {
                 sample.figures.entry(name.to_owned()).or_insert(value);
             }
-            let command_line = cluster.command_line();
+            let command_line = cluster.command_line.clone();
             measurement.commands.insert(target, command_line);
             let samples = measurement.samples.entry(target).or_default();
             samples.push(sample);

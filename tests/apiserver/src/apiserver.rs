@@ -6,15 +6,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use metastore_harness::{CertificateAuthority, Exit, Port, Process, Signal};
+use metastore_harness::{CertificateAuthority, Exit, Metrics, Port, Process, Signal, retry};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::client::Client;
 use crate::kubectl::Kubectl;
-use crate::metrics::Metrics;
 use crate::version::Version;
-use crate::wait::eventually;
 
 const TOKEN: &str = "lab-token";
 /// A cold start on a busy machine: the first member of a control plane writes its bootstrap roles, too.
@@ -79,7 +77,7 @@ impl ApiServer {
         let directory = tempfile::Builder::new()
             .prefix("metastore-apiserver-")
             .tempdir()
-            .context("a folder for the apiserver")?;
+            .context("a directory for the apiserver")?;
         let ca = CertificateAuthority::generate(&directory.path().join("tls"))?;
         ca.issue(
             "apiserver",
@@ -114,7 +112,7 @@ impl ApiServer {
 
     /// Waits until `/readyz` returns ok and the namespace `default` exists.
     pub async fn ready(&mut self) -> Result<()> {
-        let result = eventually(START_TIMEOUT, async || {
+        let result = retry(START_TIMEOUT, async || {
             if !self.process()?.is_running() {
                 return Ok(Err(anyhow!("kube-apiserver has ended")));
             }

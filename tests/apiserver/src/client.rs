@@ -78,8 +78,8 @@ impl Client {
     pub async fn connect(address: &str, ca: &str, token: &str) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots
-            .add(CertificateDer::from_pem_slice(ca.as_bytes()).context("the authority")?)
-            .context("the authority")?;
+            .add(CertificateDer::from_pem_slice(ca.as_bytes()).context("the CA")?)
+            .context("the CA")?;
         let provider = Arc::new(metastore_harness::provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -131,7 +131,7 @@ impl Client {
         };
         tokio::time::timeout(RESPONSE_TIMEOUT, exchange)
             .await
-            .with_context(|| format!("{method} {path}: no answer within {RESPONSE_TIMEOUT:?}"))?
+            .with_context(|| format!("{method} {path}: no response within {RESPONSE_TIMEOUT:?}"))?
     }
 
     /// `GET`, as text, with its status.
@@ -181,7 +181,7 @@ impl Client {
             self.start_request("GET", path, "", Vec::new()),
         )
         .await
-        .with_context(|| format!("GET {path}: no answer within {RESPONSE_TIMEOUT:?}"))??;
+        .with_context(|| format!("GET {path}: no response within {RESPONSE_TIMEOUT:?}"))??;
         if response.status().is_success() {
             return Ok(WatchStream::new(response.into_body()));
         }
@@ -202,7 +202,7 @@ impl Client {
             return Err(api_error(method, path, &response).into());
         }
         serde_json::from_slice(&response.body)
-            .with_context(|| format!("{method} {path}: the answer is no JSON"))
+            .with_context(|| format!("{method} {path}: the response is not JSON"))
     }
 
     async fn start_request(

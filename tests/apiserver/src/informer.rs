@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use metastore_harness::retry;
 use tokio::task::JoinHandle;
 
 use crate::apiserver::Address;
 use crate::client::ApiError;
 use crate::objects::{items, name, next_page, version};
-use crate::wait::eventually;
 
 const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The present state of an informer.
+/// The current state of an informer.
 #[derive(Clone, Debug, Default)]
 pub struct InformerState {
     /// The collection: version by name.
@@ -70,7 +70,7 @@ impl Informer {
         within: Duration,
         expected: impl Fn(&InformerState) -> bool,
     ) -> Result<InformerState> {
-        eventually(within, async || {
+        retry(within, async || {
             let state = self.state();
             ensure!(
                 expected(&state),

@@ -1,18 +1,16 @@
 //! Real kube-apiservers on MetaStore: starts them together with members, and sends requests like their clients.
 //!
 //! Guarantees: the apiserver is ready when a case starts, a failed case prints the logs of the apiserver and the
-//! members, and no process remains after the test. Does not depend on: the store, so that the same cases run with etcd
+//! members, and no process remains after the test. The same cases run with etcd
 //! (`METASTORE_APISERVER_STORES=etcd`).
 
 mod apiserver;
 mod client;
 mod informer;
 mod kubectl;
-mod metrics;
 pub mod objects;
 mod runner;
 mod version;
-mod wait;
 mod watch_stream;
 mod workload;
 
@@ -20,9 +18,7 @@ pub use apiserver::{Address, ApiServer, Options, StoreTls};
 pub use client::{ApiError, Client, HttpResponse};
 pub use informer::{Informer, InformerState};
 pub use kubectl::{Kubectl, KubectlOutput};
-pub use metrics::Metrics;
 pub use runner::{Fixture, Setup, check};
 pub use version::Version;
-pub use wait::eventually;
 pub use watch_stream::{Change, WatchStream};
-pub use workload::{create_many, for_each};
+pub use workload::{create_config_maps, create_many, for_each};

@@ -53,7 +53,7 @@ impl WatchStream {
     pub async fn next(&mut self, within: Duration) -> Result<Option<Change>> {
         tokio::time::timeout(within, self.read_line())
             .await
-            .with_context(|| format!("the watch brought nothing within {within:?}"))?
+            .with_context(|| format!("the watch sent nothing within {within:?}"))?
     }
 
     /// Returns the next `count` changes, without bookmarks.

@@ -5,7 +5,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
 use crate::client::Client;
-use crate::objects::version;
+use crate::objects::{CONFIG_MAPS, config_map, version};
 
 /// Runs `work` for every item, `width` at a time, until the first failure. Returns the results in the order of the
 /// items.
@@ -32,4 +32,10 @@ pub async fn create_many(
         version(&api.create(path, &object).await?)
     })
     .await
+}
+
+/// Creates the ConfigMaps `c0000`, `c0001` and so on, like [`create_many`].
+pub async fn create_config_maps(api: &Client, count: usize, datum: &str) -> Result<Vec<u64>> {
+    let objects = (0..count).map(|number| config_map(&format!("c{number:04}"), datum));
+    create_many(api, CONFIG_MAPS, objects).await
 }

@@ -4,10 +4,8 @@ use std::future::Future;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use bytes::Bytes;
 use metastore_harness::Clients;
-pub use metastore_harness::requests::{get, put};
-use metastore_proto::etcdserverpb::RangeRequest;
+use metastore_harness::requests::put;
 use tonic::transport::Endpoint;
 
 /// Returns clients of a member that connect when they are used, and reconnect after a restart of the member.
@@ -19,12 +17,14 @@ pub fn lazy_clients(url: &str) -> Result<Clients> {
     Ok(Clients::new(endpoint.connect_lazy()))
 }
 
-/// Returns a serializable read of one key.
-pub fn get_serializable(key: impl Into<Bytes>) -> RangeRequest {
-    RangeRequest {
-        serializable: true,
-        ..get(key)
-    }
+/// Repeats a put until it is acknowledged, for at most a minute.
+pub async fn write(url: &str, key: &str, value: &str) -> Result<()> {
+    let request = put(key.to_owned(), value.to_owned());
+    retry("a write", Duration::from_secs(60), async || {
+        lazy_clients(url)?.kv.put(request.clone()).await?;
+        Ok(())
+    })
+    .await
 }
 
 /// Repeats the request until it succeeds. The error describes the last attempt.
@@ -43,10 +43,10 @@ where
             match tokio::time::timeout(remaining.min(Duration::from_secs(10)), request()).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => format!("{error:#}"),
-                Err(_) => "no answer".to_owned(),
+                Err(_) => "no response".to_owned(),
             };
         if Instant::now() >= deadline {
-            bail!("{description}: not within {timeout:?}; the last try: {last_error}");
+            bail!("{description}: not within {timeout:?}; the last attempt: {last_error}");
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

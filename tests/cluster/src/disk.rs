@@ -69,7 +69,7 @@ impl SmallDisk {
 
     /// Frees the space that [`Self::fill`] has used.
     pub fn free_space(&self) -> Result<()> {
-        fs::remove_file(self.filler_path()).context("giving space back")
+        fs::remove_file(self.filler_path()).context("freeing disk space")
     }
 
     fn filler_path(&self) -> PathBuf {
@@ -85,16 +85,16 @@ impl Drop for SmallDisk {
     }
 }
 
-fn run(program: &str, options: &[&str], paths: &[&Path]) -> Result<()> {
+fn run(binary: &str, options: &[&str], paths: &[&Path]) -> Result<()> {
     let paths = paths.iter().map(|path| path.as_os_str());
     let arguments = options.iter().map(OsStr::new).chain(paths);
-    let output = Command::new(program)
+    let output = Command::new(binary)
         .args(arguments)
         .output()
-        .with_context(|| format!("{program} (it is in Debian's e2fsprogs and mount)"))?;
+        .with_context(|| format!("{binary} (it is in Debian's e2fsprogs and mount)"))?;
     ensure!(
         output.status.success(),
-        "{program}: {}",
+        "{binary}: {}",
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(())

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use metastore_harness::{Cluster, Exit};
-use metastore_proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
+use anyhow::{Result, ensure};
+use metastore_harness::{Cluster, Exit, Member};
+use metastore_proto::etcdserverpb::MoveLeaderRequest;
 
 use crate::client::{lazy_clients, retry};
 use crate::revision_watcher::RevisionWatchers;
@@ -26,17 +26,13 @@ pub enum Victim {
 pub async fn leader(cluster: &Cluster) -> Result<usize> {
     retry("a leader", WAIT, async || {
         for member in cluster.members() {
-            let mut clients = lazy_clients(member.client_url())?;
-            let request = clients.maintenance.status(StatusRequest {});
+            let clients = lazy_clients(member.client_url())?;
+            let request = clients.status();
             let Ok(Ok(status)) = tokio::time::timeout(Duration::from_secs(1), request).await else {
                 continue;
             };
-            let leader = status.into_inner().leader;
-            if let Some(index) = cluster
-                .members()
-                .iter()
-                .position(|member| member.id() == leader)
-            {
+            let mut members = cluster.members().iter();
+            if let Some(index) = members.position(|member| member.id() == status.leader) {
                 return Ok(index);
             }
         }
@@ -49,9 +45,12 @@ pub async fn leader(cluster: &Cluster) -> Result<usize> {
 pub async fn transfer_leadership(cluster: &Cluster, target: usize) -> Result<()> {
     let target_id = cluster.members()[target].id();
     retry("a transfer of leadership", WAIT, async || {
-        let url = cluster.members()[leader(cluster).await?].client_url();
-        let request = MoveLeaderRequest { target_id };
-        lazy_clients(url)?.maintenance.move_leader(request).await?;
+        let current = leader(cluster).await?;
+        if current != target {
+            let mut clients = lazy_clients(cluster.members()[current].client_url())?;
+            let request = MoveLeaderRequest { target_id };
+            clients.maintenance.move_leader(request).await?;
+        }
         let current = leader(cluster).await?;
         ensure!(
             current == target,
@@ -94,14 +93,17 @@ pub async fn restart(
 ) -> Result<()> {
     for index in members {
         watchers.before_restart(*index);
-        cluster.member(*index).launch()?;
     }
-    for index in members {
-        let member = cluster.member(*index);
-        member
-            .ready()
-            .await
-            .with_context(|| member.name().to_owned())?;
-    }
-    Ok(())
+    cluster.start_members(members.iter().copied()).await
+}
+
+/// Launches a member that must exit with `code` and log `reason`. Returns the end of its log.
+pub async fn expect_failed_start(member: &mut Member, code: i32, reason: &str) -> Result<String> {
+    member.launch()?;
+    let process = member.process()?;
+    let exit = process.wait(WAIT).await?;
+    let log = process.tail(20);
+    ensure!(exit == Exit::Code(code), "{exit:?}\n{log}");
+    ensure!(log.contains(reason), "no {reason:?} in\n{log}");
+    Ok(log)
 }

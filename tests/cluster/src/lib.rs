@@ -6,7 +6,7 @@
 //! unsynced data ([`power`]), slow or closed connections ([`proxy`]), and connections that are dropped by their
 //! sender ([`filter`]). `tests/history` checks whether the responses to concurrent clients are linearizable.
 //!
-//! Does not depend on: MetaStore's implementation, except for the names of its files.
+//! Of MetaStore's implementation, the tests know only the names of its files.
 
 pub mod client;
 pub mod disk;

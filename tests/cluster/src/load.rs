@@ -4,16 +4,17 @@
 //! revision in the response, and no other key may exist.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use metastore_harness::Clients;
+use metastore_harness::requests::put;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::client::{lazy_clients, put, retry};
+use crate::client::{lazy_clients, retry};
 
 /// The prefix of all keys that a load writes.
 pub const PREFIX: &str = "load/";
@@ -51,28 +52,18 @@ impl LoadOptions {
     }
 }
 
-/// The results of all requests so far.
+/// The results that all writers of a load have recorded so far.
 #[derive(Debug, Default)]
-pub struct Acknowledgements {
-    acknowledged: AtomicU64,
-    revision: AtomicI64,
-    last_error: Mutex<String>,
-}
+pub struct Acknowledgements(Mutex<Writes>);
 
 impl Acknowledgements {
-    /// Returns the number of acknowledged puts.
-    pub fn acknowledged(&self) -> u64 {
-        self.acknowledged.load(Ordering::SeqCst)
-    }
-
     /// Returns the highest revision of an acknowledged put.
     pub fn revision(&self) -> i64 {
-        self.revision.load(Ordering::SeqCst)
+        self.lock().revision
     }
 
-    fn record(&self, revision: i64) {
-        self.revision.fetch_max(revision, Ordering::SeqCst);
-        self.acknowledged.fetch_add(1, Ordering::SeqCst);
+    fn lock(&self) -> MutexGuard<'_, Writes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -86,7 +77,7 @@ pub struct Acknowledged {
 }
 
 /// The results of all writers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Writes {
     /// The acknowledged writes by key.
     pub acknowledged: BTreeMap<String, Acknowledged>,
@@ -94,9 +85,26 @@ pub struct Writes {
     pub unknown: Vec<String>,
     /// The number of occurrences of each error.
     pub errors: BTreeMap<String, usize>,
+    /// The length of each value.
+    pub value_bytes: usize,
+    /// The highest acknowledged revision.
+    revision: i64,
 }
 
 impl Writes {
+    fn record(&mut self, key: String, result: Result<Acknowledged, String>) {
+        match result {
+            Ok(write) => {
+                self.revision = self.revision.max(write.revision);
+                self.acknowledged.insert(key, write);
+            }
+            Err(error) => {
+                *self.errors.entry(error).or_default() += 1;
+                self.unknown.push(key);
+            }
+        }
+    }
+
     /// Returns a quantile of the response times of requests that were sent in this period.
     pub fn quantile(&self, quantile: f64, start: Instant, end: Instant) -> Duration {
         let mut elapsed: Vec<Duration> = self
@@ -131,7 +139,7 @@ pub struct Load {
     acknowledgements: Arc<Acknowledgements>,
     stop: Arc<AtomicBool>,
     pause: watch::Sender<Duration>,
-    writers: JoinSet<Writes>,
+    writers: JoinSet<()>,
 }
 
 impl Load {
@@ -139,6 +147,7 @@ impl Load {
     /// loads.
     pub fn start(name: &str, urls: &[String], options: &LoadOptions) -> Result<Self> {
         let acknowledgements = Arc::new(Acknowledgements::default());
+        acknowledgements.lock().value_bytes = options.value_bytes;
         let stop = Arc::new(AtomicBool::new(false));
         let pause = watch::Sender::new(options.pause);
         let mut writers = JoinSet::new();
@@ -166,7 +175,6 @@ impl Load {
         })
     }
 
-    /// Returns the acknowledgements so far.
     pub fn acknowledgements(&self) -> Arc<Acknowledgements> {
         self.acknowledgements.clone()
     }
@@ -178,18 +186,13 @@ impl Load {
 
     /// Waits for a number of further acknowledgements. Fails if there is none for `timeout`.
     pub async fn progress(&self, acknowledgements: u64, timeout: Duration) -> Result<()> {
-        let mut previous = self.acknowledgements.acknowledged();
+        let mut previous = self.acknowledgements.lock().acknowledged.len() as u64;
         let target = previous + acknowledgements;
         while previous < target {
             previous = retry("a write is acknowledged", timeout, async || {
-                let count = self.acknowledgements.acknowledged();
-                let error = self
-                    .acknowledgements
-                    .last_error
-                    .lock()
-                    .map(|error| error.clone());
-                let error = error.unwrap_or_default();
-                anyhow::ensure!(count > previous, "{count} of {target}; last error: {error}");
+                let writes = self.acknowledgements.lock();
+                let (count, errors) = (writes.acknowledged.len() as u64, &writes.errors);
+                anyhow::ensure!(count > previous, "{count} of {target}; errors: {errors:?}");
                 Ok(count)
             })
             .await?;
@@ -200,16 +203,10 @@ impl Load {
     /// Stops the writers and returns their results.
     pub async fn finish(mut self) -> Result<Writes> {
         self.stop.store(true, Ordering::SeqCst);
-        let mut total = Writes::default();
-        while let Some(writes) = self.writers.join_next().await {
-            let writes = writes.context("a writer panicked")?;
-            total.acknowledged.extend(writes.acknowledged);
-            total.unknown.extend(writes.unknown);
-            for (error, count) in writes.errors {
-                *total.errors.entry(error).or_default() += count;
-            }
+        while let Some(result) = self.writers.join_next().await {
+            result.context("a writer panicked")?;
         }
-        Ok(total)
+        Ok(self.acknowledgements.lock().clone())
     }
 }
 
@@ -224,8 +221,7 @@ struct Writer {
 }
 
 impl Writer {
-    async fn run(mut self) -> Writes {
-        let mut writes = Writes::default();
+    async fn run(mut self) {
         for number in 0.. {
             if self.stop.load(Ordering::SeqCst) {
                 break;
@@ -234,35 +230,23 @@ impl Writer {
             let request = put(key.clone(), value_of(&key, self.value_bytes));
             let sent_at = Instant::now();
             let put_request = self.clients[self.member].kv.put(request);
-            let error = match tokio::time::timeout(TIMEOUT, put_request).await {
-                Ok(Ok(response)) => {
-                    let revision = response.into_inner().header.unwrap_or_default().revision;
-                    self.acknowledgements.record(revision);
-                    let elapsed = sent_at.elapsed();
-                    writes.acknowledged.insert(
-                        key,
-                        Acknowledged {
-                            revision,
-                            sent_at,
-                            response_time: elapsed,
-                        },
-                    );
-                    let pause = *self.pause.borrow();
-                    tokio::time::sleep(pause).await;
-                    continue;
-                }
-                Ok(Err(status)) => format!("{:?}: {}", status.code(), status.message()),
-                Err(_) => "no answer in time".to_owned(),
+            let result = match tokio::time::timeout(TIMEOUT, put_request).await {
+                Ok(Ok(response)) => Ok(Acknowledged {
+                    revision: response.into_inner().header.unwrap_or_default().revision,
+                    sent_at,
+                    response_time: sent_at.elapsed(),
+                }),
+                Ok(Err(status)) => Err(format!("{:?}: {}", status.code(), status.message())),
+                Err(_) => Err("no response in time".to_owned()),
             };
-            if let Ok(mut last_error) = self.acknowledgements.last_error.lock() {
-                last_error.clone_from(&error);
+            let mut pause = *self.pause.borrow();
+            if result.is_err() {
+                self.member = (self.member + 1) % self.clients.len();
+                pause = Duration::from_millis(20);
             }
-            *writes.errors.entry(error).or_default() += 1;
-            writes.unknown.push(key);
-            self.member = (self.member + 1) % self.clients.len();
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            self.acknowledgements.lock().record(key, result);
+            tokio::time::sleep(pause).await;
         }
-        writes
     }
 }
 

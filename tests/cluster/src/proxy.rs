@@ -38,7 +38,7 @@ pub struct Proxy {
 pub(crate) async fn listen_before(member: &mut Member) -> Result<(TcpListener, Port)> {
     let port = Port::reserve()?;
     let listen = format!("--listen-peer-urls=http://127.0.0.1:{}", port.number());
-    member.flags_mut().push(listen.into());
+    member.add_flag(listen);
     let url = member.peer_url();
     let peer_port = url.rsplit(':').next().context("a port")?;
     let listener = TcpListener::bind(("127.0.0.1", peer_port.parse()?)).await;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_harness::Clients;
+use metastore_harness::requests::{RangeExt, get};
 use tokio::task::JoinSet;
 
-use crate::client::{get, get_serializable, lazy_clients};
+use crate::client::lazy_clients;
 use crate::load::Acknowledgements;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,7 +61,7 @@ impl RevisionWatchers {
         self.stop.store(true, Ordering::SeqCst);
         let mut responses = 0;
         while let Some(result) = self.watchers.join_next().await {
-            responses += result.context("a witness panicked")??;
+            responses += result.context("a revision watcher panicked")??;
         }
         Ok(responses)
     }
@@ -88,7 +89,7 @@ impl RevisionWatcher {
             let request = if linearizable {
                 get("witness")
             } else {
-                get_serializable("witness")
+                get("witness").with_serializable()
             };
             match tokio::time::timeout(TIMEOUT, self.clients.kv.range(request)).await {
                 Ok(Ok(response)) => {

@@ -5,12 +5,13 @@ use std::future::Future;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use metastore_harness::requests::{RangeExt, get, prefix_end, range};
 use metastore_harness::{Clients, Cluster};
-use metastore_proto::etcdserverpb::{HashKvRequest, HashKvResponse, RangeRequest};
+use metastore_proto::etcdserverpb::{HashKvRequest, HashKvResponse};
 use metastore_proto::mvccpb::KeyValue;
 
-use crate::client::{get, lazy_clients, retry};
-use crate::load::{PREFIX, Writes, value_of};
+use crate::client::{lazy_clients, retry};
+use crate::load::{Load, PREFIX, Writes, value_of};
 
 const PAGE: i64 = 2_000;
 /// Timeout for catching up, which can require a snapshot of several gigabytes.
@@ -28,20 +29,27 @@ pub fn urls(cluster: &Cluster) -> Vec<String> {
 
 /// Checks on every member that all acknowledged writes exist with their revisions, that no other key exists, and that
 /// all members have the same data. Returns the number of keys.
-pub async fn verify_writes(urls: &[String], writes: &Writes, value_bytes: usize) -> Result<usize> {
+pub async fn verify_writes(urls: &[String], writes: &Writes) -> Result<usize> {
     let mut keys = 0;
     wait_settled(urls).await?;
     for url in urls {
         let mut clients = lazy_clients(url)?;
         let kvs = read_all(&mut clients).await?;
         keys = kvs.len();
-        compare(&kvs, writes, value_bytes).with_context(|| format!("what {url} holds"))?;
+        compare(&kvs, writes).with_context(|| format!("what {url} holds"))?;
     }
     same_hashes(urls).await?;
     Ok(keys)
 }
 
-fn compare(kvs: &BTreeMap<String, KeyValue>, writes: &Writes, value_bytes: usize) -> Result<()> {
+/// Stops a load, and checks its writes like [`verify_writes`].
+pub async fn finish_and_verify(load: Load, urls: &[String]) -> Result<Writes> {
+    let writes = load.finish().await?;
+    verify_writes(urls, &writes).await?;
+    Ok(writes)
+}
+
+fn compare(kvs: &BTreeMap<String, KeyValue>, writes: &Writes) -> Result<()> {
     for (key, write) in &writes.acknowledged {
         let kv = kvs.get(key).with_context(|| {
             format!(
@@ -57,7 +65,7 @@ fn compare(kvs: &BTreeMap<String, KeyValue>, writes: &Writes, value_bytes: usize
             kv.version
         );
         ensure!(
-            kv.value == value_of(key, value_bytes),
+            kv.value == value_of(key, writes.value_bytes),
             "{key} has another value"
         );
     }
@@ -110,18 +118,12 @@ pub async fn wait_settled(urls: &[String]) -> Result<i64> {
 /// Returns all keys that loads have written, as stored by the member, read in pages at one revision.
 async fn read_all(clients: &mut Clients) -> Result<BTreeMap<String, KeyValue>> {
     let mut kvs = BTreeMap::new();
-    let mut end = PREFIX.as_bytes().to_vec();
-    *end.last_mut().context("a prefix")? += 1;
     let (mut from, mut revision) = (PREFIX.as_bytes().to_vec(), 0);
     loop {
-        let request = RangeRequest {
-            key: from.clone().into(),
-            range_end: end.clone().into(),
-            limit: PAGE,
-            serializable: true,
-            revision,
-            ..Default::default()
-        };
+        let request = range(from.clone(), prefix_end(PREFIX))
+            .with_limit(PAGE)
+            .with_serializable()
+            .with_revision(revision);
         let page = clients.kv.range(request).await?.into_inner();
         revision = page.header.unwrap_or_default().revision.max(revision);
         for kv in page.kvs {

@@ -5,13 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::{Context, Result, bail};
 use metastore_harness::Target;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    LeaseRevokeRequest, LeaseTimeToLiveRequest, ResponseHeader, WatchCancelRequest,
-    WatchCreateRequest,
-};
+use metastore_proto::etcdserverpb::{ResponseHeader, WatchCancelRequest, WatchCreateRequest};
 
 use tonic::Status;
 
+use crate::bug::Bug;
 use crate::build;
 use crate::coverage::Coverage;
 use crate::generate::{FENCE_KEY, FENCE_WATCH, Generator, ObservedState, STREAMS, Step, deletes};
@@ -19,7 +17,6 @@ use crate::keepalive::KeepAlive;
 use crate::reference::{Run, last_success, reason_to_repeat, repeat_if_etcd, report_repetition};
 use crate::runner::{Setup, open};
 use crate::session::Session;
-pub use crate::session::Tamper;
 use crate::transcript::{Transcript, summary};
 use crate::watch_stream::WatchStream;
 
@@ -71,15 +68,6 @@ pub enum Outcome {
     Different(String),
 }
 
-/// A change of messages that imitates a bug of the server.
-#[derive(Debug)]
-pub struct Bug {
-    /// Describes the bug.
-    pub name: &'static str,
-    /// The change.
-    pub tamper: Tamper,
-}
-
 /// Sends `steps` calls of one seed to a new etcd and a new `target`, which can imitate a bug.
 pub async fn run(
     target: Target,
@@ -100,7 +88,7 @@ pub async fn run(
     };
     let start_other = async || {
         let session = open(&setup, target, size).await?;
-        Driver::new(session.tampered_by(bug.map(|bug| bug.tamper))).await
+        Driver::new(session.tampered_by(bug.cloned())).await
     };
     let (reference, other) = futures::join!(
         repeat_if_etcd(Target::Etcd, &start_reference),
@@ -267,16 +255,10 @@ impl Driver {
             Step::Put(request) => t.put(request.clone()).await?.header,
             Step::Delete(request) => t.delete(request.clone()).await?.header,
             Step::Txn(request) => t.txn(request.clone()).await?.header,
-            Step::HashKv(request) => t.hash_kv(*request).await?.header,
+            Step::HashKv(request) => t.hash_kv(request.revision).await?.header,
             Step::Grant { ttl, id } => t.lease_grant(*ttl, *id).await?.header,
-            Step::Revoke(id) => t.lease_revoke(LeaseRevokeRequest { id: *id }).await?.header,
-            Step::TimeToLive { id, keys } => {
-                let request = LeaseTimeToLiveRequest {
-                    id: *id,
-                    keys: *keys,
-                };
-                t.lease_time_to_live(request).await?.header
-            }
+            Step::Revoke(id) => t.lease_revoke(*id).await?.header,
+            Step::TimeToLive { id, keys } => t.lease_time_to_live(*id, *keys).await?.header,
             Step::Leases => t.leases().await?.header,
             _ => None,
         })

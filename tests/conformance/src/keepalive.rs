@@ -5,11 +5,10 @@ use bytes::Bytes;
 use metastore_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use prost::Message;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
-use crate::session::{Session, TIMEOUT, decode, error_text};
-use crate::wire::method_messages;
+use crate::responses::Responses;
+use crate::session::{Session, TIMEOUT, decode, error_text, with_timeout};
 
 const METHOD: &str = "etcdserverpb.Lease/LeaseKeepAlive";
 
@@ -17,20 +16,17 @@ const METHOD: &str = "etcdserverpb.Lease/LeaseKeepAlive";
 pub struct KeepAlive {
     session: Session,
     requests: mpsc::Sender<Bytes>,
-    opening: Option<JoinHandle<Result<Streaming<Bytes>, Status>>>,
-    responses: Option<Streaming<Bytes>>,
+    responses: Responses,
 }
 
 impl Session {
     /// Opens a stream of keepalives.
     pub fn keep_alive(&self) -> KeepAlive {
         let (requests, receiver) = mpsc::channel(64);
-        let opening = Some(self.open_stream(METHOD, receiver));
         KeepAlive {
             session: self.clone(),
             requests,
-            opening,
-            responses: None,
+            responses: self.open_stream(METHOD, receiver),
         }
     }
 }
@@ -43,21 +39,8 @@ impl KeepAlive {
             .send(request.clone())
             .await
             .context("the stream is gone")?;
-        let response = match tokio::time::timeout(TIMEOUT, self.read()).await {
-            Ok(response) => response,
-            Err(_) => Err(Status::cancelled("no answer")),
-        };
-        self.session
-            .count(METHOD, &request, response.as_ref().err());
-        let reply = match &response {
-            Ok(body) => format!(
-                "ok {}",
-                self.session.names.render(&method_messages(METHOD).1, body)
-            ),
-            Err(status) => error_text(status),
-        };
-        self.session
-            .record(self.session.request_text(METHOD, &request), reply);
+        let response = with_timeout(self.read()).await;
+        self.session.record_call(METHOD, &request, &response);
         match response {
             Ok(body) => Ok(decode(&body)?),
             Err(status) => bail!("no keepalive: {}", error_text(&status)),
@@ -78,19 +61,6 @@ impl KeepAlive {
     }
 
     async fn read(&mut self) -> Result<Bytes, Status> {
-        if let Some(opening) = self.opening.take() {
-            let opened = opening
-                .await
-                .unwrap_or_else(|error| Err(Status::internal(error.to_string())));
-            self.responses = Some(opened?);
-        }
-        let responses = self
-            .responses
-            .as_mut()
-            .ok_or_else(|| Status::internal("the stream never opened"))?;
-        match responses.message().await? {
-            Some(response) => Ok(self.session.tampered_response(METHOD, response)),
-            None => Err(Status::ok("end of stream")),
-        }
+        self.session.read(METHOD, &mut self.responses).await
     }
 }

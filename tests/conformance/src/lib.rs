@@ -7,14 +7,16 @@
 //!
 //! Depends on etcd's API and rules, but not on MetaStore's implementation.
 
-pub mod build;
+mod bug;
 pub mod coverage;
 pub mod differential;
+pub mod errors;
 mod generate;
 mod keepalive;
 pub mod mask;
 mod reference;
 mod render;
+mod responses;
 mod runner;
 mod server_stream;
 mod session;
@@ -22,7 +24,9 @@ mod transcript;
 mod watch_stream;
 mod wire;
 
+pub use bug::Bug;
 pub use keepalive::KeepAlive;
+pub use metastore_harness::requests as build;
 pub use reference::{repeat_if_etcd, start_cluster};
 pub use runner::{
     Endpoint, SHORT_TTL, Setup, check, check_with, runtime, sizes, targets, time_limit,

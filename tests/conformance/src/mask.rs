@@ -27,268 +27,158 @@ pub enum Rule {
     Remaining,
 }
 
-/// A masked field and the reason.
+/// Fields that are masked for the same reason.
 #[derive(Clone, Copy, Debug)]
 pub struct Masked {
-    /// The message's full name.
-    pub message: &'static str,
-    /// The field's name in etcd's `.proto`.
-    pub field: &'static str,
-    /// What is compared instead.
+    /// The full names in etcd's `.proto`.
+    pub fields: &'static [&'static str],
     pub rule: Rule,
-    /// Why the field is allowed to differ.
     pub reason: &'static str,
-}
-
-const fn masked(
-    message: &'static str,
-    field: &'static str,
-    rule: Rule,
-    reason: &'static str,
-) -> Masked {
-    Masked {
-        message,
-        field,
-        rule,
-        reason,
-    }
 }
 
 const PORTS: &str =
     "computed from URLs, which hold the test's ports; compared with the computed id";
-const ELECTIONS: &str = "how many elections there were depends on time";
 const CHOSEN: &str = "the server chooses it at random; compared by order of appearance";
-const NEWER: &str = "etcd sends it from 3.8 on; a case of its own checks it";
-const OWN: &str = "etcd does not have this field, and its clients ignore it";
-const SIZE: &str = "bytes of another storage engine";
-const RAFT_LOG: &str =
-    "the log also holds entries of the members' own, and several writes may share one";
 
 /// All masked fields.
 pub const MASK: &[Masked] = &[
-    masked(
-        "etcdserverpb.ResponseHeader",
-        "cluster_id",
-        Rule::ClusterId,
-        PORTS,
-    ),
-    masked(
-        "etcdserverpb.ResponseHeader",
-        "member_id",
-        Rule::MemberId,
-        PORTS,
-    ),
-    masked(
-        "etcdserverpb.ResponseHeader",
-        "raft_term",
-        Rule::NonZero,
-        ELECTIONS,
-    ),
-    masked(
-        "etcdserverpb.ResponseHeader",
-        "leader_id",
-        Rule::Ignored,
-        NEWER,
-    ),
-    masked(
-        "etcdserverpb.DefragmentResponse",
-        "header",
-        Rule::Ignored,
-        NEWER,
-    ),
-    masked(
-        "etcdserverpb.MoveLeaderResponse",
-        "header",
-        Rule::Ignored,
-        NEWER,
-    ),
-    masked(
-        "etcdserverpb.SnapshotResponse",
-        "header",
-        Rule::Ignored,
-        NEWER,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "raftTerm",
-        Rule::NonZero,
-        ELECTIONS,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "raftIndex",
-        Rule::NonZero,
-        RAFT_LOG,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "raftAppliedIndex",
-        Rule::NonZero,
-        RAFT_LOG,
-    ),
-    masked("etcdserverpb.StatusResponse", "dbSize", Rule::NonZero, SIZE),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "dbSizeInUse",
-        Rule::NonZero,
-        SIZE,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "leader",
-        Rule::MemberId,
-        PORTS,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "storageVersion",
-        Rule::Ignored,
-        "etcd changes it some seconds after the cluster version; a case of its own compares it",
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "errors",
-        Rule::Text,
-        "an alarm's text holds the member's id, computed from ports; their order is a map's",
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "requiredMemory",
-        Rule::Ignored,
-        OWN,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "committedLogIndex",
-        Rule::Ignored,
-        OWN,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "appliedLogIndex",
-        Rule::Ignored,
-        OWN,
-    ),
-    masked(
-        "etcdserverpb.StatusResponse",
-        "historySize",
-        Rule::Ignored,
-        OWN,
-    ),
-    masked(
-        "etcdserverpb.AlarmMember",
-        "memberID",
-        Rule::MemberId,
-        PORTS,
-    ),
-    masked(
-        "etcdserverpb.AlarmRequest",
-        "memberID",
-        Rule::MemberId,
-        PORTS,
-    ),
-    masked("etcdserverpb.Member", "ID", Rule::MemberName, PORTS),
-    masked(
-        "etcdserverpb.MemberListResponse",
-        "members",
-        Rule::Unordered,
-        "sorted by ids, which follow the ports; that they are sorted is a case",
-    ),
-    masked(
-        "etcdserverpb.AlarmResponse",
-        "alarms",
-        Rule::Unordered,
-        "etcd gives them in no order (a map's)",
-    ),
-    masked(
-        "etcdserverpb.Member",
-        "peer_urls",
-        Rule::Url,
-        "holds the test's ports",
-    ),
-    masked(
-        "etcdserverpb.Member",
-        "client_urls",
-        Rule::Url,
-        "holds the test's ports",
-    ),
-    masked(
-        "etcdserverpb.HashResponse",
-        "hash",
-        Rule::NonZero,
-        "covers etcd's bbolt file, its own buckets included",
-    ),
-    masked("mvccpb.KeyValue", "lease", Rule::LeaseId, CHOSEN),
-    masked("etcdserverpb.PutRequest", "lease", Rule::LeaseId, CHOSEN),
-    masked("etcdserverpb.Compare", "lease", Rule::LeaseId, CHOSEN),
-    masked(
-        "etcdserverpb.LeaseGrantResponse",
-        "ID",
-        Rule::LeaseId,
-        CHOSEN,
-    ),
-    masked(
-        "etcdserverpb.LeaseRevokeRequest",
-        "ID",
-        Rule::LeaseId,
-        CHOSEN,
-    ),
-    masked(
-        "etcdserverpb.LeaseKeepAliveRequest",
-        "ID",
-        Rule::LeaseId,
-        CHOSEN,
-    ),
-    masked(
-        "etcdserverpb.LeaseKeepAliveResponse",
-        "ID",
-        Rule::LeaseId,
-        CHOSEN,
-    ),
-    masked(
-        "etcdserverpb.LeaseTimeToLiveRequest",
-        "ID",
-        Rule::LeaseId,
-        CHOSEN,
-    ),
-    masked(
-        "etcdserverpb.LeaseTimeToLiveResponse",
-        "ID",
-        Rule::LeaseId,
-        CHOSEN,
-    ),
-    masked(
-        "etcdserverpb.AuthenticateResponse",
-        "token",
-        Rule::Ignored,
-        CHOSEN,
-    ),
-    masked("etcdserverpb.LeaseStatus", "ID", Rule::LeaseId, CHOSEN),
-    masked(
-        "etcdserverpb.LeaseTimeToLiveResponse",
-        "keys",
-        Rule::Unordered,
-        "etcd gives them in no order (a map's)",
-    ),
-    masked(
-        "etcdserverpb.LeaseLeasesResponse",
-        "leases",
-        Rule::Unordered,
-        "a follower of etcd gives them in no order; that the leader sorts them by expiry is a case",
-    ),
-    masked(
-        "etcdserverpb.LeaseTimeToLiveResponse",
-        "TTL",
-        Rule::Remaining,
-        "it runs down while the test runs",
-    ),
+    Masked {
+        rule: Rule::ClusterId,
+        reason: PORTS,
+        fields: &["etcdserverpb.ResponseHeader.cluster_id"],
+    },
+    Masked {
+        rule: Rule::MemberId,
+        reason: PORTS,
+        fields: &[
+            "etcdserverpb.ResponseHeader.member_id",
+            "etcdserverpb.StatusResponse.leader",
+            "etcdserverpb.AlarmMember.memberID",
+            "etcdserverpb.AlarmRequest.memberID",
+        ],
+    },
+    Masked {
+        rule: Rule::NonZero,
+        reason: "how many elections there were depends on time",
+        fields: &[
+            "etcdserverpb.ResponseHeader.raft_term",
+            "etcdserverpb.StatusResponse.raftTerm",
+        ],
+    },
+    Masked {
+        rule: Rule::Ignored,
+        reason: "etcd sends it from 3.8 on; a case of its own checks it",
+        fields: &[
+            "etcdserverpb.ResponseHeader.leader_id",
+            "etcdserverpb.DefragmentResponse.header",
+            "etcdserverpb.MoveLeaderResponse.header",
+            "etcdserverpb.SnapshotResponse.header",
+        ],
+    },
+    Masked {
+        rule: Rule::NonZero,
+        reason: "the log also holds entries of the members' own, and several writes may share one",
+        fields: &[
+            "etcdserverpb.StatusResponse.raftIndex",
+            "etcdserverpb.StatusResponse.raftAppliedIndex",
+        ],
+    },
+    Masked {
+        rule: Rule::NonZero,
+        reason: "bytes of another storage engine",
+        fields: &[
+            "etcdserverpb.StatusResponse.dbSize",
+            "etcdserverpb.StatusResponse.dbSizeInUse",
+        ],
+    },
+    Masked {
+        rule: Rule::Ignored,
+        reason: "etcd changes it some seconds after the cluster version; a case of its own compares it",
+        fields: &["etcdserverpb.StatusResponse.storageVersion"],
+    },
+    Masked {
+        rule: Rule::Text,
+        reason: "an alarm's text holds the member's id, computed from ports; their order is a map's",
+        fields: &["etcdserverpb.StatusResponse.errors"],
+    },
+    Masked {
+        rule: Rule::Ignored,
+        reason: "etcd does not have this field, and its clients ignore it",
+        fields: &[
+            "etcdserverpb.StatusResponse.requiredMemory",
+            "etcdserverpb.StatusResponse.committedLogIndex",
+            "etcdserverpb.StatusResponse.appliedLogIndex",
+            "etcdserverpb.StatusResponse.historySize",
+        ],
+    },
+    Masked {
+        rule: Rule::MemberName,
+        reason: PORTS,
+        fields: &["etcdserverpb.Member.ID"],
+    },
+    Masked {
+        rule: Rule::Unordered,
+        reason: "sorted by ids, which follow the ports; that they are sorted is a case",
+        fields: &["etcdserverpb.MemberListResponse.members"],
+    },
+    Masked {
+        rule: Rule::Unordered,
+        reason: "etcd gives them in no order (a map's)",
+        fields: &[
+            "etcdserverpb.AlarmResponse.alarms",
+            "etcdserverpb.LeaseTimeToLiveResponse.keys",
+        ],
+    },
+    Masked {
+        rule: Rule::Url,
+        reason: "holds the test's ports",
+        fields: &[
+            "etcdserverpb.Member.peer_urls",
+            "etcdserverpb.Member.client_urls",
+        ],
+    },
+    Masked {
+        rule: Rule::NonZero,
+        reason: "covers etcd's bbolt file, its own buckets included",
+        fields: &["etcdserverpb.HashResponse.hash"],
+    },
+    Masked {
+        rule: Rule::LeaseId,
+        reason: CHOSEN,
+        fields: &[
+            "mvccpb.KeyValue.lease",
+            "etcdserverpb.PutRequest.lease",
+            "etcdserverpb.Compare.lease",
+            "etcdserverpb.LeaseGrantResponse.ID",
+            "etcdserverpb.LeaseRevokeRequest.ID",
+            "etcdserverpb.LeaseKeepAliveRequest.ID",
+            "etcdserverpb.LeaseKeepAliveResponse.ID",
+            "etcdserverpb.LeaseTimeToLiveRequest.ID",
+            "etcdserverpb.LeaseTimeToLiveResponse.ID",
+            "etcdserverpb.LeaseStatus.ID",
+        ],
+    },
+    Masked {
+        rule: Rule::Ignored,
+        reason: CHOSEN,
+        fields: &["etcdserverpb.AuthenticateResponse.token"],
+    },
+    Masked {
+        rule: Rule::Unordered,
+        reason: "a follower of etcd gives them in no order; that the leader sorts them by expiry is a case",
+        fields: &["etcdserverpb.LeaseLeasesResponse.leases"],
+    },
+    Masked {
+        rule: Rule::Remaining,
+        reason: "it runs down while the test runs",
+        fields: &["etcdserverpb.LeaseTimeToLiveResponse.TTL"],
+    },
 ];
 
 /// Returns the rule of a field if it is masked.
-pub fn rule(message: &str, field: &str) -> Option<Rule> {
-    MASK.iter()
-        .find(|masked| masked.message == message && masked.field == field)
-        .map(|masked| masked.rule)
+pub fn rule(field: &str) -> Option<Rule> {
+    let masked = MASK.iter().find(|masked| masked.fields.contains(&field))?;
+    Some(masked.rule)
 }
 
 #[cfg(test)]
@@ -299,11 +189,10 @@ mod tests {
     #[test]
     fn every_masked_field_exists_and_has_a_reason() {
         for masked in MASK {
-            let descriptor = message(masked.message);
-            assert!(
-                descriptor.get_field_by_name(masked.field).is_some(),
-                "{masked:?}"
-            );
+            for field in masked.fields {
+                let (parent, name) = field.rsplit_once('.').expect("a full name");
+                assert!(message(parent).get_field_by_name(name).is_some(), "{field}");
+            }
             assert!(!masked.reason.is_empty(), "{masked:?}");
         }
     }
@@ -320,6 +209,9 @@ mod tests {
             "events",
             "kvs",
         ];
-        assert!(MASK.iter().all(|masked| !important.contains(&masked.field)));
+        for field in MASK.iter().flat_map(|masked| masked.fields) {
+            let (_, name) = field.rsplit_once('.').expect("a full name");
+            assert!(!important.contains(&name), "{field}");
+        }
     }
 }

@@ -13,11 +13,11 @@ use crate::transcript::{Transcript, summary};
 
 const MAX_ATTEMPTS: usize = 3;
 
-/// The result of one run of a case on one program.
+/// The result of one run of a case on one binary.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Run {
     pub(crate) transcript: Transcript,
-    /// The reason if the program did not start, did not respond or broke what the case says.
+    /// The reason if the binary did not start, did not respond or broke what the case says.
     pub(crate) failure: Option<String>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn report_repetition(reason: &str) {
     let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
-/// Runs one program's half of a case that does not use [`crate::check`]. Repeats it after an error if `target` is etcd.
+/// Runs one binary's half of a case that does not use [`crate::check`]. Repeats it after an error if `target` is etcd.
 pub async fn repeat_if_etcd<T>(target: Target, half: impl AsyncFn() -> Result<T>) -> Result<T> {
     let mut attempts = 1;
     loop {

@@ -5,9 +5,7 @@ use std::fmt::Write;
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
-use prost_reflect::{
-    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value,
-};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use sha1::{Digest, Sha1};
 
 use crate::mask::{Rule, rule};
@@ -148,10 +146,9 @@ impl Names {
 
     fn message(&self, text: &mut String, message: &DynamicMessage) {
         text.push('{');
-        let descriptor = message.descriptor();
         let mut first = true;
         for (field, value) in message.fields() {
-            let formatted = match rule(descriptor.full_name(), field.name()) {
+            let formatted = match rule(field.full_name()) {
                 Some(Rule::Unordered) => Some(self.unordered(&field, value)),
                 Some(rule) => self.masked(rule, value),
                 None => Some(self.value(&field, value)),

@@ -36,7 +36,7 @@ pub enum Endpoint {
 /// The requirements of a case.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Flags for both programs.
+    /// Flags for both binaries.
     pub flags: Vec<String>,
     /// The cluster sizes that the case supports.
     pub sizes: Vec<usize>,

@@ -4,19 +4,17 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tonic::{Status, Streaming};
 
+use crate::responses::Responses;
 use crate::session::{Session, TIMEOUT, error_text};
 use crate::wire::method_messages;
 
-/// The responses to one request. A server can open the stream only with the first response.
+/// The responses to one request.
 pub struct ServerStream {
     session: Session,
     method: &'static str,
-    opening: Option<JoinHandle<Result<Streaming<Bytes>, Status>>>,
-    responses: Option<Streaming<Bytes>>,
+    responses: Responses,
 }
 
 impl Session {
@@ -34,8 +32,7 @@ impl Session {
         Ok(ServerStream {
             session: self.clone(),
             method,
-            opening: Some(self.open_stream(method, receiver)),
-            responses: None,
+            responses: self.open_stream(method, receiver),
         })
     }
 }
@@ -43,7 +40,7 @@ impl Session {
 impl ServerStream {
     /// Waits for the next response.
     pub async fn next(&mut self) -> Result<()> {
-        let response = timeout(TIMEOUT, self.read()).await;
+        let response = timeout(TIMEOUT, self.responses.next()).await;
         let response = response.with_context(|| format!("{}: no answer", self.method))?;
         let names = &self.session.names;
         let reply = match response {
@@ -51,18 +48,8 @@ impl ServerStream {
             Ok(None) => "the end".to_owned(),
             Err(status) => error_text(&status),
         };
-        self.session.record(format!("{} tells", self.method), reply);
+        self.session
+            .record(format!("{} responds", self.method), reply);
         Ok(())
-    }
-
-    async fn read(&mut self) -> Result<Option<Bytes>, Status> {
-        if let Some(opening) = self.opening.take() {
-            let opened = opening.await;
-            self.responses = Some(opened.map_err(|error| Status::internal(error.to_string()))??);
-        }
-        match &mut self.responses {
-            Some(responses) => responses.message().await,
-            None => Ok(None),
-        }
     }
 }

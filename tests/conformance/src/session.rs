@@ -1,23 +1,29 @@
 //! A connection to one member that records all calls.
 
+use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use metastore_harness::{BytesCodec, Cluster, HttpResponse};
+use metastore_harness::{BytesCodec, Cluster, HttpResponse, Target};
 use metastore_proto::etcdserverpb as pb;
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::requests::all;
 use prost::Message;
 use tokio::sync::MutexGuard;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
+use crate::bug::{Bug, Direction};
 use crate::coverage::Coverage;
-use crate::render::Names;
+use crate::errors::EtcdError;
+use crate::render::{Names, short};
+use crate::responses::Responses;
 use crate::transcript::Transcript;
 use crate::wire::method_messages;
 
@@ -25,18 +31,6 @@ use crate::wire::method_messages;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 const MESSAGE_BYTES: usize = 512 << 20;
-
-/// Changes an encoded message of a method, to imitate a bug of the server.
-pub(crate) type Change = fn(&str, Bytes) -> Bytes;
-
-/// Determines which messages are changed.
-#[derive(Debug, Clone, Copy)]
-pub enum Tamper {
-    /// Requests.
-    Requests(Change),
-    /// Responses.
-    Responses(Change),
-}
 
 /// A client of one member that records each call.
 #[derive(Clone)]
@@ -46,7 +40,7 @@ pub struct Session {
     pub(crate) names: Arc<Names>,
     transcript: Arc<Mutex<Transcript>>,
     coverage: Option<Arc<Mutex<Coverage>>>,
-    tamper: Option<Tamper>,
+    bug: Option<Bug>,
     metadata: Metadata,
     token: Option<AsciiMetadataValue>,
     url: String,
@@ -57,11 +51,20 @@ pub struct Session {
 /// Metadata of requests, such as `hasleader: true`.
 pub(crate) type Metadata = &'static [(&'static str, &'static str)];
 
+/// Declares unary calls that take a request.
 macro_rules! calls {
-    ($($(#[$doc:meta])* $name:ident = $method:literal ($request:ident) -> $response:ident;)*) => {
-        $($(#[$doc])*
-        pub async fn $name(&self, request: pb::$request) -> Result<pb::$response, Status> {
-            self.call($method, &request).await
+    ($($name:ident = $method:literal ($request:ident) -> $response:ident;)*) => {
+        $(pub async fn $name(&self, request: pb::$request) -> Result<pb::$response, Status> {
+            self.call(concat!("etcdserverpb.", $method), &request).await
+        })*
+    };
+}
+
+/// Declares unary calls that take the fields of a request.
+macro_rules! calls_with_fields {
+    ($($name:ident($($field:ident: $type:ty),*) = $method:literal ($request:ident) -> $response:ident;)*) => {
+        $(pub async fn $name(&self, $($field: $type),*) -> Result<pb::$response, Status> {
+            self.call(concat!("etcdserverpb.", $method), &pb::$request { $($field),* }).await
         })*
     };
 }
@@ -93,7 +96,7 @@ impl Session {
             names,
             transcript,
             coverage: None,
-            tamper: None,
+            bug: None,
             metadata: &[],
             token: None,
             url,
@@ -116,13 +119,33 @@ impl Session {
         Ok(session)
     }
 
+    /// Stops and starts the member, and connects to it again.
+    pub async fn restart(&self) -> Result<Self> {
+        self.restart_with::<&str>(&[]).await
+    }
+
+    /// Like [`Self::restart`], with additional flags, which override the previous ones.
+    pub async fn restart_with<F: AsRef<OsStr>>(&self, flags: &[F]) -> Result<Self> {
+        let mut cluster = self.cluster().await;
+        let member = cluster.member(self.index);
+        member.stop().await?;
+        member.flags_mut().extend(flags.iter().map(Into::into));
+        member.start().await?;
+        drop(cluster);
+        self.reconnect().await
+    }
+
+    pub async fn is_etcd(&self) -> bool {
+        self.cluster().await.target() == Target::Etcd
+    }
+
     pub(crate) fn counted_by(mut self, coverage: Arc<Mutex<Coverage>>) -> Self {
         self.coverage = Some(coverage);
         self
     }
 
-    pub(crate) fn tampered_by(mut self, tamper: Option<Tamper>) -> Self {
-        self.tamper = tamper;
+    pub(crate) fn tampered_by(mut self, bug: Option<Bug>) -> Self {
+        self.bug = bug;
         self
     }
 
@@ -153,10 +176,7 @@ impl Session {
 
     /// Returns the transcript so far.
     pub fn transcript(&self) -> Transcript {
-        self.transcript
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.transcript_mut().clone()
     }
 
     pub(crate) fn transcript_mut(&self) -> std::sync::MutexGuard<'_, Transcript> {
@@ -167,10 +187,7 @@ impl Session {
 
     /// Adds an entry to the transcript, so that it is compared.
     pub fn record(&self, request: impl Into<String>, reply: impl Into<String>) {
-        self.transcript
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .record(request, reply);
+        self.transcript_mut().record(request, reply);
     }
 
     /// Adds an entry in whose text this cluster's ids and URLs are replaced by names.
@@ -180,11 +197,7 @@ impl Session {
 
     /// Removes keepalives from the transcript if their number depends on the timing.
     pub fn remove_keepalives(&self) {
-        let mut transcript = self
-            .transcript
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        transcript.entries.retain(|entry| {
+        self.transcript_mut().entries.retain(|entry| {
             !entry
                 .request
                 .starts_with("etcdserverpb.Lease/LeaseKeepAlive")
@@ -192,53 +205,59 @@ impl Session {
     }
 
     calls! {
-        /// `KV.Range`
-        range = "etcdserverpb.KV/Range" (RangeRequest) -> RangeResponse;
-        /// `KV.Put`
-        put = "etcdserverpb.KV/Put" (PutRequest) -> PutResponse;
-        /// `KV.DeleteRange`
-        delete = "etcdserverpb.KV/DeleteRange" (DeleteRangeRequest) -> DeleteRangeResponse;
-        /// `KV.Txn`
-        txn = "etcdserverpb.KV/Txn" (TxnRequest) -> TxnResponse;
-        /// `KV.Compact`
-        compact = "etcdserverpb.KV/Compact" (CompactionRequest) -> CompactionResponse;
-        /// `Lease.LeaseRevoke`
-        lease_revoke = "etcdserverpb.Lease/LeaseRevoke" (LeaseRevokeRequest) -> LeaseRevokeResponse;
-        /// `Lease.LeaseTimeToLive`
-        lease_time_to_live = "etcdserverpb.Lease/LeaseTimeToLive" (LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse;
-        /// `Maintenance.Alarm`
-        alarm = "etcdserverpb.Maintenance/Alarm" (AlarmRequest) -> AlarmResponse;
-        /// `Maintenance.HashKV`
-        hash_kv = "etcdserverpb.Maintenance/HashKV" (HashKvRequest) -> HashKvResponse;
-        /// `Cluster.MemberList`
-        member_list = "etcdserverpb.Cluster/MemberList" (MemberListRequest) -> MemberListResponse;
+        range = "KV/Range" (RangeRequest) -> RangeResponse;
+        put = "KV/Put" (PutRequest) -> PutResponse;
+        delete = "KV/DeleteRange" (DeleteRangeRequest) -> DeleteRangeResponse;
+        txn = "KV/Txn" (TxnRequest) -> TxnResponse;
+        compact = "KV/Compact" (CompactionRequest) -> CompactionResponse;
+        member_list = "Cluster/MemberList" (MemberListRequest) -> MemberListResponse;
     }
 
-    /// `Maintenance.Status`
-    pub async fn status(&self) -> Result<pb::StatusResponse, Status> {
-        self.call("etcdserverpb.Maintenance/Status", &pb::StatusRequest {})
+    calls_with_fields! {
+        lease_revoke(id: i64) = "Lease/LeaseRevoke" (LeaseRevokeRequest) -> LeaseRevokeResponse;
+        lease_time_to_live(id: i64, keys: bool) = "Lease/LeaseTimeToLive" (LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse;
+        leases() = "Lease/LeaseLeases" (LeaseLeasesRequest) -> LeaseLeasesResponse;
+        status() = "Maintenance/Status" (StatusRequest) -> StatusResponse;
+        hash() = "Maintenance/Hash" (HashRequest) -> HashResponse;
+        hash_kv(revision: i64) = "Maintenance/HashKV" (HashKvRequest) -> HashKvResponse;
+        defragment() = "Maintenance/Defragment" (DefragmentRequest) -> DefragmentResponse;
+    }
+
+    pub async fn alarm(
+        &self,
+        action: AlarmAction,
+        member_id: u64,
+        alarm: pb::AlarmType,
+    ) -> Result<pb::AlarmResponse, Status> {
+        let request = pb::AlarmRequest {
+            action: action.into(),
+            member_id,
+            alarm: alarm.into(),
+        };
+        self.call("etcdserverpb.Maintenance/Alarm", &request).await
+    }
+
+    /// Raises an alarm of this session's member.
+    pub async fn raise_alarm(&self, alarm: pb::AlarmType) -> Result<pb::AlarmResponse, Status> {
+        self.alarm(AlarmAction::Activate, self.member_id(), alarm)
             .await
     }
 
-    /// `Maintenance.Hash`
-    pub async fn hash(&self) -> Result<pb::HashResponse, Status> {
-        self.call("etcdserverpb.Maintenance/Hash", &pb::HashRequest {})
+    /// Disarms an alarm of this session's member.
+    pub async fn disarm_alarm(&self, alarm: pb::AlarmType) -> Result<pb::AlarmResponse, Status> {
+        self.alarm(AlarmAction::Deactivate, self.member_id(), alarm)
             .await
     }
 
-    /// `Maintenance.Defragment`
-    pub async fn defragment(&self) -> Result<pb::DefragmentResponse, Status> {
-        self.call(
-            "etcdserverpb.Maintenance/Defragment",
-            &pb::DefragmentRequest {},
-        )
-        .await
+    /// Returns the alarms of all members.
+    pub async fn alarms(&self) -> Result<Vec<pb::AlarmMember>, Status> {
+        let response = self.alarm(AlarmAction::Get, 0, pb::AlarmType::None).await?;
+        Ok(response.alarms)
     }
 
-    /// `Lease.LeaseLeases`
-    pub async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Status> {
-        self.call("etcdserverpb.Lease/LeaseLeases", &pb::LeaseLeasesRequest {})
-            .await
+    /// Reads all keys, and returns the revision of the store.
+    pub async fn revision(&self) -> Result<i64, Status> {
+        Ok(self.range(all()).await?.header.unwrap_or_default().revision)
     }
 
     /// `Lease.LeaseGrant`; an id of 0 lets the server choose.
@@ -262,8 +281,7 @@ impl Session {
     ) -> Result<Vec<pb::RangeStreamResponse>, Status> {
         let method = "etcdserverpb.KV/RangeStream";
         let body = Bytes::from(request.encode_to_vec());
-        let parts = tokio::time::timeout(TIMEOUT, self.read_stream(method, body.clone())).await;
-        let parts = parts.unwrap_or_else(|_| Err(Status::cancelled("no answer")));
+        let parts = with_timeout(self.read_stream(method, body.clone())).await;
         let reply = match &parts {
             Ok(parts) => self.merged(parts),
             Err(status) => error_text(status),
@@ -278,19 +296,21 @@ impl Session {
         method: &str,
         body: Bytes,
     ) -> Result<Vec<R>, Status> {
-        let mut request = Request::new(self.tampered(method, body));
-        self.add_metadata(&mut request);
-        let response = self
-            .grpc()
-            .await?
-            .server_streaming(request, path(method), BytesCodec)
-            .await?;
-        let mut stream = response.into_inner();
+        let body = self.tampered(Direction::Request, method, body);
+        let mut stream = self.call_streaming(method, body).await?;
         let mut parts = Vec::new();
         while let Some(part) = stream.message().await? {
-            parts.push(decode(&self.tampered_response(method, part))?);
+            parts.push(decode(&self.tampered(Direction::Response, method, part))?);
         }
         Ok(parts)
+    }
+
+    async fn call_streaming(&self, method: &str, body: Bytes) -> Result<Streaming<Bytes>, Status> {
+        let mut request = Request::new(body);
+        self.add_metadata(&mut request);
+        let mut grpc = self.grpc().await?;
+        let response = grpc.server_streaming(request, path(method), BytesCodec);
+        Ok(response.await?.into_inner())
     }
 
     fn merged(&self, parts: &[pb::RangeStreamResponse]) -> String {
@@ -348,18 +368,7 @@ impl Session {
     /// Calls any method with one request, without recording it. Returns the first response of the stream, if there is
     /// one.
     pub async fn call_any(&self, method: &str, request: Bytes) -> Result<Option<Bytes>, Status> {
-        let call = async {
-            let mut request = Request::new(request);
-            self.add_metadata(&mut request);
-            let response = self
-                .grpc()
-                .await?
-                .server_streaming(request, path(method), BytesCodec)
-                .await?;
-            response.into_inner().message().await
-        };
-        let response = tokio::time::timeout(TIMEOUT, call).await;
-        response.unwrap_or_else(|_| Err(Status::cancelled("no answer")))
+        with_timeout(async { self.call_streaming(method, request).await?.message().await }).await
     }
 
     /// Sends any bytes to any method, valid or not, and records only the status.
@@ -368,10 +377,7 @@ impl Session {
         let reply = response
             .as_ref()
             .map_or_else(error_text, |_| "ok".to_owned());
-        self.record(
-            format!("{method} with the bytes {}", crate::render::short(body)),
-            reply,
-        );
+        self.record_bytes(method, body, reply);
         response
     }
 
@@ -381,49 +387,34 @@ impl Session {
         let reply = response
             .as_ref()
             .map_or_else(|status| format!("{:?}", status.code()), |_| "ok".to_owned());
-        self.record(
-            format!("{method} with the bytes {}", crate::render::short(body)),
-            reply,
-        );
+        self.record_bytes(method, body, reply);
         response
     }
 
     /// Sends any bytes to a unary method, and records the encoded response.
     pub async fn send_exact(&self, method: &str, body: &[u8]) -> Result<Bytes, Status> {
         let response = self.call_unary(method, Bytes::copy_from_slice(body)).await;
-        let reply = response.as_ref().map_or_else(error_text, |body| {
-            format!("ok {}", crate::render::short(body))
-        });
-        self.record(
-            format!("{method} with the bytes {}", crate::render::short(body)),
-            reply,
-        );
+        let reply = response
+            .as_ref()
+            .map_or_else(error_text, |body| format!("ok {}", short(body)));
+        self.record_bytes(method, body, reply);
         response
     }
 
     /// Returns the first response of a streaming method, and records it encoded.
     pub async fn first_of_stream(&self, method: &str, body: &[u8]) -> Result<Bytes, Status> {
-        let request = Bytes::copy_from_slice(body);
-        let call = async {
-            let response = self
-                .grpc()
-                .await?
-                .server_streaming(Request::new(request), path(method), BytesCodec)
-                .await?;
-            response.into_inner().message().await
-        };
-        let response = tokio::time::timeout(TIMEOUT, call).await;
-        let response = response.unwrap_or_else(|_| Err(Status::cancelled("no answer")));
+        let response = self.call_any(method, Bytes::copy_from_slice(body)).await;
         let reply = match &response {
-            Ok(Some(body)) => format!("ok {}", crate::render::short(body)),
+            Ok(Some(body)) => format!("ok {}", short(body)),
             Ok(None) => "an empty stream".to_owned(),
             Err(status) => error_text(status),
         };
-        self.record(
-            format!("{method} with the bytes {}", crate::render::short(body)),
-            reply,
-        );
+        self.record_bytes(method, body, reply);
         response.map(Option::unwrap_or_default)
+    }
+
+    fn record_bytes(&self, method: &str, body: &[u8], reply: String) {
+        self.record(format!("{method} with the bytes {}", short(body)), reply);
     }
 
     /// Requests `GET <path>` on the client port and records the complete response.
@@ -509,19 +500,23 @@ impl Session {
 
     async fn call_unary(&self, method: &str, request: Bytes) -> Result<Bytes, Status> {
         let call = async {
-            let mut request = Request::new(self.tampered(method, request));
+            let mut request = Request::new(self.tampered(Direction::Request, method, request));
             self.add_metadata(&mut request);
             self.grpc()
                 .await?
                 .unary(request, path(method), BytesCodec)
                 .await
-                .map(|response| self.tampered_response(method, response.into_inner()))
+                .map(|response| self.tampered(Direction::Response, method, response.into_inner()))
         };
-        let response = tokio::time::timeout(TIMEOUT, call).await;
-        response.unwrap_or_else(|_| Err(Status::cancelled(format!("no answer within {TIMEOUT:?}"))))
+        with_timeout(call).await
     }
 
-    fn record_call(&self, method: &str, request: &Bytes, response: &Result<Bytes, Status>) {
+    pub(crate) fn record_call(
+        &self,
+        method: &str,
+        request: &Bytes,
+        response: &Result<Bytes, Status>,
+    ) {
         let reply = match response {
             Ok(body) => format!("ok {}", self.names.render(&method_messages(method).1, body)),
             Err(status) => error_text(status),
@@ -556,17 +551,10 @@ impl Session {
         }
     }
 
-    pub(crate) fn tampered(&self, method: &str, body: Bytes) -> Bytes {
-        match self.tamper {
-            Some(Tamper::Requests(change)) => change(method, body),
-            _ => body,
-        }
-    }
-
-    pub(crate) fn tampered_response(&self, method: &str, body: Bytes) -> Bytes {
-        match self.tamper {
-            Some(Tamper::Responses(change)) => change(method, body),
-            _ => body,
+    pub(crate) fn tampered(&self, direction: Direction, method: &str, body: Bytes) -> Bytes {
+        match &self.bug {
+            Some(bug) => bug.apply(direction, method, body),
+            None => body,
         }
     }
 
@@ -591,27 +579,39 @@ impl Session {
         }
     }
 
-    /// Opens a bidirectional stream without waiting. The returned task ends when the server has sent its headers.
+    /// Opens a bidirectional stream without waiting.
     pub(crate) fn open_stream(
         &self,
         method: &'static str,
         requests: tokio::sync::mpsc::Receiver<Bytes>,
-    ) -> tokio::task::JoinHandle<Result<Streaming<Bytes>, Status>> {
+    ) -> Responses {
         let session = self.clone();
         let sender = session.clone();
         let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-        let requests = futures::StreamExt::map(requests, move |body| sender.tampered(method, body));
+        let requests = futures::StreamExt::map(requests, move |body| {
+            sender.tampered(Direction::Request, method, body)
+        });
         let mut request = Request::new(requests);
         self.add_metadata(&mut request);
-        tokio::spawn(async move {
-            let response = session
-                .grpc()
-                .await?
-                .streaming(request, path(method), BytesCodec)
-                .await?;
+        Responses::Opening(tokio::spawn(async move {
+            let mut grpc = session.grpc().await?;
+            let response = grpc.streaming(request, path(method), BytesCodec).await?;
             Ok(response.into_inner())
-        })
+        }))
     }
+
+    /// Reads the next response of a stream. Its end is an error with the code `Ok`.
+    pub(crate) async fn read(&self, method: &str, stream: &mut Responses) -> Result<Bytes, Status> {
+        let response = stream.next().await?.ok_or(Status::ok("end of stream"))?;
+        Ok(self.tampered(Direction::Response, method, response))
+    }
+}
+
+pub(crate) async fn with_timeout<T>(
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let response = tokio::time::timeout(TIMEOUT, call).await;
+    response.unwrap_or_else(|_| Err(Status::cancelled(format!("no response within {TIMEOUT:?}"))))
 }
 
 fn path(method: &str) -> PathAndQuery {
@@ -629,7 +629,7 @@ pub(crate) fn error_text(status: &Status) -> String {
 }
 
 /// Returns an error unless the call has failed with this code and text.
-pub fn fails<R: Debug>(response: Result<R, Status>, code: Code, text: &str) -> Result<()> {
+pub fn fails<R: Debug>(response: Result<R, Status>, (code, text): EtcdError<'_>) -> Result<()> {
     match response {
         Ok(response) => bail!("wanted {code:?}: {text}, got {response:?}"),
         Err(status) => {

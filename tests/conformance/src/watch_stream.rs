@@ -12,19 +12,13 @@ use metastore_proto::mvccpb::Event;
 use metastore_proto::mvccpb::event::EventType;
 use prost::Message;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
-use crate::session::{Session, TIMEOUT, decode, error_text};
+use crate::responses::Responses;
+use crate::session::{Session, TIMEOUT, decode, error_text, with_timeout};
 use crate::wire::method_messages;
 
 const METHOD: &str = "etcdserverpb.Watch/Watch";
-
-enum Responses {
-    Opening(JoinHandle<Result<Streaming<Bytes>, Status>>),
-    Open(Box<Streaming<Bytes>>),
-    Failed(Status),
-}
 
 pub struct WatchStream {
     session: Session,
@@ -41,7 +35,7 @@ pub struct WatchStream {
 impl Session {
     pub fn watch(&self) -> WatchStream {
         let (requests, receiver) = mpsc::channel(1024);
-        let responses = Responses::Opening(self.open_stream(METHOD, receiver));
+        let responses = self.open_stream(METHOD, receiver);
         WatchStream {
             session: self.clone(),
             requests: Some(requests),
@@ -56,12 +50,7 @@ impl Session {
 impl WatchStream {
     /// Sends a request without waiting for a response.
     pub async fn send(&mut self, union: RequestUnion) -> Result<()> {
-        let request = Bytes::from(
-            WatchRequest {
-                request_union: Some(union),
-            }
-            .encode_to_vec(),
-        );
+        let request = encode(union);
         self.session.count(METHOD, &request, None);
         self.session
             .record(self.session.request_text(METHOD, &request), "sent");
@@ -110,15 +99,7 @@ impl WatchStream {
     /// the revision. Any other response is an error.
     pub async fn progress(&mut self) -> Result<i64> {
         for _ in 0..30 {
-            let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
-            let request = Bytes::from(
-                WatchRequest {
-                    request_union: Some(request),
-                }
-                .encode_to_vec(),
-            );
-            self.session.count(METHOD, &request, None);
-            self.send_bytes(request).await?;
+            self.request_progress_unrecorded().await?;
             // The wait is long, because a server that is only slow would also respond to the next request.
             let wait = std::time::Duration::from_secs(2);
             if let Ok(reply) = tokio::time::timeout(wait, self.read()).await {
@@ -127,10 +108,7 @@ impl WatchStream {
                 self.session
                     .record("progress asked for until answered", self.text(&reply));
                 ensure!(
-                    response.watch_id == -1
-                        && response.events.is_empty()
-                        && !response.created
-                        && !response.canceled,
+                    is_progress(&response),
                     "wanted nothing but progress, got {response:?}"
                 );
                 return Ok(response.header.unwrap_or_default().revision);
@@ -141,11 +119,7 @@ impl WatchStream {
 
     /// Returns and records the next response.
     pub async fn next(&mut self) -> Result<WatchResponse> {
-        let reply = match tokio::time::timeout(TIMEOUT, self.read()).await {
-            Ok(reply) => reply,
-            Err(_) => Err(Status::cancelled("no answer")),
-        };
-        match reply {
+        match with_timeout(self.read()).await {
             Ok(reply) => {
                 self.session.record("watch answers", self.text(&reply));
                 let response: WatchResponse = decode(&reply)?;
@@ -164,7 +138,7 @@ impl WatchStream {
     pub async fn next_unrecorded(&mut self) -> Result<WatchResponse> {
         let reply = tokio::time::timeout(TIMEOUT, self.read())
             .await
-            .context("no answer")?;
+            .context("no response")?;
         let response: WatchResponse = decode(&reply.context("the watch stream ended")?)?;
         self.check(&response)?;
         Ok(response)
@@ -188,18 +162,13 @@ impl WatchStream {
             }
             Ok(())
         };
-        let outcome = match tokio::time::timeout(TIMEOUT, reading).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(Status::cancelled("no answer")),
-        };
-        let descriptor = crate::wire::message("mvccpb.Event");
+        let outcome = with_timeout(reading).await;
         let mut texts: BTreeMap<i64, Vec<String>> = BTreeMap::new();
         for (watch, event) in &events {
-            let text = self
-                .session
-                .names
-                .render(&descriptor, &event.encode_to_vec().into());
-            texts.entry(*watch).or_default().push(text);
+            texts
+                .entry(*watch)
+                .or_default()
+                .push(self.event_text(event));
         }
         for (watch, texts) in texts {
             self.session
@@ -216,6 +185,13 @@ impl WatchStream {
         Ok(events)
     }
 
+    /// Reads events, and compares them with their [`labelled`] form.
+    pub async fn expect_events(&mut self, expected: &[&str]) -> Result<()> {
+        let events = labelled(&self.events(expected.len()).await?);
+        ensure!(events == expected, "wanted {expected:?}, got {events:?}");
+        Ok(())
+    }
+
     /// Requests a watch and reads until its response. Earlier events are stored for [`Self::settle`].
     pub(crate) async fn create_among(
         &mut self,
@@ -224,9 +200,7 @@ impl WatchStream {
         let start = request.start_revision;
         self.send(RequestUnion::CreateRequest(request)).await?;
         loop {
-            let reply = tokio::time::timeout(TIMEOUT, self.read())
-                .await
-                .context("no answer")??;
+            let reply = with_timeout(self.read()).await?;
             let response: WatchResponse = decode(&reply)?;
             if response.created {
                 self.session.record("watch answers", self.text(&reply));
@@ -246,9 +220,7 @@ impl WatchStream {
         self.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
             .await?;
         loop {
-            let reply = tokio::time::timeout(TIMEOUT, self.read())
-                .await
-                .context("no answer")??;
+            let reply = with_timeout(self.read()).await?;
             let response: WatchResponse = decode(&reply)?;
             if response.canceled && response.watch_id == watch_id {
                 self.session.record("watch answers", self.text(&reply));
@@ -274,15 +246,7 @@ impl WatchStream {
     pub(crate) async fn settle(&mut self, revision: i64) -> Result<()> {
         let start = std::time::Instant::now();
         loop {
-            let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
-            let request = Bytes::from(
-                WatchRequest {
-                    request_union: Some(request),
-                }
-                .encode_to_vec(),
-            );
-            self.session.count(METHOD, &request, None);
-            self.send_bytes(request).await?;
+            self.request_progress_unrecorded().await?;
             if self.read_until_progress(revision).await? {
                 break;
             }
@@ -293,7 +257,7 @@ impl WatchStream {
         }
         for (watch, texts) in std::mem::take(&mut self.pending) {
             self.session
-                .record(format!("watch {watch} was told"), texts.join(" "));
+                .record(format!("watch {watch} has received"), texts.join(" "));
         }
         Ok(())
     }
@@ -305,14 +269,9 @@ impl WatchStream {
                 return Ok(false);
             };
             let response: WatchResponse = decode(&reply?)?;
-            if response.watch_id == -1
-                && response.events.is_empty()
-                && !response.created
-                && !response.canceled
-            {
+            if is_progress(&response) {
                 if response
                     .header
-                    .as_ref()
                     .is_some_and(|header| header.revision >= revision)
                 {
                     return Ok(true);
@@ -324,10 +283,7 @@ impl WatchStream {
                 let cancel = RequestUnion::CancelRequest(WatchCancelRequest {
                     watch_id: response.watch_id,
                 });
-                let request = WatchRequest {
-                    request_union: Some(cancel),
-                };
-                self.send_bytes(request.encode_to_vec().into()).await?;
+                self.send_bytes(encode(cancel)).await?;
             }
         }
     }
@@ -340,15 +296,13 @@ impl WatchStream {
         if response.events.is_empty() && (!response.canceled || confirmed) {
             return Ok(());
         }
-        let descriptor = crate::wire::message("mvccpb.Event");
+        let events: Vec<_> = response
+            .events
+            .iter()
+            .map(|event| self.event_text(event))
+            .collect();
         let texts = self.pending.entry(response.watch_id).or_default();
-        for event in &response.events {
-            texts.push(
-                self.session
-                    .names
-                    .render(&descriptor, &event.encode_to_vec().into()),
-            );
-        }
+        texts.extend(events);
         if response.canceled {
             texts.push(format!(
                 "canceled, compacted at {}: {}",
@@ -424,24 +378,29 @@ impl WatchStream {
     }
 
     async fn read(&mut self) -> Result<Bytes, Status> {
-        if let Responses::Opening(opening) = &mut self.responses {
-            let opened = opening
-                .await
-                .unwrap_or_else(|error| Err(Status::internal(error.to_string())));
-            self.responses = match opened {
-                Ok(stream) => Responses::Open(Box::new(stream)),
-                Err(status) => Responses::Failed(status),
-            };
-        }
-        match &mut self.responses {
-            Responses::Open(stream) => match stream.message().await? {
-                Some(response) => Ok(self.session.tampered_response(METHOD, response)),
-                None => Err(Status::ok("end of stream")),
-            },
-            Responses::Failed(status) => Err(status.clone()),
-            Responses::Opening(_) => Err(Status::internal("still opening")),
-        }
+        self.session.read(METHOD, &mut self.responses).await
     }
+
+    async fn request_progress_unrecorded(&mut self) -> Result<()> {
+        let request = encode(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+        self.session.count(METHOD, &request, None);
+        self.send_bytes(request).await
+    }
+
+    fn event_text(&self, event: &Event) -> String {
+        let descriptor = crate::wire::message("mvccpb.Event");
+        let body = event.encode_to_vec().into();
+        self.session.names.render(&descriptor, &body)
+    }
+}
+
+fn encode(union: RequestUnion) -> Bytes {
+    let request_union = Some(union);
+    WatchRequest { request_union }.encode_to_vec().into()
+}
+
+fn is_progress(response: &WatchResponse) -> bool {
+    response.watch_id == -1 && response.events.is_empty() && !response.created && !response.canceled
 }
 
 /// Formats events, for example as `0:put a=v@5` and `1:delete a@6`.

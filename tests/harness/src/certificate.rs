@@ -1,5 +1,5 @@
 //! Encodes X.509 certificates, also those that certificate libraries refuse to create: version 1, issuers that are no CA,
-//! signatures that do not verify, extensions that no program knows.
+//! signatures that do not verify, extensions that no implementation knows.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};

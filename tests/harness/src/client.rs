@@ -9,8 +9,14 @@ use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
+use metastore_proto::etcdserverpb::{
+    StatusRequest, StatusResponse, WatchCreateRequest, WatchResponse,
+};
+use tokio_stream::StreamExt;
+use tonic::Streaming;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
+use crate::requests::create_watch;
 use crate::tls::{CertificateAuthority, Identity};
 
 /// Larger than any message of a test.
@@ -47,6 +53,21 @@ impl Clients {
             auth: client!(AuthClient),
             channel,
         }
+    }
+
+    pub async fn status(&self) -> Result<StatusResponse> {
+        let response = self.maintenance.clone().status(StatusRequest {}).await?;
+        Ok(response.into_inner())
+    }
+
+    /// Requests watches on a new stream, which stays open. The responses begin with their confirmations.
+    pub async fn open_watches(
+        &self,
+        watches: impl IntoIterator<Item = WatchCreateRequest>,
+    ) -> Result<Streaming<WatchResponse>> {
+        let requests: Vec<_> = watches.into_iter().map(create_watch).collect();
+        let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
+        Ok(self.watch.clone().watch(requests).await?.into_inner())
     }
 }
 

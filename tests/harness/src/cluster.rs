@@ -2,11 +2,10 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_proto::etcdserverpb::StatusRequest;
 use tempfile::TempDir;
 
 use crate::client::{self, Clients};
@@ -26,7 +25,7 @@ const VERSIONS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The specification of a cluster.
 #[derive(Clone, Debug)]
 pub struct Spec {
-    /// The program.
+    /// The binary.
     pub target: Target,
     pub size: usize,
     /// Flags that are appended to those of the harness.
@@ -39,20 +38,22 @@ pub struct Spec {
     pub peer_tls: bool,
     /// Whether peer connections use TLS with certificates that the members generate.
     pub peer_auto_tls: bool,
+    /// Where the cluster's directory is created.
+    pub parent_directory: PathBuf,
 }
 
 impl Spec {
     /// Specifies a cluster of `size` members without further options.
     pub fn new(target: Target, size: usize) -> Self {
-        let (flags, environment) = (Vec::new(), Vec::new());
         Self {
             target,
             size,
-            flags,
-            environment,
+            flags: Vec::new(),
+            environment: Vec::new(),
             client_tls: false,
             peer_tls: false,
             peer_auto_tls: false,
+            parent_directory: std::env::temp_dir(),
         }
     }
 
@@ -95,16 +96,23 @@ impl Cluster {
     /// because their snapshots and data directories contain them.
     pub async fn start(spec: &Spec) -> Result<Self> {
         let mut cluster = Self::prepare(spec)?;
-        for member in &mut cluster.members {
-            member.launch()?;
-        }
-        for member in &mut cluster.members {
-            member.ready().await?;
-        }
+        cluster.start_members(0..spec.size).await?;
         if spec.target == Target::Etcd {
             cluster.wait_for_versions().await?;
         }
         Ok(cluster)
+    }
+
+    /// Launches members together, because each may need the others for a quorum, and waits until they serve clients.
+    pub async fn start_members(&mut self, indexes: impl IntoIterator<Item = usize>) -> Result<()> {
+        let indexes: Vec<usize> = indexes.into_iter().collect();
+        for &index in &indexes {
+            self.members[index].launch()?;
+        }
+        for index in indexes {
+            self.members[index].ready().await?;
+        }
+        Ok(())
     }
 
     /// Waits until all members have set the cluster version and the storage version. A new member serves clients
@@ -150,8 +158,8 @@ impl Cluster {
     pub fn prepare(spec: &Spec) -> Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix(&format!("metastore-test-{}-", spec.target))
-            .tempdir()
-            .context("a folder for the cluster")?;
+            .tempdir_in(&spec.parent_directory)
+            .context("a directory for the cluster")?;
         let ports = (0..spec.size * 2)
             .map(|_| Port::reserve())
             .collect::<Result<Vec<_>>>()?;
@@ -224,22 +232,19 @@ impl Cluster {
         let index = self.members.len();
         let name = format!("m{}", index + 1);
         let (peer, client) = (Port::reserve()?, Port::reserve()?);
-        let url = |port: &Port| format!("http://127.0.0.1:{}", port.number());
-        let (peer_url, client_url) = (url(&peer), url(&client));
+        let (peer_url, client_url) = (peer.url(), client.url());
         self.ports.extend([peer, client]);
         let data_dir = self.directory().join(&name);
         let mut flags = member_flags(&name, &data_dir, &client_url, &peer_url, "");
         flags.push("--initial-cluster-state=existing".into());
         flags.extend(self.flags.iter().cloned());
         self.members.push(Member {
-            id: 0,
             client_url,
             peer_url,
             log: self.directory().join(format!("{name}.log")),
             data_dir,
             name,
             flags,
-            environment: Vec::new(),
             ..Member::new(self.target)
         });
         Ok(index)
@@ -256,7 +261,7 @@ impl Cluster {
         flags.push(format!("--initial-cluster={initial}").into());
     }
 
-    /// Returns the program that the members run.
+    /// Returns the binary that the members run.
     pub fn target(&self) -> Target {
         self.target
     }
@@ -327,13 +332,7 @@ impl Cluster {
             {
                 continue;
             }
-            let status = self
-                .clients(index)
-                .await?
-                .maintenance
-                .status(StatusRequest {})
-                .await?
-                .into_inner();
+            let status = self.clients(index).await?.status().await?;
             let position = self
                 .members
                 .iter()

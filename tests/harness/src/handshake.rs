@@ -17,6 +17,7 @@ use rustls_pki_types::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::http::{self, HttpResponse};
@@ -63,10 +64,7 @@ pub async fn get_over_tls(
     options: TlsClientOptions<'_>,
 ) -> Result<TlsResponse> {
     let address = url.trim_start_matches("https://");
-    let socket = TcpStream::connect(address).await?;
-    let name = ServerName::try_from("127.0.0.1").context("a name")?;
-    let connector = TlsConnector::from(Arc::new(client_config(options)?));
-    let mut stream = connector.connect(name, socket).await?;
+    let mut stream = connect(url, client_config(options)?).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
@@ -87,10 +85,7 @@ pub async fn get_over_tls(
 
 /// Connects like [`get_over_tls`], sends `bytes` and closes the sending side. Returns all received bytes.
 pub async fn send(url: &str, bytes: &[u8], options: TlsClientOptions<'_>) -> Result<Vec<u8>> {
-    let socket = TcpStream::connect(url.trim_start_matches("https://")).await?;
-    let name = ServerName::try_from("127.0.0.1").context("a name")?;
-    let connector = TlsConnector::from(Arc::new(client_config(options)?));
-    let mut stream = connector.connect(name, socket).await?;
+    let mut stream = connect(url, client_config(options)?).await?;
     // The server can close the connection before it has read everything.
     let _ = stream.write_all(bytes).await;
     let _ = stream.shutdown().await;
@@ -106,14 +101,16 @@ pub async fn get_over_http2(
     path: &str,
     options: TlsClientOptions<'_>,
 ) -> Result<HttpResponse> {
-    let socket = TcpStream::connect(url.trim_start_matches("https://")).await?;
     let mut config = client_config(options)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
+    http::over_http2(connect(url, config).await?, url, path).await
+}
+
+async fn connect(url: &str, config: ClientConfig) -> Result<TlsStream<TcpStream>> {
+    let socket = TcpStream::connect(url.trim_start_matches("https://")).await?;
     let name = ServerName::try_from("127.0.0.1").context("a name")?;
-    let stream = TlsConnector::from(Arc::new(config))
-        .connect(name, socket)
-        .await?;
-    http::over_http2(stream, url, path).await
+    let connector = TlsConnector::from(Arc::new(config));
+    Ok(connector.connect(name, socket).await?)
 }
 
 /// Returns the cryptography that MetaStore uses, too.
@@ -175,10 +172,7 @@ pub async fn server_certificate(url: &str, identity: &Identity) -> Result<Vec<u8
         versions: rustls::ALL_VERSIONS,
         suite: None,
     };
-    let socket = TcpStream::connect(url.trim_start_matches("https://")).await?;
-    let name = ServerName::try_from("127.0.0.1").context("a name")?;
-    let connector = TlsConnector::from(Arc::new(client_config(options)?));
-    let stream = connector.connect(name, socket).await?;
+    let stream = connect(url, client_config(options)?).await?;
     let certificates = stream.get_ref().1.peer_certificates();
     let leaf = certificates
         .and_then(<[_]>::first)

@@ -50,7 +50,7 @@ pub async fn first_lines(url: &str, path: &str, body: &str, count: usize) -> Res
     let lines = |text: &[u8]| text.iter().filter(|byte| **byte == b'\n').count();
     while lines(&text) < count {
         let frame = response.body_mut().frame().await;
-        let frame = frame.with_context(|| format!("the answer ends after {text:?}"))??;
+        let frame = frame.with_context(|| format!("the response ends after {text:?}"))??;
         text.extend(frame.into_data().unwrap_or_default());
     }
     let text = normalize_json(&String::from_utf8_lossy(&text));
@@ -58,7 +58,7 @@ pub async fn first_lines(url: &str, path: &str, body: &str, count: usize) -> Res
 }
 
 /// Removes the spaces after commas from JSON objects; other texts are unchanged. Go's protobuf library writes these spaces
-/// in some builds of etcd and not in others, depending on a hash of the program.
+/// in some builds of etcd and not in others, depending on a hash of the binary.
 pub fn normalize_json(text: &str) -> String {
     let mut text = text.to_owned();
     if text.starts_with('{') {
@@ -87,7 +87,7 @@ async fn open(
         .with_context(|| format!("connecting to {url}"))?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
-        .context("speaking HTTP")?;
+        .context("the HTTP handshake")?;
     // The task ends when the response has been read or dropped.
     tokio::spawn(connection);
     let mut request = Request::builder()
@@ -114,7 +114,7 @@ where
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(executor, TokioIo::new(stream))
             .await
-            .context("speaking HTTP/2")?;
+            .context("the HTTP/2 handshake")?;
     let connection = tokio::spawn(connection);
     let request = Request::builder()
         .uri(format!("{url}{path}"))

@@ -1,4 +1,4 @@
-//! One member: its program, flags and addresses.
+//! One member: its binary, flags and addresses.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -28,7 +28,7 @@ pub enum Engine {
     Memory,
 }
 
-/// The program under test.
+/// The binary under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Target {
     /// The version of etcd that `tests/reference` pins.
@@ -47,7 +47,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// Returns the path of the program, or an error with instructions if it was not built.
+    /// Returns the path of the binary, or an error with instructions if it was not built.
     pub fn binary(self) -> Result<PathBuf> {
         match self {
             Self::Etcd => reference_binary("etcd"),
@@ -68,8 +68,8 @@ impl Target {
 /// A member of a cluster under test. Dropping it kills its process.
 pub struct Member {
     pub(crate) target: Target,
-    /// A program that replaces the default one of the target.
-    pub(crate) program: Option<PathBuf>,
+    /// A binary that replaces the default one of the target.
+    pub(crate) binary: Option<PathBuf>,
     pub(crate) name: String,
     pub(crate) id: u64,
     pub(crate) client_url: String,
@@ -81,7 +81,7 @@ pub struct Member {
     /// A directory whose files replace those in `/etc` for the member.
     pub(crate) etc: Option<PathBuf>,
     pub(crate) open_files: Option<u32>,
-    /// A command with its arguments that runs the program.
+    /// A command with its arguments that runs the binary.
     pub(crate) runner: Vec<OsString>,
     pub(crate) process: Option<Process>,
 }
@@ -91,7 +91,7 @@ impl Member {
     pub(crate) fn new(target: Target) -> Self {
         Self {
             target,
-            program: None,
+            binary: None,
             name: String::new(),
             id: 0,
             client_url: String::new(),
@@ -140,6 +140,11 @@ impl Member {
         &mut self.flags
     }
 
+    /// Appends a flag, which overrides an earlier one from the next start on.
+    pub fn add_flag(&mut self, flag: impl Into<OsString>) {
+        self.flags.push(flag.into());
+    }
+
     /// Returns the environment variables that are added to those of the test; changes take effect at the next start.
     pub fn environment_mut(&mut self) -> &mut Vec<(String, String)> {
         &mut self.environment
@@ -150,9 +155,9 @@ impl Member {
         self.etc = Some(server.etc().to_owned());
     }
 
-    /// Sets the program that runs from the next start on; `None` for the default one of the target.
-    pub fn set_program(&mut self, program: Option<PathBuf>) {
-        self.program = program;
+    /// Sets the binary that runs from the next start on; `None` for the default one of the target.
+    pub fn set_binary(&mut self, binary: Option<PathBuf>) {
+        self.binary = binary;
     }
 
     /// Limits the number of open files and connections, from the next start on.
@@ -160,10 +165,15 @@ impl Member {
         self.open_files = Some(files);
     }
 
-    /// Sets a command that runs the program from the next start on, such as `valgrind` with its flags. That command
-    /// must become the program's process.
+    /// Sets a command that runs the binary from the next start on, such as `valgrind` with its flags. That command
+    /// must become the binary's process.
     pub fn set_runner(&mut self, command: Vec<OsString>) {
         self.runner = command;
+    }
+
+    /// Returns `None` unless the process was started.
+    pub fn process_id(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::id)
     }
 
     /// Returns the process if it was started.
@@ -175,8 +185,8 @@ impl Member {
 
     /// Starts the process and returns without waiting until it is ready.
     pub fn launch(&mut self) -> Result<()> {
-        let binary = match &self.program {
-            Some(program) => program.clone(),
+        let binary = match &self.binary {
+            Some(binary) => binary.clone(),
             None => self.target.binary()?,
         };
         let mut command = match &self.etc {
@@ -203,10 +213,10 @@ impl Member {
         self.ready_within(START).await
     }
 
-    /// Like [`Self::ready`], with a timeout for slow programs.
+    /// Like [`Self::ready`], with a timeout for slow binaries.
     pub async fn ready_within(&mut self, timeout: Duration) -> Result<()> {
         self.process()?
-            .wait_for_line(|line| line.contains(READY), timeout)
+            .wait_for_text(READY, timeout)
             .await
             .map(drop)
     }

@@ -1,4 +1,4 @@
-//! A DNS server for tests on a loopback address, and commands that let programs use only this server.
+//! A DNS server for tests on a loopback address, and commands that let binaries use only this server.
 //!
 //! Port 53 and a mount namespace with another `/etc/resolv.conf` need privileges, which [`in_network_namespace`] gives
 //! to the test of an ordinary user.
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::ports::Port;
 
-/// Runs a program with the files of a directory mounted over those in `/etc`.
+/// Runs a binary with the files of a directory mounted over those in `/etc`.
 const REPLACE: &str = r#"
 for file in "$0"/*; do
   ! [ -e "/etc/${file##*/}" ] || mount --bind "$file" "/etc/${file##*/}" || exit 1
@@ -26,7 +26,7 @@ done
 exec "$@"
 "#;
 
-/// Runs a program after it has enabled the loopback interface. An ordinary user's `PATH` can lack the directory of `ip`.
+/// Runs a binary after it has enabled the loopback interface. An ordinary user's `PATH` can lack the directory of `ip`.
 const ENABLE_LOOPBACK: &str = r#"PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$0" "$@""#;
 /// The variable that is set for a test in its namespaces.
 const IN_NAMESPACE: &str = "METASTORE_TEST_IN_NAMESPACE";
@@ -77,7 +77,7 @@ impl NameServer {
         let socket = UdpSocket::bind((address, 53));
         let socket = socket
             .with_context(|| format!("port 53 of {address}, which needs in_network_namespace"))?;
-        let etc = tempfile::tempdir().context("a folder")?;
+        let etc = tempfile::tempdir().context("a directory")?;
         fs::write(
             etc.path().join("resolv.conf"),
             format!("nameserver {address}\n"),
@@ -105,9 +105,9 @@ impl NameServer {
         self.etc.path()
     }
 
-    /// Returns a command that runs `program` with this name server.
-    pub fn command(&self, program: &Path) -> Command {
-        with_etc(self.etc(), program)
+    /// Returns a command that runs `binary` with this name server.
+    pub fn command(&self, binary: &Path) -> Command {
+        with_etc(self.etc(), binary)
     }
 }
 
@@ -123,13 +123,13 @@ impl Drop for NameServer {
     }
 }
 
-/// Returns a command that runs `program` with the files of a directory mounted over those in `/etc`.
-pub(crate) fn with_etc(directory: &Path, program: &Path) -> Command {
+/// Returns a command that runs `binary` with the files of a directory mounted over those in `/etc`.
+pub(crate) fn with_etc(directory: &Path, binary: &Path) -> Command {
     let mut command = Command::new("unshare");
     command
         .args(["--mount", "sh", "-c", REPLACE])
         .arg(directory)
-        .arg(program);
+        .arg(binary);
     command
 }
 

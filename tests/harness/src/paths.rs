@@ -1,4 +1,4 @@
-//! Paths of the programs under test.
+//! Paths of the binaries under test.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -11,14 +11,17 @@ pub fn metastore_binary() -> Result<PathBuf> {
     if let Some(path) = env::var_os("METASTORE_BIN") {
         let path = PathBuf::from(path);
         if !path.is_file() {
-            bail!("METASTORE_BIN names {}, which is no file", path.display());
+            bail!(
+                "METASTORE_BIN names {}, which is not a file",
+                path.display()
+            );
         }
         return Ok(path);
     }
     let test = env::current_exe().context("where this test's binary is")?;
     let profile = profile_directory(&test).with_context(|| {
         format!(
-            "{} is not in a cargo target folder; set METASTORE_BIN",
+            "{} is not in a cargo target directory; set METASTORE_BIN",
             test.display()
         )
     })?;
@@ -34,7 +37,7 @@ pub fn metastore_binary() -> Result<PathBuf> {
     }
 }
 
-/// Returns the path of a program that `tests/reference/build.sh` builds: `etcd`, `etcdctl`, `etcdutl`, `benchmark`.
+/// Returns the path of a binary that `tests/reference/build.sh` builds: `etcd`, `etcdctl`, `etcdutl`, `benchmark`.
 pub fn reference_binary(name: &str) -> Result<PathBuf> {
     let directory = cache_directory()?.join("reference");
     let path = directory.join(name);

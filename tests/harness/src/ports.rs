@@ -28,7 +28,7 @@ impl Port {
     /// Reserves a port on which no process listens and that no other test on this machine has reserved.
     pub fn reserve() -> Result<Self> {
         let directory = std::env::temp_dir().join("metastore-test-ports");
-        fs::create_dir_all(&directory).context("the folder of port locks")?;
+        fs::create_dir_all(&directory).context("the directory of port locks")?;
         // Tests of all users share the directory. Only its owner can change the mode, and has done so.
         let _ = fs::set_permissions(&directory, Permissions::from_mode(0o1777));
         let start = (std::process::id() % u32::from(COUNT)) as u16;
@@ -53,11 +53,15 @@ impl Port {
     pub fn number(&self) -> u16 {
         self.number
     }
+
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.number)
+    }
 }
 
 /// Binds a socket to the port, which fails if a process listens there.
 ///
-/// A child process that another thread is starting holds a copy of the socket until it executes its program. The socket
+/// A child process that another thread is starting holds a copy of the socket until it executes its binary. The socket
 /// does not listen, so that this copy cannot keep a listener from the port.
 fn probe(number: u16) -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;

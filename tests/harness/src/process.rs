@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -26,9 +26,14 @@ pub enum Exit {
     Signal(i32),
 }
 
+/// The newest lines with their numbers.
 #[derive(Default)]
-struct Output {
-    lines: Mutex<VecDeque<(u64, String)>>,
+struct Output(Mutex<VecDeque<(u64, String)>>);
+
+impl Output {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(u64, String)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A child process. Dropping it kills the process and waits for it.
@@ -134,12 +139,7 @@ impl Process {
             let mut searched = 0;
             loop {
                 let available = *progress.borrow_and_update();
-                for (number, line) in output
-                    .lines
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .iter()
-                {
+                for (number, line) in output.lock().iter() {
                     if *number >= searched && expected(line) {
                         return Some(line.clone());
                     }
@@ -161,11 +161,17 @@ impl Process {
                 ))
             }
             Err(_) => Err(anyhow!(
-                "{} said nothing we waited for in {timeout:?}; its log:\n{}",
+                "{} did not log the expected line within {timeout:?}; its log:\n{}",
                 self.name,
                 self.tail(40)
             )),
         }
+    }
+
+    /// Like [`Self::wait_for_line`], for a line that contains `text`.
+    pub async fn wait_for_text(&mut self, text: &str, timeout: Duration) -> Result<String> {
+        self.wait_for_line(|line| line.contains(text), timeout)
+            .await
     }
 
     /// Waits until the process has exited.
@@ -200,11 +206,7 @@ impl Process {
 
     /// Returns the stored lines of output (the newest 20,000).
     pub fn lines(&self) -> Vec<String> {
-        let lines = self
-            .output
-            .lines
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let lines = self.output.lock();
         lines.iter().map(|(_, line)| line.clone()).collect()
     }
 
@@ -257,7 +259,7 @@ fn read_output(
         let line = String::from_utf8_lossy(&line).into_owned();
         // A full disk must not lose the lines in memory.
         let _ = writeln!(file, "{line}");
-        let mut lines = output.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = output.lock();
         let number = *progress.borrow();
         lines.push_back((number, line));
         if lines.len() > MAX_LINES {

@@ -18,7 +18,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The next certificate's serial number.
 static SERIAL: AtomicU64 = AtomicU64::new(1000);
 
-/// A certificate authority with its files.
+/// A CA with its files.
 #[derive(Debug)]
 pub struct CertificateAuthority {
     directory: PathBuf,
@@ -44,18 +44,15 @@ pub struct Identity {
 impl CertificateAuthority {
     /// Creates a new CA and writes `ca.crt` into `directory`.
     pub fn generate(directory: &Path) -> Result<Self> {
-        fs::create_dir_all(directory).context("the folder of certificates")?;
+        fs::create_dir_all(directory).context("the directory of certificates")?;
         let key = KeyPair::generate().context("a key")?;
-        let mut params = CertificateParams::new(Vec::new()).context("an authority")?;
+        let mut params = CertificateParams::new(Vec::new()).context("a CA")?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params
             .distinguished_name
             .push(DnType::CommonName, "metastore test authority");
-        let pem = params
-            .self_signed(&key)
-            .context("signing the authority")?
-            .pem();
+        let pem = params.self_signed(&key).context("signing the CA")?.pem();
         fs::write(directory.join("ca.crt"), &pem).context("writing ca.crt")?;
         Ok(Self {
             directory: directory.to_owned(),
@@ -134,7 +131,7 @@ impl CertificateAuthority {
     pub fn write_with(&self, other_cas: &[&Self], file: &Path) -> Result<()> {
         let other_cas = other_cas.iter().map(|other| other.pem.as_str());
         let text: String = other_cas.chain([self.pem.as_str()]).collect();
-        fs::write(file, text).context("writing authorities")
+        fs::write(file, text).context("writing CAs")
     }
 }
 

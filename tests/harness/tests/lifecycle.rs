@@ -1,22 +1,11 @@
 //! Tests of the harness with etcd.
 
 use anyhow::{Result, ensure};
-use metastore_harness::{Cluster, Exit, Spec, Target, get};
-use metastore_proto::etcdserverpb::{PutRequest, RangeRequest};
+use metastore_harness::{Cluster, Exit, Spec, Target, get, requests};
 
 async fn put(cluster: &Cluster, member: usize, key: &'static str) -> Result<i64> {
-    let request = PutRequest {
-        key: key.into(),
-        value: "v".into(),
-        ..Default::default()
-    };
-    let reply = cluster
-        .clients(member)
-        .await?
-        .kv
-        .put(request)
-        .await?
-        .into_inner();
+    let mut kv = cluster.clients(member).await?.kv;
+    let reply = kv.put(requests::put(key, "v")).await?.into_inner();
     let header = reply.header.unwrap_or_default();
     ensure!(
         header.cluster_id == cluster.id(),
@@ -57,17 +46,8 @@ async fn three_members_serve_requests_without_one() -> Result<()> {
     cluster.member(follower).pause()?;
     assert_eq!(put(&cluster, leader, "a").await?, 3);
     cluster.member(follower).resume()?;
-    let request = RangeRequest {
-        key: "a".into(),
-        ..Default::default()
-    };
-    let reply = cluster
-        .clients(follower)
-        .await?
-        .kv
-        .range(request)
-        .await?
-        .into_inner();
+    let mut kv = cluster.clients(follower).await?.kv;
+    let reply = kv.range(requests::get("a")).await?.into_inner();
     assert_eq!(reply.kvs[0].version, 2);
     Ok(())
 }
@@ -76,20 +56,11 @@ async fn three_members_serve_requests_without_one() -> Result<()> {
 async fn a_client_port_with_tls_requires_a_certificate() -> Result<()> {
     let cluster = Cluster::start(&Spec::new(Target::Etcd, 1).with_client_tls()).await?;
     assert_eq!(put(&cluster, 0, "a").await?, 2);
-    let ca = cluster.ca().expect("made for this cluster");
+    let ca = cluster.ca().expect("the cluster has a CA");
     let channel =
         metastore_harness::connect_tls(cluster.members()[0].client_url(), ca, None).await?;
     let mut clients = metastore_harness::Clients::new(channel);
-    assert!(
-        clients
-            .kv
-            .put(PutRequest {
-                key: "a".into(),
-                ..Default::default()
-            })
-            .await
-            .is_err()
-    );
+    assert!(clients.kv.put(requests::put("a", "")).await.is_err());
     Ok(())
 }
 

@@ -11,7 +11,8 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use metastore_history::{History, Registers, Shape, check};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
-use metastore_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
+use metastore_proto::etcdserverpb::{AuthenticateRequest, RangeRequest};
+use metastore_proto::requests::{prefix, put};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tonic::Status;
@@ -45,8 +46,6 @@ const REGISTERS: Shape = Shape {
 /// Number of connections that these clients share. Kubernetes selects a member for each.
 const CONNECTIONS: usize = 3;
 const PREFIX: &str = "writes/";
-/// End of the range of keys with the prefix.
-const PREFIX_END: &str = "writes0";
 
 /// Puts a new key every 50 ms from outside of Kubernetes, with a timeout of 500 ms. Other clients concurrently write
 /// and read shared keys.
@@ -158,7 +157,7 @@ impl Writer {
         self.finish_with_goal(&from, None).map(drop)
     }
 
-    /// Like [`Self::finish`], and fails if a single put has failed. Reads the written keys with the present client
+    /// Like [`Self::finish`], and fails if a single put has failed. Reads the written keys with the current client
     /// certificate.
     pub fn finish_without_failure(self, cluster: &Cluster) -> Result<()> {
         match self
@@ -249,7 +248,7 @@ async fn write(to: &Endpoint, stop: &AtomicBool) -> Responses {
     for number in 0.. {
         ticks.tick().await;
         let key = format!("{PREFIX}{number:08}");
-        match client.put(put(&key)).await {
+        match client.put(put(key.clone(), "x")).await {
             Ok(_) => {
                 responses.acknowledged.insert(key);
                 responses.longest_gap = responses.longest_gap.max(last_success.elapsed());
@@ -269,14 +268,6 @@ async fn write(to: &Endpoint, stop: &AtomicBool) -> Responses {
     }
     responses.longest_gap = responses.longest_gap.max(last_success.elapsed());
     responses
-}
-
-fn put(key: &str) -> PutRequest {
-    PutRequest {
-        key: key.to_owned().into(),
-        value: "x".into(),
-        ..PutRequest::default()
-    }
 }
 
 /// Like [`read`], with retries: the connected member may be terminating.
@@ -300,10 +291,8 @@ async fn read(from: &Endpoint) -> Result<BTreeSet<String>> {
         .keep_alive_timeout(READ_TIMEOUT)
         .connect_lazy();
     let range = RangeRequest {
-        key: PREFIX.into(),
-        range_end: PREFIX_END.into(),
         keys_only: true,
-        ..RangeRequest::default()
+        ..prefix(PREFIX)
     };
     let response = KvClient::new(channel)
         .range(range)

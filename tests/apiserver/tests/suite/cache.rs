@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 use metastore_apiserver_tests::objects::{
     CONFIG_MAPS, config_map, items, name, next_page, version,
 };
-use metastore_apiserver_tests::{Client, Metrics, Setup, check, create_many, eventually, for_each};
+use metastore_apiserver_tests::{Client, Setup, check, create_config_maps, create_many, for_each};
+use metastore_harness::{Metrics, retry};
 use serde_json::{Value, json};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -125,8 +126,7 @@ fn names(list: &Value) -> Result<Vec<String>> {
 fn pages_and_exact_lists_come_from_snapshots() -> Result<()> {
     check(&Setup::single(), async |fixture| {
         let api = &fixture.api;
-        let objects = (0..1_500).map(|number| config_map(&format!("c{number:04}"), "first"));
-        create_many(api, CONFIG_MAPS, objects).await?;
+        create_config_maps(api, 1_500, "first").await?;
         let list = api.get(CONFIG_MAPS).await?;
         let (revision, all_names) = (version(&list)?, names(&list)?);
         let first = api.get(&format!("{CONFIG_MAPS}?limit=100")).await?;
@@ -172,10 +172,9 @@ fn the_apiserver_finds_no_inconsistency() -> Result<()> {
         .flags(&["--etcd-compaction-interval=1m"]);
     check(&setup, async |fixture| {
         let api = &fixture.api;
-        let objects = (0..500).map(|number| config_map(&format!("c{number:04}"), "first"));
-        create_many(api, CONFIG_MAPS, objects).await?;
+        create_config_maps(api, 500, "first").await?;
         let mut round = 0;
-        let metrics = eventually(Duration::from_secs(600), async || {
+        let metrics = retry(Duration::from_secs(600), async || {
             for _ in 0..20 {
                 round += 1;
                 let path = format!("{CONFIG_MAPS}/c{:04}", round % 400);

@@ -4,21 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, config_map, items, next_page, version};
-use metastore_apiserver_tests::{
-    ApiError, ApiServer, Client, Fixture, Setup, check, create_many, eventually,
-};
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchRequest};
+use metastore_apiserver_tests::{ApiError, ApiServer, Client, Fixture, Setup, check, create_many};
+use metastore_harness::requests::{RangeExt, get, watch};
+use metastore_harness::retry;
 use serde_json::{Value, json};
 
 /// Writes once, then fails until the store has compacted `revision`.
 async fn check_compacted(fixture: &Fixture, revision: u64) -> Result<()> {
     touch(&fixture.api).await?;
-    let request = RangeRequest {
-        key: "/registry/health".into(),
-        revision: revision as i64,
-        ..RangeRequest::default()
-    };
+    let request = get("/registry/health").with_revision(revision as i64);
     match fixture.cluster.clients(0).await?.kv.range(request).await {
         Ok(_) => anyhow::bail!("revision {revision} can still be read"),
         Err(status) => {
@@ -80,7 +74,7 @@ fn an_old_page_is_gone() -> Result<()> {
         create_fifty(api).await?;
         let first = api.get(&format!("{CONFIG_MAPS}?limit=10")).await?;
         let revision = version(&first)?;
-        eventually(Duration::from_secs(90), async || {
+        retry(Duration::from_secs(90), async || {
             check_compacted(fixture, revision).await
         })
         .await?;
@@ -115,11 +109,11 @@ fn an_old_page_is_gone_from_the_cache_too() -> Result<()> {
         let second_api = second.client().await?;
         let first = second_api.get(&format!("{CONFIG_MAPS}?limit=10")).await?;
         let revision = version(&first)?;
-        eventually(Duration::from_secs(90), async || {
+        retry(Duration::from_secs(90), async || {
             check_compacted(fixture, revision).await
         })
         .await?;
-        eventually(Duration::from_secs(90), async || {
+        retry(Duration::from_secs(90), async || {
             check_expired(&second_api, &first).await
         })
         .await
@@ -132,15 +126,8 @@ fn two_apiservers_take_turns() -> Result<()> {
     check(&setup, async |fixture| {
         create_fifty(&fixture.api).await?;
         let second = ApiServer::start(fixture.options()).await?;
-        let mut clients = fixture.cluster.clients(0).await?;
-        let create = WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
-                key: "compact_rev_key".into(),
-                ..WatchCreateRequest::default()
-            })),
-        };
-        let requests = open_stream(create);
-        let mut responses = clients.watch.watch(requests).await?.into_inner();
+        let clients = fixture.cluster.clients(0).await?;
+        let mut responses = clients.open_watches([watch("compact_rev_key")]).await?;
         let (mut last, mut turns) = ((0, 0), 0);
         while turns < 6 {
             touch(&second.client().await?).await?;
@@ -163,7 +150,7 @@ fn two_apiservers_take_turns() -> Result<()> {
                 turns += 1;
             }
         }
-        eventually(Duration::from_secs(30), async || {
+        retry(Duration::from_secs(30), async || {
             check_compacted(fixture, last.1 as u64 - 1).await
         })
         .await?;
@@ -173,10 +160,4 @@ fn two_apiservers_take_turns() -> Result<()> {
         }
         Ok(())
     })
-}
-
-/// A stream with one request that remains open.
-fn open_stream(request: WatchRequest) -> impl futures::Stream<Item = WatchRequest> {
-    use futures::StreamExt;
-    futures::stream::iter([request]).chain(futures::stream::pending())
 }

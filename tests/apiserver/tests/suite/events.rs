@@ -3,20 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use metastore_apiserver_tests::objects::{EVENTS, event, items, version};
-use metastore_apiserver_tests::{Fixture, Setup, check, create_many, eventually};
-use metastore_proto::etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest};
+use metastore_apiserver_tests::{Fixture, Setup, check, create_many};
+use metastore_harness::requests::{prefix_end, range};
+use metastore_harness::retry;
+use metastore_proto::etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest};
 use metastore_proto::mvccpb::KeyValue;
 
 async fn stored(fixture: &Fixture, prefix: &str) -> Result<Vec<KeyValue>> {
-    let mut end = prefix.as_bytes().to_vec();
-    *end.last_mut().context("a prefix")? += 1;
-    let request = RangeRequest {
-        key: prefix.to_owned().into(),
-        range_end: end.into(),
-        ..RangeRequest::default()
-    };
+    let request = range(prefix.to_owned(), prefix_end(prefix));
     let response = fixture.cluster.clients(0).await?.kv.range(request).await?;
     Ok(response.into_inner().kvs)
 }
@@ -102,7 +98,7 @@ fn leases_are_shared_for_the_reuse_duration() -> Result<()> {
         // The TTL and a twentieth of it, but at most the value of the flag.
         ensure!(ttl == 204, "a lease of {ttl} s");
         let mut number = 0;
-        eventually(Duration::from_secs(60), async || {
+        retry(Duration::from_secs(60), async || {
             number += 1;
             let name = format!("e{number}");
             api.create(EVENTS, &event(&name)).await?;

@@ -4,16 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, EVENTS, config_map, event, items};
-use metastore_apiserver_tests::{ApiError, ApiServer, Setup, check, create_many, eventually};
-use metastore_harness::{Cluster, Exit, Spec};
-use metastore_proto::etcdserverpb::RangeRequest;
+use metastore_apiserver_tests::{ApiError, ApiServer, Setup, check, create_config_maps};
+use metastore_harness::requests::{RangeExt, get};
+use metastore_harness::{Cluster, Exit, Spec, retry};
 
 async fn has_key(cluster: &Cluster, key: &str) -> Result<bool> {
-    let request = RangeRequest {
-        key: key.to_owned().into(),
-        count_only: true,
-        ..RangeRequest::default()
-    };
+    let request = get(key.to_owned()).with_count_only();
     let response = cluster.clients(0).await?.kv.range(request).await?;
     Ok(response.into_inner().count == 1)
 }
@@ -81,8 +77,7 @@ fn two_prefixes_share_a_store() -> Result<()> {
 #[test]
 fn client_certificates_open_the_store() -> Result<()> {
     check(&Setup::single().tls(), async |fixture| {
-        let objects = (0..200).map(|number| config_map(&format!("c{number:04}"), "x"));
-        create_many(&fixture.api, CONFIG_MAPS, objects).await?;
+        create_config_maps(&fixture.api, 200, "x").await?;
         let list = fixture.api.get(&format!("{CONFIG_MAPS}?limit=50")).await?;
         ensure!(items(&list)?.len() == 50, "a page");
         // Without a certificate the store rejects connections, and the apiserver exits.
@@ -105,11 +100,10 @@ fn client_certificates_open_the_store() -> Result<()> {
 #[test]
 fn three_members_over_tls() -> Result<()> {
     check(&Setup::three().tls(), async |fixture| {
-        let objects = (0..200).map(|number| config_map(&format!("c{number:04}"), "x"));
-        create_many(&fixture.api, CONFIG_MAPS, objects).await?;
+        create_config_maps(&fixture.api, 200, "x").await?;
         let leader = fixture.cluster.leader().await?;
         fixture.cluster.member(leader).stop().await?;
-        eventually(Duration::from_secs(60), async || {
+        retry(Duration::from_secs(60), async || {
             let list = fixture.api.get(CONFIG_MAPS).await?;
             ensure!(
                 items(&list)?.len() >= 200,

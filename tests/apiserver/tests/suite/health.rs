@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, config_map, items};
-use metastore_apiserver_tests::{Metrics, Setup, check, create_many, eventually};
-use metastore_harness::{Port, get};
-use metastore_proto::etcdserverpb::StatusRequest;
+use metastore_apiserver_tests::{Setup, check, create_config_maps};
+use metastore_harness::{Metrics, Port, get, retry};
 
 /// Metrics that dashboards, alerts and operators of Kubernetes use.
 const NAMES: [&str; 27] = [
@@ -50,7 +49,7 @@ const PEER_NAMES: [&str; 4] = [
 #[test]
 fn kubeadms_probes_and_metric_names() -> Result<()> {
     let port = Port::reserve()?;
-    let url = format!("http://127.0.0.1:{}", port.number());
+    let url = port.url();
     let listen = format!("--listen-metrics-urls={url}");
     let setup = Setup::single().member_flags(&[&listen, "--metrics=extensive"]);
     check(&setup, async |fixture| {
@@ -58,13 +57,12 @@ fn kubeadms_probes_and_metric_names() -> Result<()> {
             let response = get(&url, probe).await?;
             ensure!(response.status == 200, "{probe}: {response:?}");
         }
-        let before = Metrics::new(get(&url, "/metrics").await?.body);
+        let before = Metrics::scrape(&url).await?;
         for name in NAMES {
             ensure!(before.has(name), "no {name}");
         }
-        let objects = (0..500).map(|number| config_map(&format!("c{number:04}"), "x"));
-        create_many(&fixture.api, CONFIG_MAPS, objects).await?;
-        let after = Metrics::new(get(&url, "/metrics").await?.body);
+        create_config_maps(&fixture.api, 500, "x").await?;
+        let after = Metrics::scrape(&url).await?;
         let increase = |name: &str, labels: &[(&str, &str)]| {
             after.sum(name, labels) - before.sum(name, labels)
         };
@@ -88,7 +86,7 @@ fn kubeadms_probes_and_metric_names() -> Result<()> {
             "etcd_network_client_grpc_sent_bytes_total",
             "etcd_server_request_duration_seconds_count",
         ] {
-            ensure!(increase(name, &[]) > 0.0, "{name} stands still");
+            ensure!(increase(name, &[]) > 0.0, "{name} has not increased");
         }
         Ok(())
     })
@@ -99,8 +97,8 @@ fn metric_names_between_members() -> Result<()> {
     check(&Setup::three(), async |fixture| {
         for member in fixture.cluster.members() {
             // etcd measures round trips every 30 seconds, so that they are not there at once.
-            eventually(Duration::from_secs(90), async || {
-                let metrics = Metrics::new(get(member.client_url(), "/metrics").await?.body);
+            retry(Duration::from_secs(90), async || {
+                let metrics = Metrics::scrape(member.client_url()).await?;
                 for name in PEER_NAMES {
                     ensure!(metrics.has(name), "{}: no {name}", member.name());
                 }
@@ -119,11 +117,9 @@ fn sizes_and_counts_are_polled() -> Result<()> {
         "--etcd-count-metric-poll-period=1s",
     ]);
     check(&setup, async |fixture| {
-        let objects =
-            (0..300).map(|number| config_map(&format!("c{number:04}"), &"x".repeat(4000)));
-        create_many(&fixture.api, CONFIG_MAPS, objects).await?;
+        create_config_maps(&fixture.api, 300, &"x".repeat(4000)).await?;
         let count = items(&fixture.api.get("/api/v1/configmaps").await?)?.len() as f64;
-        eventually(Duration::from_secs(60), async || {
+        retry(Duration::from_secs(60), async || {
             let metrics = fixture.apiserver.metrics().await?;
             let labels = [("resource", "configmaps"), ("group", "")];
             let counted = metrics.sum("apiserver_resource_objects", &labels);
@@ -131,12 +127,7 @@ fn sizes_and_counts_are_polled() -> Result<()> {
             let estimate = metrics.sum("apiserver_resource_size_estimate_bytes", &labels);
             ensure!(estimate > 1_000_000.0, "an estimate of {estimate} bytes");
             let reported = metrics.sum("apiserver_storage_size_bytes", &[]);
-            let mut clients = fixture.cluster.clients(0).await?;
-            let status = clients
-                .maintenance
-                .status(StatusRequest {})
-                .await?
-                .into_inner();
+            let status = fixture.cluster.clients(0).await?.status().await?;
             let size = status.db_size as f64;
             ensure!(
                 reported > 1_000_000.0 && (reported - size).abs() <= size / 4.0,
@@ -168,7 +159,7 @@ fn a_store_that_hangs_makes_the_apiserver_unready() -> Result<()> {
             ("/readyz", "[-]etcd-readiness failed"),
             ("/livez", "[-]etcd failed"),
         ] {
-            eventually(Duration::from_secs(60), async || {
+            retry(Duration::from_secs(60), async || {
                 let (status, text) = apiserver.client().await?.text(path).await?;
                 ensure!(
                     status == 500 && text.contains(failed_check),
@@ -180,7 +171,7 @@ fn a_store_that_hangs_makes_the_apiserver_unready() -> Result<()> {
         }
         fixture.cluster.member(0).resume()?;
         for path in ["/readyz", "/livez"] {
-            eventually(Duration::from_secs(60), async || {
+            retry(Duration::from_secs(60), async || {
                 let (status, text) = apiserver.client().await?.text(path).await?;
                 ensure!(status == 200, "{status}: {text}");
                 Ok(())

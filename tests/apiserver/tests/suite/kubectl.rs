@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, config_map, definition, items, pod, widget};
-use metastore_apiserver_tests::{Kubectl, Setup, check, create_many, eventually};
+use metastore_apiserver_tests::{Kubectl, Setup, check, create_config_maps};
+use metastore_harness::retry;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -114,7 +115,7 @@ fn custom_resources_and_pages() -> Result<()> {
                 "crd/widgets.lab.metastore.io",
             ])
             .await?;
-        eventually(Duration::from_secs(60), async || {
+        retry(Duration::from_secs(60), async || {
             let object = widget("w", "large").to_string();
             kubectl.with_input(&["apply", "-f", "-"], &object).await
         })
@@ -126,8 +127,7 @@ fn custom_resources_and_pages() -> Result<()> {
             .await?;
         ensure!(output.contains("widgets"), "{output}");
 
-        let objects = (0..1_200).map(|number| config_map(&format!("c{number:04}"), "x"));
-        create_many(&fixture.api, CONFIG_MAPS, objects).await?;
+        create_config_maps(&fixture.api, 1_200, "x").await?;
         let output = kubectl
             .run(&["get", "configmap", "--chunk-size=100", "-o", "name"])
             .await?;

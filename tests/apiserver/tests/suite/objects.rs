@@ -4,17 +4,15 @@ use anyhow::{Context, Result, ensure};
 use metastore_apiserver_tests::objects::{
     CONFIG_MAPS, DEFINITIONS, PODS, WIDGETS, config_map, definition, items, pod, version, widget,
 };
-use metastore_apiserver_tests::{ApiError, Client, Fixture, Setup, check, eventually, for_each};
-use metastore_proto::etcdserverpb::RangeRequest;
+use metastore_apiserver_tests::{ApiError, Client, Fixture, Setup, check, for_each};
+use metastore_harness::requests::get;
+use metastore_harness::retry;
 use metastore_proto::mvccpb::KeyValue;
 use serde_json::json;
 use std::time::Duration;
 
 async fn stored(fixture: &Fixture, key: &str) -> Result<Option<KeyValue>> {
-    let request = RangeRequest {
-        key: key.to_owned().into(),
-        ..RangeRequest::default()
-    };
+    let request = get(key.to_owned());
     let response = fixture.cluster.clients(0).await?.kv.range(request).await?;
     Ok(response.into_inner().kvs.into_iter().next())
 }
@@ -144,7 +142,7 @@ fn pods() -> Result<()> {
 /// Defines widgets and waits until they are served.
 async fn define_widgets(api: &Client) -> Result<()> {
     api.create(DEFINITIONS, &definition()).await?;
-    eventually(Duration::from_secs(60), async || {
+    retry(Duration::from_secs(60), async || {
         api.get(WIDGETS).await.map(drop)
     })
     .await
@@ -156,7 +154,7 @@ fn custom_resources() -> Result<()> {
         let api = &fixture.api;
         define_widgets(api).await?;
         // The apiserver may reject writes shortly after it has accepted the definition.
-        let created = eventually(Duration::from_secs(60), async || {
+        let created = retry(Duration::from_secs(60), async || {
             api.create(WIDGETS, &widget("w", "small")).await
         })
         .await?;
@@ -183,7 +181,7 @@ fn custom_resources() -> Result<()> {
         api.create(WIDGETS, &widget("v", "small")).await?;
         let definition = format!("{DEFINITIONS}/widgets.lab.metastore.io");
         api.delete(&definition).await?;
-        eventually(Duration::from_secs(90), async || {
+        retry(Duration::from_secs(90), async || {
             let missing = ApiError::from_result(api.get(&definition).await)?;
             ensure!(missing.reason() == "NotFound", "{missing}");
             Ok(())
@@ -204,7 +202,7 @@ fn many_writers_of_one_object_lose_no_change() -> Result<()> {
         // The apiserver retries a patch after a conflict. If all its attempts fail, the client has to retry.
         for_each(0..200, 16, async |number| {
             let patch = json!({"data": {format!("k{number}"): "x"}});
-            eventually(Duration::from_secs(60), async || {
+            retry(Duration::from_secs(60), async || {
                 api.patch(&path, "merge", &patch).await.map(drop)
             })
             .await

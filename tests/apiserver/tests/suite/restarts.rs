@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, config_map, items, name, version};
-use metastore_apiserver_tests::{Address, ApiError, Fixture, Informer, Setup, check, eventually};
-use metastore_harness::{Cluster, Member};
+use metastore_apiserver_tests::{Address, ApiError, Fixture, Informer, Setup, check};
+use metastore_harness::{Cluster, Member, retry};
 use serde_json::json;
 
 const RECOVERY: Duration = Duration::from_secs(120);
@@ -32,7 +32,7 @@ impl Work {
     /// Waits until `count` more writes have been acknowledged.
     async fn wait_for_writes(&self, count: usize) -> Result<()> {
         let expected = self.acknowledged.load(Ordering::Relaxed) + count;
-        eventually(RECOVERY, async || {
+        retry(RECOVERY, async || {
             let acknowledged = self.acknowledged.load(Ordering::Relaxed);
             ensure!(
                 acknowledged >= expected,
@@ -88,7 +88,7 @@ async fn write(address: &Address, prefix: &str, work: &Work) -> WriteResults {
 
 /// Waits until the apiserver is ready and a write through it succeeds.
 async fn wait_until_recovered(fixture: &Fixture, probe: &str) -> Result<()> {
-    eventually(RECOVERY, async || {
+    retry(RECOVERY, async || {
         let api = fixture.apiserver.client().await?;
         let (status, text) = api.text("/readyz").await?;
         ensure!(status == 200, "/readyz: {status} {text}");
@@ -208,7 +208,7 @@ fn the_leader_of_three_is_killed() -> Result<()> {
 }
 
 async fn running_leader(cluster: &mut Cluster) -> Result<usize> {
-    eventually(RECOVERY, async || cluster.leader().await).await
+    retry(RECOVERY, async || cluster.leader().await).await
 }
 
 #[test]

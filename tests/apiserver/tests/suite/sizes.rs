@@ -4,14 +4,15 @@ use anyhow::{Result, ensure};
 use metastore_apiserver_tests::objects::{
     CONFIG_MAPS, DEFINITIONS, WIDGETS, config_map, definition, widget,
 };
-use metastore_apiserver_tests::{ApiError, Client, Setup, check, eventually};
+use metastore_apiserver_tests::{ApiError, Client, Setup, check};
+use metastore_harness::retry;
 use std::time::Duration;
 
 const MIB: usize = 1 << 20;
 
 async fn define_widgets(api: &Client) -> Result<()> {
     api.create(DEFINITIONS, &definition()).await?;
-    eventually(Duration::from_secs(60), async || {
+    retry(Duration::from_secs(60), async || {
         api.create(WIDGETS, &widget("first", "small"))
             .await
             .map(drop)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, config_map, version};
 use metastore_apiserver_tests::{
-    Address, ApiError, Change, Client, Fixture, Setup, check, create_many, for_each,
+    Address, ApiError, Change, Client, Fixture, Setup, check, create_config_maps, for_each,
 };
 use serde_json::json;
 
@@ -13,8 +13,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Makes 2 000 changes: 800 created, 800 changed, 400 deleted. Returns their versions, in order.
 async fn two_thousand_changes(api: &Client) -> Result<Vec<u64>> {
-    let objects = (0..800).map(|number| config_map(&format!("c{number:04}"), "first"));
-    let mut versions = create_many(api, CONFIG_MAPS, objects).await?;
+    let mut versions = create_config_maps(api, 800, "first").await?;
     versions.extend(
         for_each(0..800, 32, async |number| {
             let path = format!("{CONFIG_MAPS}/c{number:04}");
@@ -137,8 +136,7 @@ fn two_thousand_changes_from_a_follower() -> Result<()> {
 
 async fn check_initial_list(fixture: &Fixture) -> Result<()> {
     let api = &fixture.api;
-    let objects = (0..1_500).map(|number| config_map(&format!("c{number:04}"), "first"));
-    create_many(api, CONFIG_MAPS, objects).await?;
+    create_config_maps(api, 1_500, "first").await?;
     // The initial events are a consistent list, so they must contain the writes of this client.
     let newest = version(&api.create(CONFIG_MAPS, &config_map("newest", "x")).await?)?;
     let mut stream = api
@@ -198,8 +196,7 @@ fn a_hundred_watches_of_one_apiserver() -> Result<()> {
                 watches.push(client.watch(&path).await?);
             }
         }
-        let objects = (0..100).map(|number| config_map(&format!("c{number:04}"), "x"));
-        let written = create_many(&fixture.api, CONFIG_MAPS, objects).await?;
+        let written = create_config_maps(&fixture.api, 100, "x").await?;
         let (first, last) = (written.iter().min(), written.iter().max());
         for stream in &mut watches {
             let changes = stream.changes(100, EVENT_TIMEOUT).await?;

@@ -75,7 +75,7 @@ impl Recorder {
     /// Creates the directory `path` and mounts `disk` there.
     pub fn mount(path: &Path, disk: Disk) -> Result<Self> {
         crate::ensure_root()?;
-        fs::create_dir_all(path).context("a folder to mount at")?;
+        fs::create_dir_all(path).context("a directory to mount at")?;
         let state = Arc::new(Mutex::new(State {
             before: disk.clone(),
             disk,

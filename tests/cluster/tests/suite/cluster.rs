@@ -6,29 +6,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{get, get_serializable, lazy_clients, put, retry};
-use metastore_cluster_tests::faults::leader;
+use metastore_cluster_tests::client::{lazy_clients, retry, write};
+use metastore_cluster_tests::faults::{expect_failed_start, leader};
 use metastore_cluster_tests::load::{Load, LoadOptions};
-use metastore_cluster_tests::verify::{same_hashes, urls, verify_writes};
-use metastore_cluster_tests::{STABLE_LEADER, seeded_random, soak};
-use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
-use metastore_proto::etcdserverpb::{MemberListRequest, StatusRequest};
+use metastore_cluster_tests::verify::{finish_and_verify, same_hashes, urls};
+use metastore_cluster_tests::{seeded_random, soak};
+use metastore_harness::requests::get;
+use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target};
+use metastore_proto::etcdserverpb::MemberListRequest;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
 const ROCKSDB: Target = Target::MetaStore(Engine::RocksDb);
 const WAIT: Duration = Duration::from_secs(60);
-
-async fn write(url: &str, key: String, value: String) -> Result<()> {
-    retry("a write", WAIT, || {
-        let (url, request) = (url.to_owned(), put(key.clone(), value.clone()));
-        async move {
-            lazy_clients(&url)?.kv.put(request).await?;
-            Ok(())
-        }
-    })
-    .await
-}
 
 async fn read(url: &str, key: &str) -> Result<String> {
     let response = lazy_clients(url)?
@@ -55,8 +45,7 @@ async fn restart_under_load() -> Result<Duration> {
         load.progress(50, WAIT).await?;
     }
     let ended = Instant::now();
-    let writes = load.finish().await?;
-    verify_writes(&endpoints, &writes, LoadOptions::default().value_bytes).await?;
+    let writes = finish_and_verify(load, &endpoints).await?;
     Ok(writes.longest_pause(started, ended))
 }
 
@@ -98,7 +87,7 @@ async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
         }
         let endpoints = urls(&cluster);
         for (index, url) in endpoints.iter().enumerate() {
-            write(url, format!("key{index}"), "first".into()).await?;
+            write(url, &format!("key{index}"), "first").await?;
         }
         let hashes_before = same_hashes(&endpoints).await?;
         for index in 0..size {
@@ -106,50 +95,14 @@ async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
             ensure!(exit == Exit::Signal(15), "{order:?}: {exit:?}");
         }
         order.shuffle(&mut random);
-        for index in &order {
-            cluster.member(*index).launch()?;
-        }
-        for index in 0..size {
-            cluster.member(index).ready().await?;
-        }
+        cluster.start_members(order).await?;
         let hashes_after = same_hashes(&endpoints).await?;
         ensure!(
             hashes_before == hashes_after,
             "{size} members: {hashes_before:?} became {hashes_after:?}"
         );
-        write(&endpoints[0], "key".into(), "after".into()).await?;
+        write(&endpoints[0], "key", "after").await?;
     }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_serves_writes_and_reads() -> Result<()> {
-    let cluster = Cluster::start(&Spec::new(ROCKSDB, 3).with_flags([STABLE_LEADER])).await?;
-    let endpoints = urls(&cluster);
-    for round in 0..30 {
-        let writer = &endpoints[round % 3];
-        let mut clients = lazy_clients(writer)?;
-        let revision = clients.kv.put(put("key", format!("{round}"))).await?;
-        let revision = revision.into_inner().header.unwrap_or_default().revision;
-        // A member that has acknowledged a write also has it in its own data.
-        let local = clients
-            .kv
-            .range(get_serializable("key"))
-            .await?
-            .into_inner();
-        ensure!(
-            local.kvs[0].mod_revision == revision,
-            "{round}: {:?} after {revision}",
-            local.kvs
-        );
-        for reader in &endpoints {
-            ensure!(
-                read(reader, "key").await? == format!("{round}"),
-                "{round} at {reader}"
-            );
-        }
-    }
-    same_hashes(&endpoints).await?;
     Ok(())
 }
 
@@ -162,13 +115,9 @@ async fn new_leader(cluster: &Cluster, old: usize) -> Result<Duration> {
         .iter()
         .filter(|member| member.id() != old_id);
     for member in others {
-        let mut clients = lazy_clients(member.client_url())?;
+        let clients = lazy_clients(member.client_url())?;
         loop {
-            let status = clients
-                .maintenance
-                .status(StatusRequest {})
-                .await?
-                .into_inner();
+            let status = clients.status().await?;
             if status.leader != 0 && status.leader != old_id {
                 break;
             }
@@ -186,7 +135,7 @@ async fn stop_leaders() -> Result<(Vec<Duration>, Duration)> {
     let endpoints = urls(&cluster);
     let (mut elapsed, mut longest_exit) = (Vec::new(), Duration::ZERO);
     for round in 0..3 {
-        write(&endpoints[0], format!("key{round}"), "v".into()).await?;
+        write(&endpoints[0], &format!("key{round}"), "v").await?;
         let old = leader(&cluster).await?;
         let process = cluster.member(old).process()?;
         process.signal(metastore_harness::Signal::TERM)?;
@@ -236,14 +185,13 @@ async fn a_paused_leader_is_replaced_and_resumes_as_a_follower() -> Result<()> {
         .filter(|index| *index != old)
         .map(|index| endpoints[index].clone())
         .collect();
-    write(&other_urls[0], "while".into(), "still".into()).await?;
+    write(&other_urls[0], "while", "still").await?;
     load.progress(200, WAIT).await?;
     cluster.member(old).resume()?;
     // The resumed member must not return its old state.
     ensure!(read(&endpoints[old], "while").await? == "still");
     load.progress(200, WAIT).await?;
-    let writes = load.finish().await?;
-    verify_writes(&endpoints, &writes, LoadOptions::default().value_bytes).await?;
+    finish_and_verify(load, &endpoints).await?;
     Ok(())
 }
 
@@ -251,18 +199,13 @@ async fn a_paused_leader_is_replaced_and_resumes_as_a_follower() -> Result<()> {
 async fn a_member_that_lost_its_data_cannot_join() -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
     let endpoints = urls(&cluster);
-    write(&endpoints[0], "key".into(), "v".into()).await?;
+    write(&endpoints[0], "key", "v").await?;
     for index in [0, 2] {
         cluster.member(index).stop().await?;
         let data = cluster.members()[index].data_dir().to_owned();
         let backup = data.with_extension("kept");
         fs::rename(&data, &backup)?;
-        cluster.member(index).launch()?;
-        let process = cluster.member(index).process()?;
-        let exit = process.wait(WAIT).await?;
-        let log = process.tail(20);
-        ensure!(exit == Exit::Code(1), "{exit:?}\n{log}");
-        ensure!(log.contains("has already been bootstrapped"), "{log}");
+        expect_failed_start(cluster.member(index), 1, "has already been bootstrapped").await?;
         fs::remove_dir_all(&data)?;
         fs::rename(&backup, &data)?;
         cluster.member(index).start().await?;
@@ -280,20 +223,20 @@ const READY: &str = "ready to serve client requests";
 async fn a_cluster_is_replaced_in_place_by_one_with_another_token() -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
     let endpoints = urls(&cluster);
-    write(&endpoints[0], "key".into(), "old".into()).await?;
+    write(&endpoints[0], "key", "old").await?;
     for index in 0..3 {
         let member = cluster.member(index);
         member.stop().await?;
         fs::remove_dir_all(member.data_dir())?;
         let flag = "--initial-cluster-token=another";
-        member.flags_mut().push(flag.into());
+        member.add_flag(flag);
         member.launch()?;
         match index {
             0 => {
                 let is_rejection = |line: &str| line.contains(FOREIGN_MEMBER);
                 member.process()?.wait_for_line(is_rejection, WAIT).await?;
                 ensure!(read(&endpoints[1], "key").await? == "old");
-                write(&endpoints[2], "key".into(), "still old".into()).await?;
+                write(&endpoints[2], "key", "still old").await?;
             }
             1 => {
                 for started in 0..2 {
@@ -303,7 +246,7 @@ async fn a_cluster_is_replaced_in_place_by_one_with_another_token() -> Result<()
                     read(&endpoints[0], "key").await.is_err(),
                     "a key of the old cluster"
                 );
-                write(&endpoints[0], "key".into(), "new".into()).await?;
+                write(&endpoints[0], "key", "new").await?;
             }
             _ => member.ready().await?,
         }
@@ -318,26 +261,17 @@ async fn a_member_with_another_engine_cannot_join() -> Result<()> {
     for (engine, other) in [(Engine::RocksDb, "memory"), (Engine::Memory, "rocksdb")] {
         let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(engine), 3))?;
         let endpoints = urls(&cluster);
-        for index in 0..2 {
-            cluster.member(index).launch()?;
-        }
-        for index in 0..2 {
-            cluster.member(index).ready().await?;
-        }
-        write(&endpoints[0], "key".into(), "before".into()).await?;
+        cluster.start_members(0..2).await?;
+        write(&endpoints[0], "key", "before").await?;
         let flag = format!("--storage-engine={other}");
-        cluster.member(2).flags_mut().push(flag.into());
-        cluster.member(2).launch()?;
-        let process = cluster.member(2).process()?;
-        let exit = process.wait(WAIT).await?;
-        let log = process.tail(20);
-        ensure!(exit == Exit::Code(1), "{exit:?}\n{log}");
+        cluster.member(2).add_flag(flag);
+        let reason = "all members of a cluster need the same";
+        let log = expect_failed_start(cluster.member(2), 1, reason).await?;
         ensure!(
-            log.contains("all members of a cluster need the same")
-                && log.contains(&format!("this one --storage-engine={other}")),
+            log.contains(&format!("this one --storage-engine={other}")),
             "{log}"
         );
-        write(&endpoints[1], "key".into(), "after".into()).await?;
+        write(&endpoints[1], "key", "after").await?;
         // With the correct engine and without the data of its first start, the member can join.
         cluster.member(2).flags_mut().pop();
         fs::remove_dir_all(cluster.members()[2].data_dir())?;
@@ -354,7 +288,7 @@ async fn members_log_a_different_storage_engine_once() -> Result<()> {
     let mut cluster = Cluster::prepare(&Spec::new(ROCKSDB, 3))?;
     let endpoints = urls(&cluster);
     let flag = "--storage-engine=memory";
-    cluster.member(2).flags_mut().push(flag.into());
+    cluster.member(2).add_flag(flag);
     cluster.member(2).launch()?;
     // The member opens its peer port after it has queried the others, of which none was reachable.
     let peer = cluster.members()[2].peer_url().to_owned();
@@ -363,12 +297,7 @@ async fn members_log_a_different_storage_engine_once() -> Result<()> {
     })
     .await?;
     cluster.member(2).pause()?;
-    for index in 0..2 {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..2 {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..2).await?;
     cluster.member(2).resume()?;
     let is_mismatch = |line: &str| line.contains(FOREIGN_MEMBER);
     for index in 0..3 {
@@ -379,36 +308,28 @@ async fn members_log_a_different_storage_engine_once() -> Result<()> {
             "{line}"
         );
     }
-    let count_round_trips = |page: &str| {
+    let count_round_trips = async || {
         let name = "etcd_network_peer_round_trip_time_seconds_count";
-        let lines = page.lines().filter(|line| line.starts_with(name));
-        lines
-            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
-            .sum::<f64>()
+        anyhow::Ok(Metrics::scrape(&endpoints[0]).await?.sum(name, &[]))
     };
-    let page = async || metastore_harness::get(&endpoints[0], "/metrics").await;
-    let before = count_round_trips(&page().await?.body);
-    retry("they ask each other again", WAIT, async || {
-        let now = count_round_trips(&page().await?.body);
+    let before = count_round_trips().await?;
+    retry("the members probe each other again", WAIT, async || {
+        let now = count_round_trips().await?;
         ensure!(now >= before + 6.0, "{now} answers after {before}");
         Ok(())
     })
     .await?;
     let lines = cluster.member(0).process()?.lines();
     let count = lines.iter().filter(|line| is_mismatch(line)).count();
-    ensure!(count == 1, "said {count} times");
-    write(&endpoints[0], "key".into(), "value".into()).await?;
+    ensure!(count == 1, "logged {count} times");
+    write(&endpoints[0], "key", "value").await?;
     Ok(())
 }
 
 /// Returns the term, the leader and the number of members. A foreign member must not change them.
 async fn membership_state(url: &str) -> Result<(u64, u64, usize)> {
     let mut clients = lazy_clients(url)?;
-    let status = clients
-        .maintenance
-        .status(StatusRequest {})
-        .await?
-        .into_inner();
+    let status = clients.status().await?;
     let members = clients
         .cluster
         .member_list(MemberListRequest::default())
@@ -428,7 +349,7 @@ async fn members_of_etcd_and_metastore_reject_each_other() -> Result<()> {
     ] {
         let mut existing = Cluster::start(&Spec::new(host, 1)).await?;
         let url = existing.members()[0].client_url().to_owned();
-        write(&url, "key".into(), "before".into()).await?;
+        write(&url, "key", "before").await?;
         let before = membership_state(&url).await?;
         let mut foreign = Cluster::prepare(&Spec::new(guest, 1))?;
         let initial_cluster = format!(
@@ -436,19 +357,17 @@ async fn members_of_etcd_and_metastore_reject_each_other() -> Result<()> {
             foreign.members()[0].peer_url(),
             existing.members()[0].peer_url()
         );
-        foreign.member(0).flags_mut().push(initial_cluster.into());
+        foreign.member(0).add_flag(initial_cluster);
         foreign.member(0).launch()?;
         let process = foreign.member(0).process()?;
-        process
-            .wait_for_line(|line| line.contains(message), WAIT)
-            .await?;
+        process.wait_for_text(message, WAIT).await?;
         let lines = process.lines();
         ensure!(!lines.iter().any(|line| line.contains(READY)), "{lines:#?}");
         ensure!(
             membership_state(&url).await? == before,
             "{host}: it was {before:?}"
         );
-        write(&url, "key".into(), "after".into()).await?;
+        write(&url, "key", "after").await?;
         ensure!(read(&url, "key").await? == "after");
         let exit = existing.member(0).stop().await?;
         ensure!(exit == Exit::Signal(15), "{host}: {exit:?}");
@@ -478,13 +397,8 @@ async fn rejects_data(spec: &Spec, directory: &Path, reason: &str) -> Result<()>
     let before = files(directory)?;
     let mut cluster = Cluster::prepare(spec)?;
     let data = format!("--data-dir={}", directory.display());
-    cluster.member(0).flags_mut().push(data.into());
-    cluster.member(0).launch()?;
-    let process = cluster.member(0).process()?;
-    let exit = process.wait(WAIT).await?;
-    let log = process.tail(20);
-    ensure!(exit == Exit::Code(1), "{exit:?}\n{log}");
-    ensure!(log.contains(reason), "{log}");
+    cluster.member(0).add_flag(data);
+    expect_failed_start(cluster.member(0), 1, reason).await?;
     ensure!(
         files(directory)? == before,
         "something was changed in {}",
@@ -501,7 +415,7 @@ async fn data_of_another_engine_is_rejected_and_not_changed() -> Result<()> {
         (targets[1], "--storage-engine=memory"),
     ] {
         let mut cluster = Cluster::start(&Spec::new(creator, 1)).await?;
-        write(cluster.members()[0].client_url(), "key".into(), "v".into()).await?;
+        write(cluster.members()[0].client_url(), "key", "v").await?;
         cluster.member(0).stop().await?;
         let data = cluster.members()[0].data_dir().to_owned();
         for target in targets.into_iter().filter(|target| *target != creator) {

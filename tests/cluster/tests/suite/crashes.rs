@@ -53,7 +53,7 @@ async fn kill_repeatedly(
     let writes = load.finish().await?;
     let responses = watchers.finish().await?;
     ensure!(responses > 0, "no member answered a reader");
-    verify_writes(&urls, &writes, options.value_bytes).await?;
+    verify_writes(&urls, &writes).await?;
     Ok(KillResults {
         kills,
         acknowledged: writes.acknowledged.len(),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use metastore_cluster_tests::client::{put, retry};
+use metastore_cluster_tests::client::retry;
+use metastore_harness::requests::put;
 use metastore_harness::{Clients, Cluster, Engine, Port, Spec, Target, connect, idle_connections};
 
 const OPEN_FILES: u32 = 300;
@@ -17,22 +18,16 @@ const WAIT: Duration = Duration::from_secs(60);
 async fn members_reach_each_other_while_all_ports_are_full() -> Result<()> {
     let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(Engine::RocksDb), 3))?;
     let metrics = Port::reserve()?;
-    let metrics = (format!("http://127.0.0.1:{}", metrics.number()), metrics);
     let member = cluster.member(0);
     member.limit_open_files(OPEN_FILES);
-    let flag = format!("--listen-metrics-urls={}", metrics.0);
-    member.flags_mut().push(flag.into());
+    let flag = format!("--listen-metrics-urls={}", metrics.url());
+    member.add_flag(flag);
     let ports = [
         member.client_url().to_owned(),
         member.peer_url().to_owned(),
-        metrics.0.clone(),
+        metrics.url(),
     ];
-    for index in 0..3 {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..3 {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..3).await?;
     let clients = Clients::new(connect(&ports[0]).await?);
     let mut idle = Vec::new();
     for port in &ports {

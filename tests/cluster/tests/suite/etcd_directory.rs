@@ -6,19 +6,22 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
+use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_cluster_tests::load::{Load, LoadOptions};
-use metastore_cluster_tests::verify::{urls, verify_writes, wait_caught_up};
+use metastore_cluster_tests::verify::{finish_and_verify, urls, wait_caught_up};
+use metastore_harness::requests::{PutExt, compaction, put};
 use metastore_harness::{Cluster, Exit, Spec, Target, metastore_binary, reference_binary};
 use metastore_proto::authpb::Permission;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthStatusRequest, AuthUserAddRequest, AuthUserGetRequest,
-    AuthUserGrantRoleRequest, AuthUserListRequest, CompactionRequest, HashKvRequest,
-    LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, MemberAddRequest,
-    MemberListRequest, PutRequest, SnapshotRequest,
+    AuthUserGrantRoleRequest, AuthUserListRequest, HashKvRequest, LeaseGrantRequest,
+    LeaseLeasesRequest, LeaseTimeToLiveRequest, MemberAddRequest, MemberListRequest,
 };
+
+use crate::offline::save;
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -26,9 +29,9 @@ const WAIT: Duration = Duration::from_secs(60);
 fn replace_etcd(cluster: &mut Cluster, engine: &str) -> Result<()> {
     for index in 0..cluster.members().len() {
         let member = cluster.member(index);
-        member.set_program(Some(metastore_binary()?));
+        member.set_binary(Some(metastore_binary()?));
         let engine = format!("--storage-engine={engine}");
-        member.flags_mut().push(engine.into());
+        member.add_flag(engine);
     }
     Ok(())
 }
@@ -118,7 +121,7 @@ async fn continues_like_etcd(cluster: &mut Cluster, engine: &str) -> Result<()> 
         .status()?;
     ensure!(copied.success(), "cp: {copied}");
     let flag = format!("--data-dir={}", copy.display());
-    member.flags_mut().push(flag.into());
+    member.add_flag(flag);
     member.start().await?;
     let expected = visible_state(&url).await?;
     member.stop().await?;
@@ -156,15 +159,9 @@ async fn continues_without_losing_a_write(engine: &str) -> Result<()> {
         cluster.member(index).kill()?;
     }
     replace_etcd(&mut cluster, engine)?;
-    for index in 0..3 {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..3 {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..3).await?;
     load.progress(100, WAIT).await?;
-    let writes = load.finish().await?;
-    verify_writes(&endpoints, &writes, LoadOptions::default().value_bytes).await?;
+    finish_and_verify(load, &endpoints).await?;
     Ok(())
 }
 
@@ -186,10 +183,8 @@ async fn fill(url: &str) -> Result<()> {
         clients.lease.lease_grant(grant).await?;
     }
     for number in 0..600 {
-        let request = PutRequest {
-            lease: [0, 5, 7][number % 3],
-            ..put(format!("key{}", number % 50), format!("value {number}"))
-        };
+        let request = put(format!("key{}", number % 50), format!("value {number}"))
+            .with_lease([0, 5, 7][number % 3]);
         clients.kv.put(request).await?;
     }
     let role = AuthRoleAddRequest {
@@ -216,11 +211,7 @@ async fn fill(url: &str) -> Result<()> {
         role: "reader".to_owned(),
     };
     clients.auth.user_grant_role(role_grant).await?;
-    let compaction = CompactionRequest {
-        revision: 400,
-        physical: false,
-    };
-    clients.kv.compact(compaction).await?;
+    clients.kv.compact(compaction(400)).await?;
     let alarm = AlarmRequest {
         action: AlarmAction::Activate.into(),
         member_id: 7,
@@ -245,19 +236,14 @@ async fn a_killed_etcd_continues_with_all_its_state_and_can_return_to_etcd() -> 
     // The member returns to etcd.
     let member = cluster.member(0);
     let engine = member.flags_mut().pop().context("a flag")?;
-    member.set_program(None);
+    member.set_binary(None);
     member.start().await?;
     wait_caught_up(&mut lazy_clients(&url)?).await?;
     member.stop().await?;
     // Both etcd and MetaStore have written data since the import.
     member.flags_mut().push(engine);
-    member.set_program(Some(metastore_binary()?));
-    member.launch()?;
-    let process = member.process()?;
-    let exit = process.wait(WAIT).await?;
-    let log = process.tail(20);
-    ensure!(exit == Exit::Code(1), "{exit:?}\n{log}");
-    ensure!(log.contains("has written to"), "{log}");
+    member.set_binary(Some(metastore_binary()?));
+    expect_failed_start(member, 1, "has written to").await?;
     Ok(())
 }
 
@@ -277,13 +263,7 @@ async fn an_empty_database_is_rejected_because_the_log_may_contain_writes() -> R
     clients.kv.put(put("key", "value")).await?;
     cluster.member(0).kill()?;
     replace_etcd(&mut cluster, "memory")?;
-    let member = cluster.member(0);
-    member.launch()?;
-    let process = member.process()?;
-    let exit = process.wait(WAIT).await?;
-    let log = process.tail(20);
-    ensure!(exit == Exit::Code(1), "{exit:?}\n{log}");
-    ensure!(log.contains("is still empty: start etcd again"), "{log}");
+    expect_failed_start(cluster.member(0), 1, "is still empty: start etcd again").await?;
     Ok(())
 }
 
@@ -321,19 +301,10 @@ async fn a_snapshot_that_etcdutl_has_restored_is_continued() -> Result<()> {
         lazy_clients(&url)?.kv.put(request).await?;
     }
     let file = cluster.directory().join("snapshot.db");
-    let snapshot = retry("a snapshot", WAIT, async || {
-        let stream = lazy_clients(&url)?
-            .maintenance
-            .snapshot(SnapshotRequest {})
-            .await?;
-        let (mut stream, mut snapshot) = (stream.into_inner(), Vec::new());
-        while let Some(part) = stream.message().await? {
-            snapshot.extend_from_slice(&part.blob);
-        }
-        Ok(snapshot)
+    retry("a snapshot", WAIT, async || {
+        save(&lazy_clients(&url)?, &file).await
     })
     .await?;
-    fs::write(&file, snapshot)?;
     let member = cluster.member(0);
     member.stop().await?;
     fs::remove_dir_all(member.data_dir())?;

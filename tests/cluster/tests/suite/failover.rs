@@ -4,9 +4,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::soak;
+use metastore_harness::requests::put;
 use metastore_harness::{Cluster, Engine, Spec, Target};
 
 const METASTORE: Target = Target::MetaStore(Engine::RocksDb);

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use metastore_cluster_tests::client::{get, lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
+use metastore_harness::requests::{PutExt, get, put};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
-use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use tokio::sync::watch;
 
 const LOCKS: usize = 10;
@@ -36,10 +37,7 @@ impl Lock {
             let (mut clients, renewed_at) = (clients.clone(), Instant::now());
             let grant = LeaseGrantRequest { id: 0, ttl: TTL };
             let lease = clients.lease.lease_grant(grant).await?.into_inner().id;
-            let request = PutRequest {
-                lease,
-                ..put(key.clone(), "held")
-            };
+            let request = put(key.clone(), "held").with_lease(lease);
             clients.kv.put(request).await?;
             Ok(Self {
                 clients,
@@ -56,14 +54,8 @@ impl Lock {
         let sent_at = Instant::now();
         let request = futures::stream::iter([LeaseKeepAliveRequest { id: self.lease }]);
         let mut responses = self.clients.lease.lease_keep_alive(request).await?;
-        if responses
-            .get_mut()
-            .message()
-            .await?
-            .context("a response")?
-            .ttl
-            <= 0
-        {
+        let response = responses.get_mut().message().await?;
+        if response.context("a response")?.ttl <= 0 {
             return Ok(false);
         }
         self.renewed_at = sent_at;

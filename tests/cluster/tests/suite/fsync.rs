@@ -4,8 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
-use metastore_harness::{Cluster, Engine, Spec, Target, get};
+use metastore_cluster_tests::client::{lazy_clients, retry};
+use metastore_harness::requests::put;
+use metastore_harness::{Cluster, Engine, Metrics, Spec, Target};
 
 const PUTS: usize = 100;
 const WAIT: Duration = Duration::from_secs(60);
@@ -113,10 +114,9 @@ async fn a_sync_that_has_not_returned_shows_in_a_metric() -> Result<()> {
     member.start().await?;
     let url = member.client_url();
     let running_sync = async || -> Result<f64> {
-        let page = get(url, "/metrics").await?.body;
-        let name = "metastore_wal_running_sync_seconds ";
-        let value = page.lines().find_map(|line| line.strip_prefix(name));
-        Ok(value.context("the metric")?.parse()?)
+        Metrics::scrape(url)
+            .await?
+            .value("metastore_wal_running_sync_seconds")
     };
     retry("no sync is running", WAIT, async || {
         ensure!(running_sync().await? <= 0.0);

@@ -9,16 +9,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use metastore_cluster_tests::client::put;
 use metastore_cluster_tests::memory_limit::MemoryLimit;
+use metastore_harness::requests::{RangeExt, WatchExt, physical_compaction, put, watch_prefix};
 use metastore_harness::{Clients, Engine, Exit, Process, metastore_binary};
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, DefragmentRequest, RangeRequest, WatchCreateRequest, WatchRequest,
-};
+use metastore_proto::etcdserverpb::DefragmentRequest;
 use rand::Rng;
 use rustix::fs::{Advice, fadvise};
-use tokio_stream::StreamExt;
 
 use crate::members::ChangingCluster;
 use crate::memory::{Memory, list, put_keys};
@@ -30,7 +26,7 @@ const LIMIT_MEBIBYTES: u64 = 8 << 10;
 const WAIT: Duration = Duration::from_secs(4 * 3600);
 /// Number of random bytes of which the values are parts, so that they cannot be compressed.
 const RANDOM_BYTES: usize = 64 << 20;
-/// Time between two puts of the other client, and between two readings of a program's memory.
+/// Time between two puts of the other client, and between two readings of a binary's memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A cluster, and the rows of the finished steps.
@@ -84,12 +80,9 @@ impl HugeStore {
         self.measure("overwrite all keys", writing).await?;
         self.measure("list all keys", list_all(&mut clients, keys))
             .await?;
-        let watching = watch_all(&mut clients, keys, written + 1);
+        let watching = watch_all(&clients, keys, written + 1);
         self.measure("watch all overwrites", watching).await?;
-        let compaction = CompactionRequest {
-            revision: check_count(&mut clients, keys).await?,
-            physical: true,
-        };
+        let compaction = physical_compaction(check_count(&mut clients, keys).await?);
         self.measure("compact", clients.kv.compact(compaction))
             .await?;
         let defragmenting = clients.maintenance.defragment(DefragmentRequest {});
@@ -217,11 +210,7 @@ async fn write_all(clients: &Clients, keys: usize, value_bytes: usize) -> Result
 
 /// Checks the number of keys on a member, and returns its revision.
 async fn check_count(clients: &mut Clients, keys: usize) -> Result<i64> {
-    let request = RangeRequest {
-        count_only: true,
-        serializable: true,
-        ..list()
-    };
+    let request = list().with_count_only().with_serializable();
     let response = clients.kv.range(request).await?.into_inner();
     ensure!(response.count == keys as i64, "{} keys", response.count);
     Ok(response.header.context("a header")?.revision)
@@ -237,18 +226,9 @@ async fn list_all(clients: &mut Clients, keys: usize) -> Result<()> {
     Ok(())
 }
 
-async fn watch_all(clients: &mut Clients, keys: usize, start_revision: i64) -> Result<()> {
-    let create = WatchCreateRequest {
-        key: list().key,
-        range_end: list().range_end,
-        start_revision,
-        ..Default::default()
-    };
-    let request = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    };
-    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
-    let mut responses = clients.watch.watch(requests).await?.into_inner();
+async fn watch_all(clients: &Clients, keys: usize, start_revision: i64) -> Result<()> {
+    let watches = [watch_prefix("/registry/").with_start_revision(start_revision)];
+    let mut responses = clients.open_watches(watches).await?;
     let mut events = 0;
     while events < keys {
         let response = responses.message().await?.context("a response")?;

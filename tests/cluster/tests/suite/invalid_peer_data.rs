@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::STABLE_LEADER;
-use metastore_cluster_tests::client::{get, put};
+use metastore_harness::requests::{get, put};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target, connect};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::refusal::Reason;
@@ -109,7 +109,7 @@ async fn read_until_closed(mut stream: TcpStream) -> Result<Vec<u8>> {
     // A connection that is reset is closed as well.
     let _ = tokio::time::timeout(WAIT, reading)
         .await
-        .context("the connection is open still")?;
+        .context("the connection is still open")?;
     Ok(response)
 }
 

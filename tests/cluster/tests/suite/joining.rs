@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::STABLE_LEADER;
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::{leader, transfer_leadership};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::proxy::Proxy;
-use metastore_cluster_tests::verify::verify_writes;
+use metastore_cluster_tests::verify::finish_and_verify;
+use metastore_harness::requests::put;
 use metastore_harness::{Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 use tokio::task::JoinHandle;
@@ -67,12 +68,7 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
     for index in 0..=NEW {
         proxies.push(Proxy::before(cluster.member(index), Duration::ZERO).await?);
     }
-    for index in 0..NEW {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..NEW {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..NEW).await?;
     let mut membership = ChangingCluster::new(cluster, NEW);
     let dead = leader(&membership.cluster).await?;
     let (leader_index, removed) = ((dead + 1) % 3, (dead + 2) % 3);
@@ -123,8 +119,7 @@ async fn a_removal_waits_until_raft_has_a_quorum_without_the_member() -> Result<
     membership.cluster.member(NEW).ready().await?;
     membership.cluster.member(dead).start().await?;
     membership.wait_for_voters().await?;
-    let writes = load.finish().await?;
-    verify_writes(&membership.urls(), &writes, options.value_bytes).await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }
 
@@ -148,9 +143,7 @@ async fn a_new_member_gets_the_state_although_the_sender_is_killed() -> Result<(
     membership.cluster.member(NEW).launch()?;
     let sender = leader(&membership.cluster).await?;
     let process = membership.cluster.member(sender).process()?;
-    process
-        .wait_for_line(|line| line.contains(SENT), WAIT)
-        .await?;
+    process.wait_for_text(SENT, WAIT).await?;
     let before = proxy.forwarded();
     retry("a part of the state is there", WAIT, async || {
         let bytes = proxy.forwarded() - before;
@@ -171,7 +164,6 @@ async fn a_new_member_gets_the_state_although_the_sender_is_killed() -> Result<(
     membership.cluster.member(NEW).ready().await?;
     membership.cluster.member(sender).start().await?;
     membership.wait_for_voters().await?;
-    let writes = load.finish().await?;
-    verify_writes(&membership.urls(), &writes, options.value_bytes).await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }

@@ -6,16 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use metastore_cluster_tests::client::{put, retry};
+use metastore_cluster_tests::client::retry;
 use metastore_cluster_tests::soak;
+use metastore_harness::requests::{IntoOp, PutExt, delete_range, physical_compaction, put, txn};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
-use metastore_proto::etcdserverpb::request_op::Request;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
-    RequestOp, StatusRequest, TxnRequest,
-};
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
-use crate::memory::{Memory, fill, list, put_keys, wait_until_stored};
+use crate::memory::{Memory, fill, put_keys, wait_until_stored};
 
 const FLAGS: [&str; 3] = [
     "--max-txn-ops=1000",
@@ -53,8 +50,7 @@ impl MeasuredMember {
     /// Waits until the engine has all changes. Returns the memory that the member reports as required, and its revision.
     async fn settle(&self) -> Result<(u64, i64)> {
         wait_until_stored(self.cluster.members()[0].client_url()).await?;
-        let mut maintenance = self.clients.maintenance.clone();
-        let status = maintenance.status(StatusRequest {}).await?.into_inner();
+        let status = self.clients.status().await?;
         let revision = status.header.context("a header")?.revision;
         Ok((u64::try_from(status.required_memory)?, revision))
     }
@@ -79,11 +75,7 @@ impl MeasuredMember {
     }
 
     async fn check_deletion(&self, description: &str) -> Result<()> {
-        let request = DeleteRangeRequest {
-            key: list().key,
-            range_end: list().range_end,
-            prev_kv: false,
-        };
+        let request = delete_range("/registry/", "/registry0");
         let mut kv = self.clients.kv.clone();
         self.check(description, kv.delete_range(request)).await
     }
@@ -94,10 +86,7 @@ impl MeasuredMember {
         // A compaction keeps the deletions of its own revision.
         kv.put(put("later", "x")).await?;
         let (_, revision) = self.settle().await?;
-        let request = CompactionRequest {
-            revision,
-            physical: true,
-        };
+        let request = physical_compaction(revision);
         self.check("their compaction", kv.compact(request)).await?;
         self.wait_for_release().await
     }
@@ -113,16 +102,6 @@ impl MeasuredMember {
         });
         soak::report(&result.await?);
         Ok(())
-    }
-}
-
-fn transaction(puts: impl Iterator<Item = PutRequest>) -> TxnRequest {
-    let operations = puts.map(|put| RequestOp {
-        request: Some(Request::RequestPut(put)),
-    });
-    TxnRequest {
-        success: operations.collect(),
-        ..Default::default()
     }
 }
 
@@ -142,11 +121,11 @@ async fn soak_revokes_a_lease_of_a_million_keys() -> Result<()> {
     let grant = LeaseGrantRequest { id: 1, ttl: 3_600 };
     member.clients.lease.lease_grant(grant).await?;
     for first in (0..KEYS).step_by(PUTS) {
-        let puts = (first..first + PUTS).map(|number| PutRequest {
-            lease: grant.id,
-            ..put(format!("/registry/events/namespace/{number:08}"), "x")
+        let puts = (first..first + PUTS).map(|number| {
+            put(format!("/registry/events/namespace/{number:08}"), "x").with_lease(grant.id)
         });
-        member.clients.kv.txn(transaction(puts)).await?;
+        let request = txn([], puts.map(IntoOp::op), []);
+        member.clients.kv.txn(request).await?;
     }
     let mut leases = member.clients.lease.clone();
     let revoking = leases.lease_revoke(LeaseRevokeRequest { id: grant.id });
@@ -207,7 +186,8 @@ async fn soak_writes_a_large_transaction() -> Result<()> {
     let puts = (0..PUTS).map(|number| put(format!("/registry/{number}"), value.clone()));
     member.memory.reset_peak()?;
     let before = member.memory.current()?;
-    member.clients.kv.txn(transaction(puts)).await?;
+    let request = txn([], puts.map(IntoOp::op), []);
+    member.clients.kv.txn(request).await?;
     member.settle().await?;
     let (bytes, growth) = ((PUTS * VALUE_BYTES) as u64, member.memory.peak()? - before);
     let result = format!("a transaction of 8 MB: {} MiB more", growth >> 20);

@@ -5,12 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt};
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::{STABLE_LEADER, soak};
+use metastore_harness::requests::{PutExt, RangeExt, put, range};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
-use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, PutRequest, RangeRequest,
-};
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest};
 use tonic::transport::Endpoint;
 
 /// One in this number of leases has a key.
@@ -38,11 +37,7 @@ async fn grant(members: &[Clients], leases: i64, ttl: i64) -> Result<Instant> {
                 .await?;
             if id % KEYED == 0 {
                 let key = format!("leased/{id:06}");
-                let put = PutRequest {
-                    lease: id,
-                    ..put(key, "v")
-                };
-                clients.kv.put(put).await?;
+                clients.kv.put(put(key, "v").with_lease(id)).await?;
             }
             anyhow::Ok(())
         }
@@ -55,12 +50,7 @@ async fn grant(members: &[Clients], leases: i64, ttl: i64) -> Result<Instant> {
 }
 
 async fn leased_keys(clients: &mut Clients) -> Result<i64> {
-    let keys = RangeRequest {
-        key: "leased/".into(),
-        range_end: "leased0".into(),
-        count_only: true,
-        ..RangeRequest::default()
-    };
+    let keys = range("leased/", "leased0").with_count_only();
     Ok(clients.kv.range(keys).await?.into_inner().count)
 }
 

@@ -56,12 +56,7 @@ async fn histories_are_linearizable(
         if victim != Victim::All {
             wait_for_responses(&registers, 50).await?;
         }
-        for index in &killed {
-            cluster.member(*index).launch()?;
-        }
-        for index in &killed {
-            cluster.member(*index).ready().await?;
-        }
+        cluster.start_members(killed).await?;
         wait_for_responses(&registers, 250).await?;
         let responses = check(&registers.finish().await?)?;
         ensure!(responses > 100, "only {responses} operations were answered");

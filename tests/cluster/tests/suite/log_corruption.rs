@@ -2,15 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{get, lazy_clients, put};
-use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
+use metastore_cluster_tests::client::lazy_clients;
+use metastore_cluster_tests::faults::expect_failed_start;
+use metastore_harness::requests::{get, put};
+use metastore_harness::{Cluster, Engine, Spec, Target};
 
 use crate::cluster::files;
 
-const WAIT: Duration = Duration::from_secs(60);
 const PUTS: usize = 100;
 
 fn value_of(number: usize) -> String {
@@ -62,16 +62,10 @@ async fn a_changed_byte_in_the_log_stops_the_member() -> Result<()> {
         let before = files(&checked)?;
         // The second start fails in the same way.
         for _ in 0..2 {
-            cluster.member(0).launch()?;
-            let process = cluster.member(0).process()?;
-            let exit = process.wait(WAIT).await?;
-            let output = process.tail(20);
-            ensure!(exit == Exit::Code(65), "{engine:?}: {exit:?}\n{output}");
+            let output = expect_failed_start(cluster.member(0), 65, "corrupt raft log").await;
+            let output = output.with_context(|| format!("{engine:?}"))?;
             let name = file.to_str().context("a name")?;
-            ensure!(
-                output.contains("corrupt raft log") && output.contains(name),
-                "{engine:?}: {output}"
-            );
+            ensure!(output.contains(name), "{engine:?}: {output}");
             ensure!(files(&checked)? == before, "{engine:?}: it was changed");
         }
         flip(&file, offset)?;

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{get, get_serializable, lazy_clients, put};
+use metastore_cluster_tests::client::lazy_clients;
 use metastore_cluster_tests::load::{Load, LoadOptions, Writes};
 use metastore_cluster_tests::verify::urls;
 use metastore_cluster_tests::{STABLE_LEADER, soak};
-use metastore_harness::{Cluster, Engine, Spec, Target};
-use metastore_proto::etcdserverpb::{CompactionRequest, DefragmentRequest, RangeRequest};
+use metastore_harness::requests::{RangeExt, get, physical_compaction, put};
+use metastore_harness::{Cluster, Engine, Metrics, Spec, Target};
+use metastore_proto::etcdserverpb::DefragmentRequest;
 use tokio::task::JoinSet;
 
 const KEYS: usize = 64;
@@ -68,7 +69,7 @@ impl Readers {
                         break;
                     }
                     let request = if serializable {
-                        get_serializable(key(number % KEYS))
+                        get(key(number % KEYS)).with_serializable()
                     } else {
                         get(key(number % KEYS))
                     };
@@ -127,10 +128,8 @@ impl Operation {
 
 /// Returns the number of revisions that compactions have removed.
 async fn compacted_revisions(url: &str) -> Result<f64> {
-    let page = metastore_harness::get(url, "/metrics").await?.body;
-    let name = "etcd_debugging_mvcc_db_compaction_keys_total ";
-    let line = page.lines().find_map(|line| line.strip_prefix(name));
-    Ok(line.context("no such metric")?.parse()?)
+    let name = "etcd_debugging_mvcc_db_compaction_keys_total";
+    Metrics::scrape(url).await?.value(name)
 }
 
 fn samples(writes: &Writes) -> Vec<Sample> {
@@ -161,9 +160,7 @@ async fn maintain_under_load(
     for name in ["Defragment", "Compact", "Defragment"] {
         let started = Instant::now();
         if name == "Compact" {
-            let physical = true;
-            let request = CompactionRequest { revision, physical };
-            clients.kv.compact(request).await?;
+            clients.kv.compact(physical_compaction(revision)).await?;
         } else {
             clients.maintenance.defragment(DefragmentRequest {}).await?;
         }
@@ -224,10 +221,7 @@ async fn soak_compacts_by_revision() -> Result<()> {
         let response = clients.kv.put(put("a", "1")).await?.into_inner();
         newest = response.header.unwrap_or_default().revision;
     }
-    let range_at = |revision| RangeRequest {
-        revision,
-        ..get("a")
-    };
+    let range_at = |revision| get("a").with_revision(revision);
     let started = Instant::now();
     while clients.kv.range(range_at(newest - 101)).await.is_ok() {
         let elapsed = started.elapsed();

@@ -3,15 +3,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{get, lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::{leader, transfer_leadership};
 use metastore_cluster_tests::load::{Load, LoadOptions};
-use metastore_cluster_tests::verify::verify_writes;
+use metastore_cluster_tests::verify::{finish_and_verify, verify_writes};
 use metastore_cluster_tests::{STABLE_LEADER, seeded_random, soak};
-use metastore_harness::{self as harness, Cluster, Engine, Exit, Spec, Target};
+use metastore_harness::requests::{get, put};
+use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target};
 use metastore_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
-    MoveLeaderRequest, StatusRequest, StatusResponse,
+    MoveLeaderRequest,
 };
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -60,12 +61,12 @@ impl ChangingCluster {
         self.cluster.members()[index].client_url().to_owned()
     }
 
-    /// Returns the client URLs of the present members.
+    /// Returns the client URLs of the current members.
     pub(crate) fn urls(&self) -> Vec<String> {
         self.members.iter().map(|index| self.url(*index)).collect()
     }
 
-    /// Adds a member through any present one. The response to an earlier attempt may have been lost.
+    /// Adds a member through any current one. The response to an earlier attempt may have been lost.
     pub(crate) async fn add(&mut self, index: usize, is_learner: bool) -> Result<()> {
         let peer_url = self.cluster.members()[index].peer_url();
         let urls = self.urls();
@@ -96,7 +97,7 @@ impl ChangingCluster {
 
     /// Starts a new member. If it was not added to the cluster before, the others reject it.
     async fn start_new(&mut self, index: usize) -> Result<()> {
-        // Returns the present members; one can have been removed since the new one was added.
+        // A member can have been removed since the new one was added.
         let peers = self
             .members
             .iter()
@@ -145,14 +146,13 @@ impl ChangingCluster {
         Ok(())
     }
 
-    /// Waits until each member reports exactly the present members as voters.
+    /// Waits until each member reports exactly the current members as voters.
     pub(crate) async fn wait_for_voters(&self) -> Result<()> {
         for url in self.urls() {
             retry("votes follow the members", WAIT, async || {
-                let page = harness::get(&url, "/metrics").await?.body;
-                let mut lines = page.lines();
-                let line = lines.find(|line| line.starts_with("metastore_raft_voters "));
-                let voters: usize = line.context("the metric")?[22..].parse()?;
+                let voters = Metrics::scrape(&url)
+                    .await?
+                    .value("metastore_raft_voters")? as usize;
                 let expected = self.members.len();
                 ensure!(
                     voters == expected,
@@ -178,8 +178,7 @@ fn id_by_peer_url(members: &[Member], peer_url: &str) -> Option<u64> {
 async fn one_member_grows_to_five_and_shrinks_again_under_load() -> Result<()> {
     let mut membership = ChangingCluster::start(Engine::RocksDb, 1, 4).await?;
     let endpoints: Vec<String> = (0..5).map(|index| membership.url(index)).collect();
-    let options = LoadOptions::light();
-    let load = Load::start("grow", &endpoints, &options)?;
+    let load = Load::start("grow", &endpoints, &LoadOptions::light())?;
     for index in 1..5 {
         membership.add(index, false).await?;
         // A member that has not started yet does not block the others.
@@ -188,15 +187,14 @@ async fn one_member_grows_to_five_and_shrinks_again_under_load() -> Result<()> {
         load.progress(50, WAIT).await?;
     }
     membership.wait_for_voters().await?;
-    // The present leader is eventually among the removed members.
+    // The current leader is eventually among the removed members.
     for index in 0..4 {
         membership.remove(index).await?;
         load.progress(50, WAIT).await?;
         membership.wait_for_exit(index).await?;
     }
     membership.wait_for_voters().await?;
-    let writes = load.finish().await?;
-    verify_writes(&membership.urls(), &writes, options.value_bytes).await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }
 
@@ -288,13 +286,7 @@ async fn replace(order: &[Step; 4]) -> Result<()> {
     }
     load.progress(50, WAIT).await?;
     membership.wait_for_voters().await?;
-    let writes = load.finish().await?;
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }
 
@@ -317,13 +309,7 @@ async fn a_lost_member_is_replaced_at_the_same_address_under_load() -> Result<()
         membership.wait_for_voters().await?;
     }
     load.progress(50, WAIT).await?;
-    let writes = load.finish().await?;
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }
 
@@ -372,8 +358,7 @@ async fn add_kill_remove(engine: Engine, rounds: usize) -> Result<usize> {
         load.progress(20, WAIT).await?;
     }
     membership.wait_for_voters().await?;
-    let writes = load.finish().await?;
-    verify_writes(&membership.urls(), &writes, options.value_bytes).await?;
+    let writes = finish_and_verify(load, &membership.urls()).await?;
     Ok(writes.acknowledged.len())
 }
 
@@ -386,26 +371,16 @@ async fn force_new_cluster_creates_a_cluster_of_one() -> Result<()> {
     let mut order = [0, 1, 2];
     order.shuffle(&mut membership.random);
     let [remaining, others @ ..] = order;
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    verify_writes(&membership.urls(), &writes).await?;
     for index in order {
         membership.cluster.member(index).kill()?;
     }
     let survivor = membership.cluster.member(remaining);
-    survivor.flags_mut().push("--force-new-cluster".into());
+    survivor.add_flag("--force-new-cluster");
     survivor.start().await?;
     membership.members = vec![remaining];
     membership.wait_for_voters().await?;
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    verify_writes(&membership.urls(), &writes).await?;
     // The other members cannot return with their data, and the cluster can grow again.
     let lost = membership.cluster.member(others[0]);
     lost.launch()?;
@@ -418,12 +393,7 @@ async fn force_new_cluster_creates_a_cluster_of_one() -> Result<()> {
     membership.add(3, false).await?;
     membership.cluster.member(3).start().await?;
     membership.wait_for_voters().await?;
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    verify_writes(&membership.urls(), &writes).await?;
     Ok(())
 }
 
@@ -433,7 +403,7 @@ async fn a_removed_member_can_start_a_new_cluster_with_its_data() -> Result<()> 
     membership.remove(2).await?;
     membership.wait_for_exit(2).await?;
     let removed = membership.cluster.member(2);
-    removed.flags_mut().push("--force-new-cluster".into());
+    removed.add_flag("--force-new-cluster");
     removed.start().await?;
     membership.members = vec![2];
     let load = Load::start("alone", &membership.urls(), &LoadOptions::light())?;
@@ -443,13 +413,7 @@ async fn a_removed_member_can_start_a_new_cluster_with_its_data() -> Result<()> 
         load.progress(50, WAIT).await?;
     }
     membership.wait_for_voters().await?;
-    let writes = load.finish().await?;
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }
 
@@ -461,8 +425,7 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
     let endpoints = membership.urls();
     let load = Load::start("before", &endpoints, &LoadOptions::light())?;
     load.progress(200, WAIT).await?;
-    let mut writes = load.finish().await?;
-    verify_writes(&endpoints, &writes, LoadOptions::light().value_bytes).await?;
+    let mut writes = finish_and_verify(load, &endpoints).await?;
     let mut order = [0, 1, 2];
     order.shuffle(&mut membership.random);
     let [remaining, old @ ..] = order;
@@ -470,7 +433,7 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
         membership.cluster.member(index).kill()?;
     }
     let survivor = membership.cluster.member(remaining);
-    survivor.flags_mut().push("--force-new-cluster".into());
+    survivor.add_flag("--force-new-cluster");
     survivor.start().await?;
     membership.members = vec![remaining];
     let load = Load::start("after", &membership.urls(), &LoadOptions::light())?;
@@ -478,15 +441,10 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
     let after = load.finish().await?;
     writes.acknowledged.extend(after.acknowledged);
     writes.unknown.extend(after.unknown);
-    let recovered = status(&membership.url(remaining)).await?;
+    let recovered = lazy_clients(&membership.url(remaining))?.status().await?;
 
     membership.cluster.member(remaining).pause()?;
-    for index in old {
-        membership.cluster.member(index).launch()?;
-    }
-    for index in old {
-        membership.cluster.member(index).ready().await?;
-    }
+    membership.cluster.start_members(old).await?;
     for _ in 0..4 {
         let current = leader(&membership.cluster).await?;
         let next = if current == old[0] { old[1] } else { old[0] };
@@ -497,7 +455,7 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
         .await?;
         transfer_leadership(&membership.cluster, next).await?;
     }
-    let old_status = status(&membership.url(old[0])).await?;
+    let old_status = lazy_clients(&membership.url(old[0]))?.status().await?;
     ensure!(
         old_status.raft_term > recovered.raft_term,
         "{old_status:?} {recovered:?}"
@@ -507,28 +465,15 @@ async fn an_old_majority_cannot_join_a_cluster_that_was_forced_without_it() -> R
     for index in old {
         membership.wait_for_exit(index).await?;
     }
-    let current = status(&membership.url(remaining)).await?;
+    let current = lazy_clients(&membership.url(remaining))?.status().await?;
     let is_unchanged =
         (current.leader, current.raft_term) == (recovered.leader, recovered.raft_term);
     ensure!(is_unchanged, "{current:?} instead of {recovered:?}");
     let mut clients = lazy_clients(&membership.url(remaining))?;
     let response = clients.kv.range(get("old")).await?.into_inner();
     ensure!(response.count == 0, "the old majority has written");
-    verify_writes(
-        &membership.urls(),
-        &writes,
-        LoadOptions::light().value_bytes,
-    )
-    .await?;
+    verify_writes(&membership.urls(), &writes).await?;
     Ok(())
-}
-
-async fn status(url: &str) -> Result<StatusResponse> {
-    let response = lazy_clients(url)?
-        .maintenance
-        .status(StatusRequest {})
-        .await?;
-    Ok(response.into_inner())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -568,7 +513,6 @@ async fn leadership_moves_to_any_member_under_load() -> Result<()> {
         })
         .await?;
     }
-    let writes = load.finish().await?;
-    verify_writes(&membership.urls(), &writes, options.value_bytes).await?;
+    finish_and_verify(load, &membership.urls()).await?;
     Ok(())
 }

@@ -7,20 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use metastore_cluster_tests::client::{get, put, retry};
+use metastore_cluster_tests::client::retry;
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::{STABLE_LEADER, soak};
-use metastore_harness::{
-    self as harness, Clients, Cluster, Engine, Process, Spec, Target, connect,
+use metastore_harness::requests::{
+    IntoOp, WatchExt, compaction, get, put, range, txn, watch_prefix,
 };
-use metastore_proto::etcdserverpb::request_op::Request;
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, RangeRequest, RequestOp, SnapshotRequest, TxnRequest, WatchCreateRequest,
-    WatchRequest,
-};
+use metastore_harness::{Clients, Cluster, Engine, Metrics, Process, Spec, Target, connect};
+use metastore_proto::etcdserverpb::{RangeRequest, SnapshotRequest};
 use tokio::task::JoinSet;
-use tokio_stream::StreamExt;
 use tonic::Code;
 use tonic::transport::Endpoint;
 
@@ -60,7 +55,7 @@ impl Memory {
         Ok(kib << 10)
     }
 
-    /// Resets the peak to the present memory.
+    /// Resets the peak to the current memory.
     pub(crate) fn reset_peak(&self) -> Result<()> {
         Ok(fs::write(
             format!("/proc/{}/clear_refs", self.process),
@@ -125,19 +120,10 @@ async fn a_watcher_that_never_reads_uses_no_memory() -> Result<()> {
     let memory = Memory::of(&mut cluster, 0)?;
     put_large(&url, 3_000).await?;
     let without_watcher = memory.peak()?;
-    let mut watcher = connect_slow_reader(&url).await?;
-    let create = WatchCreateRequest {
-        key: "large/".into(),
-        range_end: "large0".into(),
-        prev_kv: true,
-        ..Default::default()
-    };
-    let create = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    };
-    let requests = tokio_stream::iter([create]).chain(tokio_stream::pending());
-    let mut responses = watcher.watch.watch(requests).await?.into_inner();
-    let created = responses.message().await?.context("an answer")?;
+    let watcher = connect_slow_reader(&url).await?;
+    let watches = [watch_prefix("large/").with_prev_kv()];
+    let mut responses = watcher.open_watches(watches).await?;
+    let created = responses.message().await?.context("a response")?;
     ensure!(created.created);
     put_large(&url, 3_000).await?;
     let with_watcher = memory.peak()?;
@@ -288,15 +274,14 @@ pub(crate) async fn put_keys(
     let batch = ((1 << 20) / value(0).len().max(1)).clamp(1, 1_000);
     let mut transactions = JoinSet::new();
     for first in (0..count).step_by(batch) {
-        let puts = (first..count.min(first + batch)).map(|number| RequestOp {
-            request: Some(Request::RequestPut(put(key(number), value(number)))),
-        });
-        let txn = TxnRequest {
-            success: puts.collect(),
-            ..Default::default()
-        };
+        let numbers = first..count.min(first + batch);
+        let request = txn(
+            [],
+            numbers.map(|number| put(key(number), value(number)).op()),
+            [],
+        );
         let mut kv = clients.kv.clone();
-        transactions.spawn(async move { kv.txn(txn).await });
+        transactions.spawn(async move { kv.txn(request).await });
         if transactions.len() == 8 {
             transactions.join_next().await.context("one of them")???;
         }
@@ -308,11 +293,7 @@ pub(crate) async fn put_keys(
 }
 
 pub(crate) fn list() -> RangeRequest {
-    RangeRequest {
-        key: "/registry/".into(),
-        range_end: "/registry0".into(),
-        ..Default::default()
-    }
+    range("/registry/", "/registry0")
 }
 
 /// Reads the list as a stream, with a `pause` after each of the first hundred parts. Returns the number of keys.
@@ -392,11 +373,10 @@ struct SnapshotCost {
 /// Waits until the engine has stored all puts, so that this work is not attributed to later requests.
 pub(crate) async fn wait_until_stored(url: &str) -> Result<()> {
     retry("everything is stored", WAIT, async || {
-        let page = harness::get(url, "/metrics").await?.body;
-        let mut lines = page.lines();
-        let name = "metastore_store_pending_bytes ";
-        let pending = lines.find_map(|line| line.strip_prefix(name));
-        ensure!(pending == Some("0"), "{pending:?} bytes are pending");
+        let pending = Metrics::scrape(url)
+            .await?
+            .value("metastore_store_pending_bytes")?;
+        ensure!(pending == 0.0, "{pending} bytes are pending");
         Ok(())
     })
     .await
@@ -418,12 +398,8 @@ async fn write_continuously(mut writer: Clients, may_compact: Arc<AtomicBool>) -
             .map_or(0, |header| header.revision);
         if newest > revision + 100 && may_compact.load(Ordering::Relaxed) {
             revision = newest;
-            let compaction = CompactionRequest {
-                revision,
-                physical: false,
-            };
             // A late compaction is rejected.
-            drop(writer.kv.compact(compaction).await);
+            drop(writer.kv.compact(compaction(revision)).await);
         }
     }
 }
@@ -503,10 +479,9 @@ async fn soak_snapshots_a_gibibyte_and_disconnects_slow_readers() -> Result<()> 
     // A piece has 64 KiB. This client would read the next one after a minute.
     let piece = pieces.get_mut().message().await?;
     ensure!(piece.is_some_and(|piece| piece.remaining_bytes > 0));
-    let metric = "grpc_server_handled_total{grpc_code=\"Canceled\",grpc_method=\"Snapshot\"";
-    let is_canceled = |line: &str| line.starts_with(metric) && !line.ends_with(" 0");
-    let page = async || harness::get(&url, "/metrics").await;
-    while !page().await?.body.lines().any(is_canceled) {
+    let canceled = [("grpc_code", "Canceled"), ("grpc_method", "Snapshot")];
+    let metrics = async || Metrics::scrape(&url).await;
+    while metrics().await?.sum("grpc_server_handled_total", &canceled) == 0.0 {
         ensure!(started.elapsed() < Duration::from_secs(60), "never cut off");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }

@@ -4,12 +4,9 @@
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use metastore_cluster_tests::{STABLE_LEADER, soak};
+use metastore_harness::requests::watch;
 use metastore_harness::{Clients, Engine, connect};
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    StatusRequest, WatchCreateRequest, WatchRequest, WatchResponse,
-};
-use tokio_stream::StreamExt;
+use metastore_proto::etcdserverpb::WatchResponse;
 use tonic::Streaming;
 
 use crate::members::ChangingCluster;
@@ -48,16 +45,10 @@ struct Measured {
 }
 
 /// Opens a connection with watches that receive no events. It is closed when the result is dropped.
-async fn watch(url: &str) -> Result<(Clients, Streaming<WatchResponse>)> {
-    let mut clients = Clients::new(connect(url).await?);
-    let create = |number: usize| WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
-            key: format!("/watched/{number}").into(),
-            ..Default::default()
-        })),
-    };
-    let requests = tokio_stream::iter((0..WATCHES).map(create)).chain(tokio_stream::pending());
-    let mut responses = clients.watch.watch(requests).await?.into_inner();
+async fn open_idle_watches(url: &str) -> Result<(Clients, Streaming<WatchResponse>)> {
+    let clients = Clients::new(connect(url).await?);
+    let watches = (0..WATCHES).map(|number| watch(format!("/watched/{number}")));
+    let mut responses = clients.open_watches(watches).await?;
     for _ in 0..WATCHES {
         let response = responses.message().await?.context("a response")?;
         ensure!(response.created);
@@ -72,7 +63,7 @@ async fn measure(load: Load) -> Result<Measured> {
     let mut clients = Clients::new(connect(&url).await?);
     let mut watches = Vec::new();
     for _ in 0..load.connections {
-        watches.push(watch(&url).await?);
+        watches.push(open_idle_watches(&url).await?);
     }
     let key = |number: usize| format!("/registry/{number:0width$}", width = load.key_bytes - 10);
     let value = Bytes::from(vec![7; load.value_bytes]);
@@ -81,8 +72,7 @@ async fn measure(load: Load) -> Result<Measured> {
     let mut parts = clients.kv.range_stream(list()).await?.into_inner();
     while parts.message().await?.is_some() {}
     wait_until_stored(&url).await?;
-    let status = clients.maintenance.status(StatusRequest {}).await?;
-    let required = u64::try_from(status.into_inner().required_memory)?;
+    let required = u64::try_from(clients.status().await?.required_memory)?;
     let running = memory.peak()?;
     drop(watches);
     membership.add(1, false).await?;

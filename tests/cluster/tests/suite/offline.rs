@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use metastore_cluster_tests::client::{lazy_clients, put};
+use metastore_cluster_tests::client::lazy_clients;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::urls;
+use metastore_harness::requests::{delete_range, physical_compaction, put};
 use metastore_harness::{Clients, Cluster, Engine, Exit, Process, Spec, Target, metastore_binary};
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, HashKvRequest, SnapshotRequest,
-};
+use metastore_proto::etcdserverpb::{HashKvRequest, SnapshotRequest};
 
 const MIB: u64 = 1 << 20;
 /// The page size of a snapshot file.
@@ -69,18 +68,10 @@ async fn defrag_frees_disk_space_and_keeps_the_data() -> Result<()> {
         let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(engine), 1)).await?;
         let revision = fill(&cluster, 100).await?;
         let mut clients = lazy_clients(cluster.members()[0].client_url())?;
-        let deletion = DeleteRangeRequest {
-            key: "large/".into(),
-            range_end: "large0".into(),
-            ..Default::default()
-        };
+        let deletion = delete_range("large/", "large0");
         clients.kv.delete_range(deletion).await?;
-        let physical = true;
-        let request = CompactionRequest {
-            revision: revision + 1,
-            physical,
-        };
-        clients.kv.compact(request).await?;
+        let compaction = physical_compaction(revision + 1);
+        clients.kv.compact(compaction).await?;
         let before = hash(&cluster).await?;
 
         let data = cluster.members()[0].data_dir().to_owned();
@@ -124,7 +115,7 @@ pub(crate) async fn save(clients: &Clients, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Restores a snapshot into a new data directory. Returns the output of the program.
+/// Restores a snapshot into a new data directory. Returns the output of the binary.
 fn restore(file: &Path, data: &Path, flags: &[&str]) -> Result<Output> {
     let data = format!("--data-dir={}", data.display());
     let file = file.display().to_string();
@@ -134,9 +125,7 @@ fn restore(file: &Path, data: &Path, flags: &[&str]) -> Result<Output> {
 /// The hash at a revision, after everything before it has been compacted.
 async fn hash_at(cluster: &Cluster, revision: i64) -> Result<u32> {
     let mut clients = lazy_clients(cluster.members()[0].client_url())?;
-    let physical = true;
-    let compaction = CompactionRequest { revision, physical };
-    clients.kv.compact(compaction).await?;
+    clients.kv.compact(physical_compaction(revision)).await?;
     let request = clients.maintenance.hash_kv(HashKvRequest { revision });
     Ok(request.await?.into_inner().hash)
 }

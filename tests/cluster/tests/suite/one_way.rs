@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use metastore_cluster_tests::STABLE_LEADER;
-use metastore_cluster_tests::client::{get, lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::filter::PortFilter;
+use metastore_harness::requests::{get, put};
 use metastore_harness::{Cluster, Engine, Spec, Target};
 
 /// The default election timeout.
@@ -46,11 +47,8 @@ impl Filtered {
         let mut filters = Vec::new();
         for index in 0..3 {
             filters.push(PortFilter::before(cluster.member(index)).await?);
-            cluster.member(index).launch()?;
         }
-        for index in 0..3 {
-            cluster.member(index).ready().await?;
-        }
+        cluster.start_members(0..3).await?;
         Ok(Self { cluster, filters })
     }
 

@@ -7,9 +7,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{get, lazy_clients, put, retry};
+use metastore_cluster_tests::client::{self, lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::verify::{same_hashes, urls};
+use metastore_harness::requests::get;
 use metastore_harness::{
     Cluster, Engine, Exit, Member, Signal, Spec, TOKEN, Target, metastore_binary, reference_binary,
     released_binary,
@@ -19,9 +20,9 @@ use metastore_proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 const WAIT: Duration = Duration::from_secs(60);
 const METASTORE: Target = Target::MetaStore(Engine::RocksDb);
 
-/// Runs a program, which must succeed. Returns its standard error.
-fn run(program: &Path, arguments: &[&str], paths: &[(&str, &Path)]) -> Result<String> {
-    let mut command = Command::new(program);
+/// Runs a binary, which must succeed. Returns its standard error.
+fn run(binary: &Path, arguments: &[&str], paths: &[(&str, &Path)]) -> Result<String> {
+    let mut command = Command::new(binary);
     command.args(arguments);
     for (flag, path) in paths {
         command.arg(format!("{flag}{}", path.display()));
@@ -32,11 +33,7 @@ fn run(program: &Path, arguments: &[&str], paths: &[(&str, &Path)]) -> Result<St
 }
 
 async fn write(member: &Member, value: &str) -> Result<()> {
-    retry("a write", WAIT, async || {
-        let mut kv = lazy_clients(member.client_url())?.kv;
-        Ok(kv.put(put("key", value.to_owned())).await.map(drop)?)
-    })
-    .await
+    client::write(member.client_url(), "key", value).await
 }
 
 async fn expect_value(member: &Member, expected: Option<&str>) -> Result<()> {
@@ -69,7 +66,7 @@ async fn back_up(cluster: &Cluster, value: &str) -> Result<PathBuf> {
 fn restore(
     cluster: &Cluster,
     index: usize,
-    program: &Path,
+    binary: &Path,
     file: &Path,
     wal_dir: Option<&Path>,
 ) -> Result<()> {
@@ -94,7 +91,7 @@ fn restore(
         paths.push(("--wal-dir=", wal_dir));
     }
     run(
-        program,
+        binary,
         &[&["snapshot", "restore"], identity.as_flattened()].concat(),
         &paths,
     )?;
@@ -175,8 +172,8 @@ async fn a_member_that_is_restored_alone_ends() -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(METASTORE, 3)).await?;
     let file = back_up(&cluster, "backup").await?;
     cluster.member(2).kill()?;
-    for program in [metastore_binary()?, reference_binary("etcdutl")?] {
-        restore(&cluster, 2, &program, &file, None)?;
+    for binary in [metastore_binary()?, reference_binary("etcdutl")?] {
+        restore(&cluster, 2, &binary, &file, None)?;
         // A service manager starts it again.
         for _ in 0..2 {
             cluster.member(2).launch()?;
@@ -195,12 +192,12 @@ async fn a_member_that_was_not_restored_with_the_others_ends() -> Result<()> {
         back_up(&cluster, "older").await?,
         back_up(&cluster, "newer").await?,
     );
-    let program = metastore_binary()?;
+    let binary = metastore_binary()?;
     for index in 0..3 {
         cluster.member(index).kill()?;
     }
     for index in 0..2 {
-        restore(&cluster, index, &program, &older, None)?;
+        restore(&cluster, index, &binary, &older, None)?;
         cluster.member(index).launch()?;
     }
     expect_value(cluster.member(0), Some("older")).await?;
@@ -208,7 +205,7 @@ async fn a_member_that_was_not_restored_with_the_others_ends() -> Result<()> {
     for file in [Some(&newer), None] {
         cluster.member(2).launch()?;
         expect_refusal(cluster.member(2), "they were not restored together").await?;
-        restore(&cluster, 2, &program, file.unwrap_or(&older), None)?;
+        restore(&cluster, 2, &binary, file.unwrap_or(&older), None)?;
     }
     cluster.member(2).start().await?;
     expect_value(cluster.member(2), Some("older")).await?;
@@ -299,7 +296,7 @@ fn files_in(directory: &Path) -> Result<Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_member_is_saved_with_its_last_write_and_not_changed() -> Result<()> {
-    let program = metastore_binary()?;
+    let binary = metastore_binary()?;
     for (engine, has_wal_dir) in [(Engine::RocksDb, true), (Engine::Memory, false)] {
         let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(engine), 1))?;
         let (file, wal_dir) = (
@@ -308,9 +305,7 @@ async fn a_killed_member_is_saved_with_its_last_write_and_not_changed() -> Resul
         );
         let member = cluster.member(0);
         if has_wal_dir {
-            member
-                .flags_mut()
-                .push(format!("--wal-dir={}", wal_dir.display()).into());
+            member.add_flag(format!("--wal-dir={}", wal_dir.display()));
         }
         member.start().await?;
         write(member, "in the engine").await?;
@@ -320,7 +315,7 @@ async fn a_killed_member_is_saved_with_its_last_write_and_not_changed() -> Resul
         let data_dir = member.data_dir().to_owned();
         let save = || {
             run(
-                &program,
+                &binary,
                 &["snapshot", "save"],
                 &[("--data-dir=", &data_dir), ("", &file)],
             )
@@ -366,7 +361,7 @@ async fn a_removed_member_that_is_forced_to_be_a_cluster_has_its_peer_url() -> R
     ensure!(member.process()?.wait(WAIT).await? == Exit::Code(0));
     cluster.member(1 - index).kill()?;
     let member = cluster.member(index);
-    member.flags_mut().push("--force-new-cluster".into());
+    member.add_flag("--force-new-cluster");
     member.start().await?;
     let mut clients = lazy_clients(member.client_url())?;
     let members = clients
@@ -390,13 +385,13 @@ async fn an_import_keeps_certificates_and_is_reverted_or_finished() -> Result<()
         ..Spec::new(Target::Etcd, 1)
     };
     let mut cluster = Cluster::start(&spec).await?;
-    let (program, member) = (metastore_binary()?, cluster.member(0));
+    let (binary, member) = (metastore_binary()?, cluster.member(0));
     let data_dir = member.data_dir().to_owned();
-    let command = |name| run(&program, &["import", name], &[("--data-dir=", &data_dir)]);
+    let command = |name| run(&binary, &["import", name], &[("--data-dir=", &data_dir)]);
     write(member, "etcd").await?;
     member.stop().await?;
     let certificates = files_in(&data_dir.join("fixtures"))?;
-    member.set_program(Some(program.clone()));
+    member.set_binary(Some(binary.clone()));
     for ending in ["revert", "finish"] {
         member.start().await?;
         let log = member.process()?.tail(usize::MAX);
@@ -405,7 +400,7 @@ async fn an_import_keeps_certificates_and_is_reverted_or_finished() -> Result<()
         write(member, "MetaStore").await?;
         member.stop().await?;
         let warning = run(
-            &program,
+            &binary,
             &["snapshot", "status"],
             &[("", &data_dir.join("member/snap/db"))],
         )?;
@@ -440,11 +435,11 @@ mod upgrade {
             let mut value = "etcd".to_owned();
             write(member, &value).await?;
             member.stop().await?;
-            for (step, program) in [importer, &current, &released, &current]
+            for (step, binary) in [importer, &current, &released, &current]
                 .into_iter()
                 .enumerate()
             {
-                member.set_program(Some(program.clone()));
+                member.set_binary(Some(binary.clone()));
                 member.start().await?;
                 expect_value(member, Some(&value)).await?;
                 value = format!("step {step}");
@@ -474,12 +469,9 @@ mod upgrade {
         for index in 0..3 {
             cluster
                 .member(index)
-                .set_program((index < 2).then(|| released.clone()));
-            cluster.member(index).launch()?;
+                .set_binary((index < 2).then(|| released.clone()));
         }
-        for index in 0..3 {
-            cluster.member(index).ready().await?;
-        }
+        cluster.start_members(0..3).await?;
         write(cluster.member(2), "newest").await?;
         same_hashes(&urls(&cluster)).await?;
         cluster.member(2).kill()?;

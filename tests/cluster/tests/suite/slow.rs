@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use metastore_cluster_tests::client::{get, lazy_clients, put};
+use metastore_cluster_tests::client::lazy_clients;
 use metastore_cluster_tests::distance::Distance;
 use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::{urls, wait_settled};
+use metastore_harness::requests::{get, put};
 use metastore_harness::{Cluster, Engine, Spec, Target};
-use metastore_proto::etcdserverpb::StatusRequest;
 
 const TARGETS: [Target; 2] = [Target::Etcd, Target::MetaStore(Engine::Memory)];
 /// How long clients send requests.
@@ -21,14 +21,7 @@ async fn use_member(url: &str) -> Result<Vec<u64>> {
     let (mut clients, end) = (lazy_clients(url)?, Instant::now() + TIME);
     let mut terms = Vec::new();
     while Instant::now() < end {
-        terms.push(
-            clients
-                .maintenance
-                .status(StatusRequest {})
-                .await?
-                .into_inner()
-                .raft_term,
-        );
+        terms.push(clients.status().await?.raft_term);
         clients
             .kv
             .put(put("key", "value"))
@@ -42,12 +35,7 @@ async fn use_member(url: &str) -> Result<Vec<u64>> {
 }
 
 async fn check_service(cluster: &mut Cluster, condition: &str) -> Result<()> {
-    for index in 0..3 {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..3 {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..3).await?;
     let (urls, target) = (urls(cluster), cluster.target());
     wait_settled(&urls).await?;
     let terms = try_join_all(urls.iter().map(|url| use_member(url))).await;

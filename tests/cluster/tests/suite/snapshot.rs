@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
-use metastore_cluster_tests::load::{Load, LoadOptions, Writes};
+use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::proxy::Proxy;
-use metastore_cluster_tests::verify::{urls, verify_writes, wait_caught_up};
+use metastore_cluster_tests::verify::{finish_and_verify, urls, wait_caught_up};
 use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::{Cluster, Engine, Member, Spec, Target};
 
@@ -45,21 +45,25 @@ impl ProxiedCluster {
         let spec = Spec::new(Target::MetaStore(engine), 3).with_flags([&flag, STABLE_LEADER]);
         let mut cluster = Cluster::prepare(&spec)?;
         let proxy = Proxy::before(cluster.member(THIRD), PACE).await?;
-        for index in 0..running {
-            cluster.member(index).launch()?;
-        }
-        for index in 0..running {
-            cluster.member(index).ready().await?;
-        }
+        cluster.start_members(0..running).await?;
         Ok(Self { cluster, proxy })
     }
 
-    /// Stops the third member and writes until the others have purged the log that it lacks. Then slows the load.
-    async fn leave_behind(&mut self, load: &Load, writes: u64) -> Result<()> {
+    /// Starts a load, and stops the third member until the others have purged the log that it lacks. Then slows the load.
+    async fn leave_behind(&mut self) -> Result<Load> {
+        let load = Load::start("behind", &urls(&self.cluster)[..2], &heavy_writes())?;
         self.cluster.member(THIRD).stop().await?;
-        load.progress(writes, WAIT).await?;
+        load.progress(5_000, WAIT).await?;
         load.set_pause(SLOW_WRITES);
-        wait_for_purge(&self.cluster, &[0, 1], 1).await
+        wait_for_purge(&self.cluster, &[0, 1], 1).await?;
+        Ok(load)
+    }
+
+    /// Launches the third member, and waits until it has received a large part of a snapshot.
+    async fn begin_transfer(&mut self) -> Result<()> {
+        let before = self.proxy.forwarded();
+        self.cluster.member(THIRD).launch()?;
+        self.wait_for_transfer(before, 20 * MIB).await
     }
 
     async fn wait_for_transfer(&self, from: u64, bytes: u64) -> Result<()> {
@@ -133,25 +137,15 @@ pub(crate) fn heavy_writes() -> LoadOptions {
 /// Waits until a member has received another one's state.
 pub(crate) async fn wait_for_snapshot(member: &mut Member) -> Result<()> {
     let process = member.process()?;
-    process
-        .wait_for_line(|line| line.contains(INSTALLED), WAIT)
-        .await?;
+    process.wait_for_text(INSTALLED, WAIT).await?;
     Ok(())
-}
-
-async fn finish_and_verify(proxied: ProxiedCluster, load: Load) -> Result<Writes> {
-    let writes = load.finish().await?;
-    let endpoints = urls(&proxied.cluster);
-    verify_writes(&endpoints, &writes, heavy_writes().value_bytes).await?;
-    Ok(writes)
 }
 
 /// Interrupts a transfer while the writers pause for `pause`. Returns the p99 of puts before and during the transfer.
 async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration, Duration)> {
     let mut proxied = ProxiedCluster::start(engine, 4 * MIB).await?;
-    let load = Load::start("cut", &urls(&proxied.cluster)[..2], &heavy_writes())?;
     let load_started = Instant::now();
-    proxied.leave_behind(&load, 5_000).await?;
+    let load = proxied.leave_behind().await?;
     let loaded = Instant::now();
     // Until a transfer has begun, a purge can pass its state, and the leader then sends another one. So the writers add
     // less than the retained log for as long as the leader reuses a state.
@@ -173,7 +167,7 @@ async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration
         "{engine:?}: no transfer went on where it was: {chunks:?}"
     );
     load.progress(100, WAIT).await?;
-    let writes = finish_and_verify(proxied, load).await?;
+    let writes = finish_and_verify(load, &urls(&proxied.cluster)).await?;
     Ok((
         writes.quantile(0.99, load_started, loaded),
         writes.quantile(0.99, restarted, ended),
@@ -203,33 +197,27 @@ async fn soak_timing_an_interrupted_transfer_does_not_delay_puts() -> Result<()>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_connection_does_not_delay_the_next_transfer() -> Result<()> {
     let mut proxied = ProxiedCluster::start(Engine::RocksDb, 4 * MIB).await?;
-    let load = Load::start("silent", &urls(&proxied.cluster)[..2], &heavy_writes())?;
-    proxied.leave_behind(&load, 5_000).await?;
-    let before = proxied.proxy.forwarded();
-    proxied.cluster.member(THIRD).launch()?;
-    proxied.wait_for_transfer(before, 20 * MIB).await?;
+    let load = proxied.leave_behind().await?;
+    proxied.begin_transfer().await?;
     proxied.proxy.silence();
     proxied.cluster.member(THIRD).ready().await?;
     wait_for_snapshot(proxied.cluster.member(THIRD)).await?;
     load.progress(100, WAIT).await?;
-    finish_and_verify(proxied, load).await?;
+    finish_and_verify(load, &urls(&proxied.cluster)).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_receiver_gets_the_state_after_its_restart() -> Result<()> {
     let mut proxied = ProxiedCluster::start(Engine::RocksDb, 4 * MIB).await?;
-    let load = Load::start("killed", &urls(&proxied.cluster)[..2], &heavy_writes())?;
-    proxied.leave_behind(&load, 5_000).await?;
+    let load = proxied.leave_behind().await?;
     for _ in 0..2 {
-        let before = proxied.proxy.forwarded();
-        proxied.cluster.member(THIRD).launch()?;
-        proxied.wait_for_transfer(before, 20 * MIB).await?;
+        proxied.begin_transfer().await?;
         proxied.cluster.member(THIRD).kill()?;
     }
     proxied.cluster.member(THIRD).start().await?;
     load.progress(100, WAIT).await?;
-    finish_and_verify(proxied, load).await?;
+    finish_and_verify(load, &urls(&proxied.cluster)).await?;
     Ok(())
 }
 
@@ -244,7 +232,7 @@ async fn an_initial_member_that_starts_after_a_log_purge_gets_the_state() -> Res
         proxied.cluster.member(THIRD).start().await?;
         wait_for_snapshot(proxied.cluster.member(THIRD)).await?;
         load.progress(100, WAIT).await?;
-        finish_and_verify(proxied, load).await?;
+        finish_and_verify(load, &urls(&proxied.cluster)).await?;
     }
     Ok(())
 }
@@ -252,11 +240,8 @@ async fn an_initial_member_that_starts_after_a_log_purge_gets_the_state() -> Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_sends_the_state_if_the_sender_is_killed() -> Result<()> {
     let mut proxied = ProxiedCluster::start(Engine::RocksDb, 4 * MIB).await?;
-    let load = Load::start("sender", &urls(&proxied.cluster)[..2], &heavy_writes())?;
-    proxied.leave_behind(&load, 5_000).await?;
-    let before = proxied.proxy.forwarded();
-    proxied.cluster.member(THIRD).launch()?;
-    proxied.wait_for_transfer(before, 20 * MIB).await?;
+    let load = proxied.leave_behind().await?;
+    proxied.begin_transfer().await?;
     let sender = leader(&proxied.cluster).await?;
     let next = 1 - sender;
     let is_sending = |line: &str| line.contains(SENT);
@@ -278,7 +263,7 @@ async fn the_next_leader_sends_the_state_if_the_sender_is_killed() -> Result<()>
     // Only these two members can have acknowledged it.
     load.progress(100, WAIT).await?;
     proxied.cluster.member(sender).start().await?;
-    finish_and_verify(proxied, load).await?;
+    finish_and_verify(load, &urls(&proxied.cluster)).await?;
     Ok(())
 }
 
@@ -333,8 +318,7 @@ async fn purges_with_a_slow_follower(is_done: impl Fn(usize) -> bool) -> Result<
             break;
         }
     }
-    let writes = load.finish().await?;
-    verify_writes(&endpoints, &writes, options.value_bytes).await?;
+    let writes = finish_and_verify(load, &endpoints).await?;
     for index in 0..3 {
         let lines = cluster.member(index).process()?.lines();
         ensure!(
@@ -387,8 +371,7 @@ async fn soak_sends_a_state_of_a_gibibyte() -> Result<()> {
     wait_caught_up(&mut lazy_clients(&urls(&proxied.cluster)[THIRD])?).await?;
     let ended = Instant::now();
     let chunks = proxied.resumed_chunks()?;
-    let writes = load.finish().await?;
-    verify_writes(&urls(&proxied.cluster), &writes, options.value_bytes).await?;
+    let writes = finish_and_verify(load, &urls(&proxied.cluster)).await?;
     soak::report(&format!(
         "1 GiB to a follower in {:?}, cut three times, gone on at chunks {chunks:?}; p99 of puts {:?}, before {:?}",
         ended - restarted,

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use metastore_cluster_tests::STABLE_LEADER;
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
+use metastore_harness::requests::put;
 use metastore_harness::{Cluster, Engine, Process, Spec, Target};
 
 /// Longer than the members keep a silent connection, so that some are opened and fail.
@@ -69,9 +70,7 @@ async fn check_logs(flags: &[&str], allows_stalls: bool) -> Result<()> {
     for (peer, other) in [(peers[0], peers[1]), (peers[1], peers[0])] {
         let process = cluster.member(peer).process()?;
         // A start logs more lines, also after the first response to a client.
-        process
-            .wait_for_line(|line| line.contains(STARTED), WAIT)
-            .await?;
+        process.wait_for_text(STARTED, WAIT).await?;
         wait_for_status(process, &ids[other], ACTIVE).await?;
     }
     for is_killed in [false, true] {

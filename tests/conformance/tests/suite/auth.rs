@@ -11,15 +11,17 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use metastore_conformance::build::{
-    IntoOp, all, delete, delete_range, get, put, range, txn, watch, watch_prefix,
+    DeleteExt, IntoOp, PutExt, RangeExt, WatchExt, all, delete, delete_range, get, put, range, txn,
+    watch, watch_prefix,
 };
+use metastore_conformance::errors::{DENIED, INVALID_TOKEN};
 use metastore_conformance::{SHORT_TTL, Session, Setup, check_with, expect, fails};
+use metastore_harness::eventually;
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::Code;
 
-use crate::metrics::load::eventually;
 use steps::{
     change_hash, change_password, disable, enable, forbid, grant_role, permit, revoke_role,
     role_add, role_delete, role_get, role_list, status, user_add, user_delete, user_get, user_list,
@@ -34,8 +36,6 @@ fn single_member() -> Setup {
 fn three_members() -> Setup {
     Setup::three().flags(&["--bcrypt-cost=4"])
 }
-
-const DENIED: &str = "etcdserver: permission denied";
 
 /// Creates root, and `ann` with permission to read and write `a/`, to read `r` and everything from `x` on, and to
 /// write `w`. Then enables authentication.
@@ -137,15 +137,20 @@ fn root_cannot_be_removed_while_authentication_is_enabled() -> Result<()> {
             revoke_role("root", "root"),
             role_delete("root"),
         ] {
-            fails(step.execute(&root).await, Code::InvalidArgument, forbidden)?;
+            fails(
+                step.execute(&root).await,
+                (Code::InvalidArgument, forbidden),
+            )?;
         }
         disable().execute(&root).await?;
         status().execute(t).await?;
         user_delete("root").execute(t).await?;
         fails(
             enable().execute(t).await,
-            Code::FailedPrecondition,
-            "etcdserver: root user does not exist",
+            (
+                Code::FailedPrecondition,
+                "etcdserver: root user does not exist",
+            ),
         )
     })
 }
@@ -163,36 +168,23 @@ fn a_user_authenticates_with_a_password() -> Result<()> {
                 password: password.to_owned(),
             };
             let response = t.send("etcdserverpb.Auth/Authenticate", &request).await;
-            fails(response, Code::InvalidArgument, wrong_password)?;
+            fails(response, (Code::InvalidArgument, wrong_password))?;
         }
         let ann = t.authenticated("ann", "ann").await?;
         ann.put(put("a/1", "1")).await?;
         let root = t.authenticated("root", "root").await?;
         change_password("ann", "new").execute(&root).await?;
-        let invalid_token = "etcdserver: invalid auth token";
-        fails(
-            ann.put(put("a/1", "2")).await,
-            Code::Unauthenticated,
-            invalid_token,
-        )?;
+        fails(ann.put(put("a/1", "2")).await, INVALID_TOKEN)?;
         let ann = t.authenticated("ann", "new").await?;
         ann.put(put("a/1", "2")).await?;
         user_delete("ann").execute(&root).await?;
-        fails(
-            ann.put(put("a/1", "3")).await,
-            Code::Unauthenticated,
-            invalid_token,
-        )?;
+        fails(ann.put(put("a/1", "3")).await, INVALID_TOKEN)?;
         // The new user has the same name, and no token yet.
         user_add("ann", "new").execute(&root).await?;
-        fails(
-            ann.put(put("a/1", "3")).await,
-            Code::Unauthenticated,
-            invalid_token,
-        )?;
+        fails(ann.put(put("a/1", "3")).await, INVALID_TOKEN)?;
         // A client can send a password as a hash; this is Go's hash of `allmine`.
         let hash = STANDARD.encode("$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga");
-        // Split into lines, as the program `base64` does.
+        // Split into lines, as `base64` does.
         let (line, remainder) = hash.split_at(76);
         let lines = format!("{line}\n{remainder}\n");
         change_hash("ann", &lines).execute(&root).await?;
@@ -278,9 +270,7 @@ fn keys_are_read_and_written_only_with_permission() -> Result<()> {
         for key in ["a/1", "b", "r", "w"] {
             root.put(put(key, "1")).await?;
         }
-        let denied = |response: Result<pb::RangeResponse, tonic::Status>| {
-            fails(response, Code::PermissionDenied, DENIED)
-        };
+        let denied = |response: Result<pb::RangeResponse, tonic::Status>| fails(response, DENIED);
         expect("keys", ann.range(range("a/", "a0")).await?.count, 1)?;
         ann.range(get("r")).await?;
         // The range is empty, so it needs no permission.
@@ -299,26 +289,11 @@ fn keys_are_read_and_written_only_with_permission() -> Result<()> {
         ] {
             denied(ann.range(request).await)?;
         }
-        denied(
-            ann.range(pb::RangeRequest {
-                count_only: true,
-                ..all()
-            })
-            .await,
-        )?;
-        denied(
-            ann.range(pb::RangeRequest {
-                serializable: true,
-                ..get("b")
-            })
-            .await,
-        )?;
+        denied(ann.range(all().with_count_only()).await)?;
+        denied(ann.range(get("b").with_serializable()).await)?;
         let _ = ann.range_stream(all()).await;
         let _ = ann.range_stream(range("a/", "a0")).await;
-        let with_prev = |key: &str| pb::PutRequest {
-            prev_kv: true,
-            ..put(key.to_owned(), "2")
-        };
+        let with_prev = |key: &str| put(key.to_owned(), "2").with_prev_kv();
         for request in [
             put("a/2", "1"),
             put("w", "2"),
@@ -334,10 +309,7 @@ fn keys_are_read_and_written_only_with_permission() -> Result<()> {
             delete("r"),
             delete_range("a/", "a0"),
             delete_range("a/", "b"),
-            pb::DeleteRangeRequest {
-                prev_kv: true,
-                ..delete("w")
-            },
+            delete("w").with_prev_kv(),
         ] {
             let _ = ann.delete(request).await;
         }
@@ -367,17 +339,9 @@ fn every_operation_of_a_transaction_requires_permission() -> Result<()> {
         ];
         for operation in forbidden {
             let in_taken_branch = txn(vec![], vec![operation.clone()], vec![]);
-            fails(
-                ann.txn(in_taken_branch).await,
-                Code::PermissionDenied,
-                DENIED,
-            )?;
+            fails(ann.txn(in_taken_branch).await, DENIED)?;
             let in_other_branch = txn(vec![], allowed(), vec![operation]);
-            fails(
-                ann.txn(in_other_branch).await,
-                Code::PermissionDenied,
-                DENIED,
-            )?;
+            fails(ann.txn(in_other_branch).await, DENIED)?;
         }
         let compare = |key: &str| pb::Compare {
             key: key.to_owned().into(),
@@ -386,11 +350,7 @@ fn every_operation_of_a_transaction_requires_permission() -> Result<()> {
         ann.txn(txn(vec![compare("r")], vec![get("r").op()], vec![]))
             .await?;
         let denied_comparison = txn(vec![compare("b")], vec![get("r").op()], vec![]);
-        fails(
-            ann.txn(denied_comparison).await,
-            Code::PermissionDenied,
-            DENIED,
-        )
+        fails(ann.txn(denied_comparison).await, DENIED)
     })
 }
 
@@ -409,7 +369,7 @@ fn locks_require_permission_for_their_keys() -> Result<()> {
             response
         };
         lock(&ann, "a").await?;
-        fails(lock(&ann, "b").await, Code::Unknown, DENIED)?;
+        fails(lock(&ann, "b").await, (Code::Unknown, DENIED.1))?;
         ensure!(lock(t, "a").await.is_err(), "the user name is missing");
         let unlock = UnlockRequest { key: "a/7".into() };
         let _: UnlockResponse = ann.call("v3lockpb.Lock/Unlock", &unlock).await?;
@@ -424,36 +384,35 @@ fn leases_require_permission_for_their_keys() -> Result<()> {
         let ann = t.authenticated("ann", "ann").await?;
         let root = t.authenticated("root", "root").await?;
         let no_user = "etcdserver: user name is empty";
-        fails(t.lease_grant(600, 1).await, Code::InvalidArgument, no_user)?;
+        fails(
+            t.lease_grant(600, 1).await,
+            (Code::InvalidArgument, no_user),
+        )?;
         for id in [1, 2, 3] {
             ann.lease_grant(600, id).await?;
         }
-        let put_with_lease = |key: &str, lease| pb::PutRequest {
-            lease,
-            ..put(key.to_owned(), "1")
-        };
+        let put_with_lease = |key: &str, lease| put(key.to_owned(), "1").with_lease(lease);
         root.put(put_with_lease("a/1", 1)).await?;
         root.put(put_with_lease("b", 2)).await?;
         root.put(put_with_lease("w", 3)).await?;
         for lease in [1, 2, 3] {
             let _ = ann.put(put_with_lease("a/2", lease)).await;
             for keys in [false, true] {
-                let _ = ann
-                    .lease_time_to_live(pb::LeaseTimeToLiveRequest { id: lease, keys })
-                    .await;
-                let _ = t
-                    .lease_time_to_live(pb::LeaseTimeToLiveRequest { id: lease, keys })
-                    .await;
+                let _ = ann.lease_time_to_live(lease, keys).await;
+                let _ = t.lease_time_to_live(lease, keys).await;
             }
         }
         let _ = ann.leases().await;
         let _ = t.leases().await;
         root.leases().await?;
         for lease in [1, 2, 3, 4] {
-            let _ = t.lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
-            let _ = ann.lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
+            let _ = t.lease_revoke(lease).await;
+            let _ = ann.lease_revoke(lease).await;
         }
-        ann.leases().await.err().context("b hangs on lease 2")?;
+        ann.leases()
+            .await
+            .err()
+            .context("b is attached to lease 2")?;
         Ok(())
     })
 }
@@ -466,11 +425,7 @@ fn keeping_a_lease_alive_requires_write_permission_for_its_keys() -> Result<()> 
         let root = t.authenticated("root", "root").await?;
         for (id, key) in [(1, "a/1"), (2, "b")] {
             root.lease_grant(600, id).await?;
-            root.put(pb::PutRequest {
-                lease: id,
-                ..put(key, "1")
-            })
-            .await?;
+            root.put(put(key, "1").with_lease(id)).await?;
         }
         for (name, session) in [("anonymous", t), ("ann", &ann), ("root", &root)] {
             for id in [1, 2, 3] {
@@ -488,11 +443,7 @@ fn leases_expire_with_authentication_enabled() -> Result<()> {
         enable_auth(t).await?;
         let ann = t.authenticated("ann", "ann").await?;
         ann.lease_grant(SHORT_TTL, 1).await?;
-        ann.put(pb::PutRequest {
-            lease: 1,
-            ..put("a/1", "1")
-        })
-        .await?;
+        ann.put(put("a/1", "1").with_lease(1)).await?;
         let mut stream = ann.watch();
         stream.created(watch_prefix("a/")).await?;
         stream.events(1).await?;
@@ -505,10 +456,7 @@ fn creating_a_watch_requires_read_permission() -> Result<()> {
     check_with(&single_member(), async |t| {
         enable_auth(t).await?;
         let ann = t.authenticated("ann", "ann").await?;
-        let all_keys = pb::WatchCreateRequest {
-            range_end: "\0".into(),
-            ..watch("")
-        };
+        let all_keys = watch("").with_range_end("\0");
         for session in [t, &ann, &t.with_token("none")?] {
             let mut stream = session.watch();
             for request in [watch("b"), watch("w"), watch_prefix("a"), all_keys.clone()] {
@@ -518,10 +466,7 @@ fn creating_a_watch_requires_read_permission() -> Result<()> {
                     "{response:?}"
                 );
             }
-            let negative_start = pb::WatchCreateRequest {
-                start_revision: -1,
-                ..watch("b")
-            };
+            let negative_start = watch("b").with_start_revision(-1);
             stream.create(negative_start).await?;
         }
         let mut stream = ann.watch();

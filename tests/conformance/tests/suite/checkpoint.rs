@@ -3,11 +3,11 @@
 //! etcd stores the remaining TTL of a lease after five minutes, and no flag changes that. So this case takes longer
 //! than all others.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use metastore_conformance::{Session, Setup, check_with};
-use metastore_proto::etcdserverpb::LeaseTimeToLiveRequest;
+use metastore_harness::retry;
 
 use crate::cluster::another_leader;
 
@@ -16,19 +16,8 @@ const WRITTEN: Duration = Duration::from_secs(320);
 const GRANTED: i64 = 900;
 
 async fn remaining_ttl(t: &Session, id: i64) -> Result<i64> {
-    let request = LeaseTimeToLiveRequest { id, keys: false };
-    let unrecorded = t.unrecorded();
-    let start = Instant::now();
-    loop {
-        match unrecorded.lease_time_to_live(request).await {
-            Ok(response) => return Ok(response.ttl),
-            Err(status) => ensure!(
-                start.elapsed() < Duration::from_secs(60),
-                "no answer about lease {id}: {status:?}"
-            ),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let request = async || Ok(t.unrecorded().lease_time_to_live(id, false).await?.ttl);
+    retry(Duration::from_secs(60), request).await
 }
 
 #[test]

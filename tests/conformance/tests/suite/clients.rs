@@ -1,12 +1,11 @@
 //! Unusual requests of clients: compressed messages, unclean paths, many headers, and an invalid `:authority`.
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{get, put, watch};
+use metastore_conformance::build::{create_watch, get, put, watch};
 use metastore_conformance::{Session, Setup, check_with, expect};
 use metastore_harness::request;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
-use metastore_proto::etcdserverpb::{WatchRequest, watch_request::RequestUnion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Code;
@@ -48,9 +47,7 @@ fn messages_may_be_compressed() -> Result<()> {
         let mut watches = WatchClient::new(channel)
             .send_compressed(Gzip)
             .accept_compressed(Gzip);
-        let create = WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(watch("a"))),
-        };
+        let create = create_watch(watch("a"));
         let (sender, receiver) = tokio::sync::mpsc::channel(1);
         sender.send(create).await?;
         let stream = tokio_stream::wrappers::ReceiverStream::new(receiver);

@@ -1,30 +1,14 @@
 //! KV.Compact: rejected requests, removed and retained revisions, and hashes.
 
 use anyhow::Result;
-use metastore_conformance::build::{IntoOp, all, delete, get, put, txn};
+use metastore_conformance::build::{
+    IntoOp, PutExt, RangeExt, all, compaction, delete, get, physical_compaction, put, txn,
+};
+use metastore_conformance::errors::{COMPACTED, FUTURE_REVISION};
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
-use metastore_proto::etcdserverpb::{CompactionRequest, HashKvRequest, PutRequest, RangeRequest};
-use tonic::Code;
+use metastore_harness::eventually;
 
-use crate::metrics::load::eventually;
 use crate::metrics::page::Page;
-
-const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
-const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
-
-fn compact(revision: i64) -> CompactionRequest {
-    CompactionRequest {
-        revision,
-        physical: false,
-    }
-}
-
-fn physical(revision: i64) -> CompactionRequest {
-    CompactionRequest {
-        revision,
-        physical: true,
-    }
-}
 
 async fn history(t: &Session) -> Result<()> {
     for round in 0..3 {
@@ -41,54 +25,28 @@ async fn history(t: &Session) -> Result<()> {
 fn compacting_returns_the_current_revision() -> Result<()> {
     check(async |t| {
         history(t).await?;
-        expect(
-            "revision",
-            t.compact(compact(5))
-                .await?
-                .header
-                .unwrap_or_default()
-                .revision,
-            12,
-        )?;
-        expect(
-            "revision",
-            t.compact(physical(8))
-                .await?
-                .header
-                .unwrap_or_default()
-                .revision,
-            12,
-        )?;
-        expect(
-            "no revision was used up",
-            t.range(all()).await?.header.unwrap_or_default().revision,
-            12,
-        )
+        for request in [compaction(5), physical_compaction(8)] {
+            let header = t.compact(request).await?.header.unwrap_or_default();
+            expect("revision", header.revision, 12)?;
+        }
+        expect("no revision was used up", t.revision().await?, 12)
     })
 }
 
 #[test]
 fn compacting_twice_or_into_the_future_is_rejected() -> Result<()> {
     check(async |t| {
-        fails(t.compact(compact(2)).await, Code::OutOfRange, FUTURE)?;
+        fails(t.compact(compaction(2)).await, FUTURE_REVISION)?;
         history(t).await?;
-        t.compact(compact(6)).await?;
+        t.compact(compaction(6)).await?;
         for revision in [6, 5, 1, 0, -1, i64::MIN] {
-            fails(
-                t.compact(compact(revision)).await,
-                Code::OutOfRange,
-                COMPACTED,
-            )?;
-            fails(
-                t.compact(physical(revision)).await,
-                Code::OutOfRange,
-                COMPACTED,
-            )?;
+            fails(t.compact(compaction(revision)).await, COMPACTED)?;
+            fails(t.compact(physical_compaction(revision)).await, COMPACTED)?;
         }
         for revision in [13, i64::MAX] {
-            fails(t.compact(compact(revision)).await, Code::OutOfRange, FUTURE)?;
+            fails(t.compact(compaction(revision)).await, FUTURE_REVISION)?;
         }
-        t.compact(compact(12)).await?;
+        t.compact(compaction(12)).await?;
         Ok(())
     })
 }
@@ -98,7 +56,7 @@ fn compacting_an_empty_store_at_zero_or_one() -> Result<()> {
     check(async |t| {
         for revision in [-1, 0, 1, 1, 2] {
             // etcd defines the results; the transcripts must be equal.
-            let _ = t.compact(compact(revision)).await;
+            let _ = t.compact(compaction(revision)).await;
         }
         Ok(())
     })
@@ -108,22 +66,14 @@ fn compacting_an_empty_store_at_zero_or_one() -> Result<()> {
 fn reads_are_rejected_only_below_the_compacted_revision() -> Result<()> {
     check(async |t| {
         history(t).await?;
-        t.compact(physical(7)).await?;
+        t.compact(physical_compaction(7)).await?;
         for revision in 1..7 {
-            fails(
-                t.range(RangeRequest { revision, ..all() }).await,
-                Code::OutOfRange,
-                COMPACTED,
-            )?;
-            let count = RangeRequest {
-                revision,
-                count_only: true,
-                ..get("a")
-            };
-            fails(t.range(count).await, Code::OutOfRange, COMPACTED)?;
+            fails(t.range(all().with_revision(revision)).await, COMPACTED)?;
+            let count = get("a").with_revision(revision).with_count_only();
+            fails(t.range(count).await, COMPACTED)?;
         }
         for revision in 7..=12 {
-            t.range(RangeRequest { revision, ..all() }).await?;
+            t.range(all().with_revision(revision)).await?;
         }
         Ok(())
     })
@@ -133,7 +83,7 @@ fn reads_are_rejected_only_below_the_compacted_revision() -> Result<()> {
 fn a_compaction_retains_only_the_newest_value_of_each_existing_key() -> Result<()> {
     check(async |t| {
         history(t).await?;
-        t.compact(physical(12)).await?;
+        t.compact(physical_compaction(12)).await?;
         let page = t.range(all()).await?;
         expect("keys", page.count, 3)?;
         let key_a = t.range(get("a")).await?.kvs.remove(0);
@@ -155,29 +105,21 @@ fn a_compaction_retains_only_the_newest_value_of_each_existing_key() -> Result<(
 #[test]
 fn hash_kv_of_every_revision_before_and_after_compactions() -> Result<()> {
     check(async |t| {
-        t.hash_kv(HashKvRequest { revision: 0 }).await?;
-        t.hash_kv(HashKvRequest { revision: 1 }).await?;
+        t.hash_kv(0).await?;
+        t.hash_kv(1).await?;
         history(t).await?;
         for revision in 0..=12 {
-            t.hash_kv(HashKvRequest { revision }).await?;
+            t.hash_kv(revision).await?;
         }
-        for compaction in [4, 9, 11, 12] {
-            t.compact(physical(compaction)).await?;
-            for revision in compaction..=12 {
-                t.hash_kv(HashKvRequest { revision }).await?;
+        for compacted in [4, 9, 11, 12] {
+            t.compact(physical_compaction(compacted)).await?;
+            for revision in compacted..=12 {
+                t.hash_kv(revision).await?;
             }
             // Not the previous compaction: etcd stores the hashes of its last ten compactions and returns them.
-            fails(
-                t.hash_kv(HashKvRequest { revision: 2 }).await,
-                Code::OutOfRange,
-                COMPACTED,
-            )?;
+            fails(t.hash_kv(2).await, COMPACTED)?;
         }
-        fails(
-            t.hash_kv(HashKvRequest { revision: 13 }).await,
-            Code::OutOfRange,
-            FUTURE,
-        )?;
+        fails(t.hash_kv(13).await, FUTURE_REVISION)?;
         Ok(())
     })
 }
@@ -188,12 +130,12 @@ fn hash_kv_is_available_at_the_last_ten_compactions() -> Result<()> {
         for number in 0..14 {
             t.put(put(format!("k{}", number % 4), "value")).await?;
         }
-        for compaction in 3..=14 {
-            t.compact(physical(compaction)).await?;
+        for compacted in 3..=14 {
+            t.compact(physical_compaction(compacted)).await?;
         }
         let mut revisions = Vec::new();
         for revision in 1..=15 {
-            let response = t.hash_kv(HashKvRequest { revision }).await;
+            let response = t.hash_kv(revision).await;
             revisions.extend(response.is_ok().then_some(revision));
         }
         expect("revisions", revisions, (5..=15).collect())
@@ -205,16 +147,16 @@ fn hash_kv_of_a_negative_revision_is_that_of_an_empty_store() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let negative = [-1, -2, -13, i64::MIN + 1, i64::MIN];
         for revision in negative {
-            t.hash_kv(HashKvRequest { revision }).await?;
+            t.hash_kv(revision).await?;
         }
         history(t).await?;
         for revision in negative {
-            let response = t.hash_kv(HashKvRequest { revision }).await?;
+            let response = t.hash_kv(revision).await?;
             expect("hash revision", response.hash_revision, revision)?;
         }
-        t.compact(physical(6)).await?;
+        t.compact(physical_compaction(6)).await?;
         for revision in negative {
-            let response = t.hash_kv(HashKvRequest { revision }).await?;
+            let response = t.hash_kv(revision).await?;
             expect("compact revision", response.compact_revision, 6)?;
         }
         Ok(())
@@ -242,19 +184,19 @@ fn hash_kv_is_the_same_during_and_after_a_compaction() -> Result<()> {
                 t.delete(delete("b")).await?;
             }
         }
-        let revision = t.range(all()).await?.header.unwrap_or_default().revision;
+        let revision = t.revision().await?;
         // Not at the newest revision, where etcd would return the stored hash of the finished compaction.
-        for (compaction, before) in [(50, 0.0), (90, 1.0), (revision - 1, 2.0)] {
-            t.compact(compact(compaction)).await?;
-            let during = t.hash_kv(HashKvRequest { revision }).await?;
+        for (compacted, before) in [(50, 0.0), (90, 1.0), (revision - 1, 2.0)] {
+            t.compact(compaction(compacted)).await?;
+            let during = t.hash_kv(revision).await?;
             expect("compactions done", finished_compactions(t).await?, before)?;
             eventually("the compaction should end", async || {
                 Ok(finished_compactions(t).await? > before)
             })
             .await?;
-            let after = t.hash_kv(HashKvRequest { revision }).await?;
+            let after = t.hash_kv(revision).await?;
             expect("hash", after.hash, during.hash)?;
-            expect("compact revision", during.compact_revision, compaction)?;
+            expect("compact revision", during.compact_revision, compacted)?;
         }
         Ok(())
     })
@@ -264,11 +206,7 @@ fn hash_kv_is_the_same_during_and_after_a_compaction() -> Result<()> {
 fn hash_kv_covers_leases_and_long_values() -> Result<()> {
     check(async |t| {
         t.lease_grant(1000, 7).await?;
-        t.put(PutRequest {
-            lease: 7,
-            ..put("a", "1")
-        })
-        .await?;
+        t.put(put("a", "1").with_lease(7)).await?;
         t.put(put("b", vec![b'x'; 100_000])).await?;
         t.put(put("c", "")).await?;
         t.put(put(&b"\0\xff"[..], &b"\0"[..])).await?;
@@ -285,11 +223,11 @@ fn hash_kv_covers_leases_and_long_values() -> Result<()> {
         ))
         .await?;
         for revision in 0..=7 {
-            t.hash_kv(HashKvRequest { revision }).await?;
+            t.hash_kv(revision).await?;
         }
-        t.compact(physical(6)).await?;
-        t.hash_kv(HashKvRequest { revision: 0 }).await?;
-        t.hash_kv(HashKvRequest { revision: 6 }).await?;
+        t.compact(physical_compaction(6)).await?;
+        t.hash_kv(0).await?;
+        t.hash_kv(6).await?;
         Ok(())
     })
 }
@@ -300,21 +238,16 @@ fn a_deleted_key_is_removed_by_a_compaction_after_its_deletion() -> Result<()> {
         t.put(put("a", "1")).await?;
         t.delete(delete("a")).await?;
         t.put(put("b", "1")).await?;
-        t.compact(physical(3)).await?;
+        t.compact(physical_compaction(3)).await?;
         expect(
-            "at its death",
-            t.range(RangeRequest {
-                revision: 3,
-                ..get("a")
-            })
-            .await?
-            .count,
+            "at its deletion",
+            t.range(get("a").with_revision(3)).await?.count,
             0,
         )?;
-        t.hash_kv(HashKvRequest { revision: 3 }).await?;
+        t.hash_kv(3).await?;
         t.put(put("a", "2")).await?;
-        t.compact(physical(4)).await?;
-        t.hash_kv(HashKvRequest { revision: 0 }).await?;
+        t.compact(physical_compaction(4)).await?;
+        t.hash_kv(0).await?;
         expect("version", t.range(get("a")).await?.kvs[0].version, 1)
     })
 }

@@ -14,10 +14,10 @@ use etcd_client::{Client, GetOptions, Txn, TxnOp};
 use futures::StreamExt;
 use metastore_concurrency::{Election, Error, Isolation, Mutex, Session, transact};
 use metastore_conformance::{Session as Member, check, expect};
-use metastore_harness::reference_binary;
+use metastore_harness::eventually;
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -36,6 +36,19 @@ async fn session(t: &Member) -> Result<Session> {
     Ok(Session::open(client(t).await?, TTL).await?)
 }
 
+async fn revoke(t: &Member, lease: i64) -> Result<()> {
+    client(t).await?.lease_client().revoke(lease).await?;
+    Ok(())
+}
+
+/// Starts etcdctl, and returns it with the lines of its output.
+fn start_etcdctl(t: &Member, arguments: &[&str]) -> Result<(Child, Lines<BufReader<ChildStdout>>)> {
+    let mut command = crate::etcdctl::command(t, arguments)?;
+    let mut child = command.stdin(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    let output = child.stdout.take().context("its output")?;
+    Ok((child, BufReader::new(output).lines()))
+}
+
 async fn keys_below(t: &Member, prefix: &str) -> Result<i64> {
     let options = GetOptions::new().with_prefix().with_count_only();
     Ok(client(t).await?.get(prefix, Some(options)).await?.count())
@@ -43,14 +56,8 @@ async fn keys_below(t: &Member, prefix: &str) -> Result<i64> {
 
 /// Waits until there are `count` keys with this prefix.
 async fn wait_for_keys(t: &Member, prefix: &str, count: i64) -> Result<()> {
-    let counting = async {
-        while keys_below(t, prefix).await? != count {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        Ok(())
-    };
-    let result = timeout(TIMEOUT, counting).await;
-    result.with_context(|| format!("there are never {count} keys below {prefix}"))?
+    let message = format!("there are never {count} keys below {prefix}");
+    eventually(&message, async || Ok(keys_below(t, prefix).await? == count)).await
 }
 
 #[test]
@@ -175,11 +182,7 @@ fn a_lost_lease_releases_the_lock_and_is_reported() -> Result<()> {
         let mutex = Mutex::new(&second_session, "lock");
         let waiting = tokio::spawn(async move { mutex.lock().await });
         wait_for_keys(t, "lock/", 2).await?;
-        client(t)
-            .await?
-            .lease_client()
-            .revoke(first_session.lease())
-            .await?;
+        revoke(t, first_session.lease()).await?;
         let acquired = timeout(TIMEOUT, waiting).await.context("freed")??;
         ensure!(
             !kv.txn(owner_write).await?.succeeded(),
@@ -187,10 +190,10 @@ fn a_lost_lease_releases_the_lock_and_is_reported() -> Result<()> {
         );
         timeout(TIMEOUT, first_session.lost())
             .await
-            .context("the loss is told")?;
+            .context("the loss is reported")?;
         ensure!(first_session.is_lost() && !second_session.is_lost());
         let rejection = Mutex::new(&first_session, "other").lock().await;
-        ensure!(rejection.is_err(), "nothing hangs on a lost lease");
+        ensure!(rejection.is_err(), "a lost lease cannot hold a lock");
         acquired?.unlock().await?;
         second_session.close().await?;
         Ok(())
@@ -217,7 +220,7 @@ fn an_observer_does_not_poll_if_the_leaders_value_was_compacted() -> Result<()> 
         let reads = metric_value(t, "etcd_mvcc_range_total").await? - before;
         ensure!(reads < 5, "it has asked {reads} times");
         leadership.proclaim("two").await?;
-        expect("the next word", next_value().await?, "two".to_owned())?;
+        expect("the next value", next_value().await?, "two".to_owned())?;
         leadership.resign().await?;
         Ok(())
     })
@@ -233,7 +236,7 @@ fn candidates_become_leader_in_order_and_observers_are_notified() -> Result<()> 
         let first = election.campaign("first").await?;
         let mut expect_next = async |expected: &str| {
             let observed = timeout(TIMEOUT, leaders.next()).await;
-            let observed = observed.with_context(|| format!("never told of {expected}"))?;
+            let observed = observed.with_context(|| format!("never notified of {expected}"))?;
             let value = observed
                 .context("the stream ended")??
                 .value_str()?
@@ -251,11 +254,7 @@ fn candidates_become_leader_in_order_and_observers_are_notified() -> Result<()> 
         first.resign().await?;
         let second = timeout(TIMEOUT, campaign).await.context("elected")???;
         expect_next("second").await?;
-        client(t)
-            .await?
-            .lease_client()
-            .revoke(second_session.lease())
-            .await?;
+        revoke(t, second_session.lease()).await?;
         let rejection = second.proclaim("too late").await;
         ensure!(
             matches!(rejection, Err(Error::NotLeader | Error::Client(_))),
@@ -365,17 +364,7 @@ fn etcdctl_and_the_crate_exclude_each_other() -> Result<()> {
     check(async |t| {
         let session = session(t).await?;
         let guard = Mutex::new(&session, "shared").lock().await?;
-        let mut command = Command::new(reference_binary("etcdctl")?);
-        command
-            .arg("--endpoints")
-            .arg(t.url())
-            .args(["lock", "shared"]);
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
-        let mut etcdctl = command.kill_on_drop(true).spawn().context("etcdctl")?;
-        let mut lines = BufReader::new(etcdctl.stdout.take().context("its output")?).lines();
+        let (mut etcdctl, mut lines) = start_etcdctl(t, &["lock", "shared"])?;
         wait_for_keys(t, "shared/", 2).await?;
         let early = timeout(MOMENT, lines.next_line()).await;
         ensure!(early.is_err(), "etcdctl has the lock too: {early:?}");
@@ -394,7 +383,7 @@ fn etcdctl_and_the_crate_exclude_each_other() -> Result<()> {
             .iter()
             .filter(|lease| lease.id() != session.lease())
         {
-            client(t).await?.lease_client().revoke(lease.id()).await?;
+            revoke(t, lease.id()).await?;
         }
         let guard = timeout(TIMEOUT, mutex.lock()).await.context("freed")??;
         guard.unlock().await?;
@@ -440,12 +429,7 @@ fn etcdctl_and_the_crate_share_an_election() -> Result<()> {
         let session = session(t).await?;
         let election = Election::new(&session, "shared");
         let leadership = election.campaign("crate").await?;
-        let mut command = Command::new(reference_binary("etcdctl")?);
-        let arguments = ["--endpoints", t.url(), "elect", "shared", "etcdctl"];
-        command.args(arguments).stdin(Stdio::null());
-        command.stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut etcdctl = command.kill_on_drop(true).spawn().context("etcdctl")?;
-        let mut lines = BufReader::new(etcdctl.stdout.take().context("its output")?).lines();
+        let (_etcdctl, mut lines) = start_etcdctl(t, &["elect", "shared", "etcdctl"])?;
         wait_for_keys(t, "shared/", 2).await?;
         let early = timeout(MOMENT, lines.next_line()).await;
         ensure!(early.is_err(), "etcdctl leads too: {early:?}");

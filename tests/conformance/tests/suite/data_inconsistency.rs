@@ -1,4 +1,4 @@
-//! Members whose data differ, how the optional checks detect them, and which requests are rejected then.
+//! Members whose data differs, how the optional checks detect them, and which requests are rejected then.
 //!
 //! The test replaces a value in the files of a stopped member. The files of MetaStore have checksums, so the test
 //! writes them with its storage engine, which no other test of this suite does.
@@ -6,16 +6,14 @@
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{get, put};
+use metastore_conformance::build::{RangeExt, get, physical_compaction, put};
+use metastore_conformance::errors::CORRUPT;
 use metastore_conformance::{Session, Setup, check_with, expect, fails};
 use metastore_engine::{Batch, Keyspace, Kind};
-use metastore_harness::{Engine, Target};
-use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, RangeRequest};
-use tonic::Code;
+use metastore_harness::{Engine, Target, eventually};
 
 const GOOD: &[u8] = b"the value that everybody has";
 const BAD: &[u8] = b"the value that one alone has";
@@ -68,24 +66,16 @@ fn replace_value(bytes: &mut [u8]) -> bool {
     is_reported
 }
 
-/// Returns a serializable read of the key.
-fn serializable_read() -> RangeRequest {
-    RangeRequest {
-        serializable: true,
-        ..get("a")
-    }
-}
-
 /// Writes the value and waits until another member has applied it. Returns the index of that member.
 async fn write_and_wait_for_replication(t: &Session) -> Result<usize> {
     t.put(put("a", GOOD)).await?;
     let other_member = (t.index() + 1) % t.size();
     let other_session = t.at(other_member).await?.unrecorded();
-    let started = Instant::now();
-    while other_session.range(serializable_read()).await?.count == 0 {
-        ensure!(started.elapsed() < TIMEOUT, "it never gets there");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("the write should be replicated", async || {
+        let read = other_session.range(get("a").with_serializable()).await?;
+        Ok(read.count > 0)
+    })
+    .await?;
     Ok(other_member)
 }
 
@@ -101,24 +91,14 @@ async fn change_member_data(t: &Session, index: usize) -> Result<()> {
 
 /// Waits for an alarm of any member.
 async fn wait_for_alarm(t: &Session) -> Result<()> {
-    let unrecorded = t.unrecorded();
-    let started = Instant::now();
-    let list = AlarmRequest {
-        action: AlarmAction::Get.into(),
-        member_id: 0,
-        alarm: AlarmType::None.into(),
-    };
-    while unrecorded.alarm(list).await?.alarms.is_empty() {
-        ensure!(started.elapsed() < TIMEOUT, "there is never an alarm");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    t.alarm(list).await?;
+    let has_alarm = async || Ok(!t.unrecorded().alarms().await?.is_empty());
+    eventually("there is never an alarm", has_alarm).await?;
+    t.alarms().await?;
     Ok(())
 }
 
 async fn expect_writes_rejected(t: &Session) -> Result<()> {
-    let text = "etcdserver: corrupt cluster";
-    fails(t.put(put("b", "2")).await, Code::DataLoss, text)?;
+    fails(t.put(put("b", "2")).await, CORRUPT)?;
     t.range(get("a")).await?;
     t.http_get("/health").await?;
     t.http_get("/readyz").await?;
@@ -132,7 +112,7 @@ fn a_member_with_inconsistent_data_raises_the_alarm_and_stops_writes() -> Result
         let changed = write_and_wait_for_replication(t).await?;
         change_member_data(t, changed).await?;
         let session = t.at(changed).await?.unrecorded();
-        let value = session.range(serializable_read()).await?.kvs[0]
+        let value = session.range(get("a").with_serializable()).await?.kvs[0]
             .value
             .clone();
         expect("what it alone has", &value[..], BAD)?;
@@ -152,11 +132,7 @@ fn a_minority_with_inconsistent_data_is_detected_at_the_next_compaction() -> Res
         t.put(put("b", "1")).await?;
         change_member_data(t, changed).await?;
         t.put(put("b", "2")).await?;
-        t.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(4)).await?;
         wait_for_alarm(t).await?;
         expect_writes_rejected(t).await
     })
@@ -170,8 +146,8 @@ fn a_member_with_inconsistent_data_does_not_start_with_the_initial_check() -> Re
         let target = cluster.target();
         let member = cluster.member(changed);
         let gate = "--feature-gates=InitialCorruptCheck=true";
-        member.flags_mut().push(gate.into());
-        // Consistent data do not prevent the start.
+        member.add_flag(gate);
+        // Consistent data does not prevent the start.
         member.stop().await?;
         member.start().await?;
         member.stop().await?;
@@ -179,7 +155,7 @@ fn a_member_with_inconsistent_data_does_not_start_with_the_initial_check() -> Re
         member.launch()?;
         let process = member.process()?;
         let text = "found data inconsistency with peers";
-        let log_line = process.wait_for_line(|line| line.contains(text), TIMEOUT);
+        let log_line = process.wait_for_text(text, TIMEOUT);
         log_line.await.context("it says why it does not start")?;
         let exit = process.wait(TIMEOUT).await?;
         t.record("it ends with", format!("{exit:?}"));

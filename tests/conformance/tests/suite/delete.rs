@@ -1,10 +1,11 @@
 //! KV.DeleteRange.
 
 use anyhow::Result;
-use metastore_conformance::build::{all, delete, delete_range, get, prefix_end, put};
+use metastore_conformance::build::{
+    DeleteExt, PutExt, RangeExt, all, delete, delete_range, get, prefix_end, put,
+};
+use metastore_conformance::errors::EMPTY_KEY;
 use metastore_conformance::{Session, check, expect, fails};
-use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
-use tonic::Code;
 
 async fn fill(t: &Session) -> Result<()> {
     for key in ["a", "b", "c", "d", "e"] {
@@ -26,16 +27,7 @@ fn a_delete_of_a_range_returns_the_number_of_keys_at_one_revision() -> Result<()
             0,
         )?;
         expect("left", t.range(all()).await?.count, 3)?;
-        expect(
-            "before",
-            t.range(RangeRequest {
-                revision: 6,
-                ..all()
-            })
-            .await?
-            .count,
-            5,
-        )
+        expect("before", t.range(all().with_revision(6)).await?.count, 5)
     })
 }
 
@@ -49,12 +41,7 @@ fn deleting_nothing_uses_up_no_revision() -> Result<()> {
             delete_range("d", "b"),
             delete_range("b", "b"),
         ] {
-            let response = t
-                .delete(DeleteRangeRequest {
-                    prev_kv: true,
-                    ..request
-                })
-                .await?;
+            let response = t.delete(request.with_prev_kv()).await?;
             expect("deleted", response.deleted, 0)?;
             expect("revision", response.header.unwrap_or_default().revision, 6)?;
         }
@@ -75,25 +62,11 @@ fn prev_kvs_are_the_pairs_in_key_order() -> Result<()> {
         for key in ["c", "a", "b"] {
             t.put(put(key, "1")).await?;
         }
-        t.put(metastore_proto::etcdserverpb::PutRequest {
-            lease: 7,
-            ..put("b", "2")
-        })
-        .await?;
-        let response = t
-            .delete(DeleteRangeRequest {
-                prev_kv: true,
-                ..delete_range("a", "c")
-            })
-            .await?;
+        t.put(put("b", "2").with_lease(7)).await?;
+        let response = t.delete(delete_range("a", "c").with_prev_kv()).await?;
         let keys: Vec<_> = response.prev_kvs.iter().map(|kv| kv.key.to_vec()).collect();
         expect("keys", keys, vec![b"a".to_vec(), b"b".to_vec()])?;
-        let single = t
-            .delete(DeleteRangeRequest {
-                prev_kv: true,
-                ..delete("c")
-            })
-            .await?;
+        let single = t.delete(delete("c").with_prev_kv()).await?;
         expect("one", single.prev_kvs.len(), 1)
     })
 }
@@ -135,13 +108,8 @@ fn a_delete_of_a_prefix_keeps_other_keys() -> Result<()> {
 fn a_delete_without_a_key_is_rejected() -> Result<()> {
     check(async |t| {
         fill(t).await?;
-        let text = "etcdserver: key is not provided";
-        fails(t.delete(delete("")).await, Code::InvalidArgument, text)?;
-        fails(
-            t.delete(delete_range("", "\0")).await,
-            Code::InvalidArgument,
-            text,
-        )?;
+        fails(t.delete(delete("")).await, EMPTY_KEY)?;
+        fails(t.delete(delete_range("", "\0")).await, EMPTY_KEY)?;
         expect("nothing happened", t.range(all()).await?.count, 5)
     })
 }
@@ -155,12 +123,7 @@ fn a_deleted_key_is_missing_at_the_revision_of_its_deletion() -> Result<()> {
         for (revision, count) in [(1, 0), (2, 1), (3, 0), (4, 1)] {
             expect(
                 "count",
-                t.range(RangeRequest {
-                    revision,
-                    ..get("a")
-                })
-                .await?
-                .count,
+                t.range(get("a").with_revision(revision)).await?.count,
                 count,
             )?;
         }

@@ -6,13 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::StreamExt;
-use metastore_conformance::build::get;
+use metastore_conformance::build::{create_watch, get, watch};
 use metastore_conformance::{Session, Setup, check, check_with, expect};
 use metastore_harness::BytesCodec;
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchCreateRequest, WatchRequest, WatchResponse,
-};
+use metastore_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchResponse};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -91,12 +88,7 @@ fn a_burst_creates_a_hundred_thousand_watches() -> Result<()> {
 }
 
 async fn create_watches(t: &Session, count: i64) -> Result<()> {
-    let requests = (0..count).map(|number| WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
-            key: format!("{number:x}").into(),
-            ..Default::default()
-        })),
-    });
+    let requests = (0..count).map(|number| create_watch(watch(format!("{number:x}"))));
     let responses: Vec<WatchResponse> =
         send_burst(t, "/etcdserverpb.Watch/Watch", requests).await?;
     for (id, response) in (0..).zip(responses) {

@@ -5,19 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use metastore_conformance::coverage::Coverage;
-use metastore_conformance::differential::{
-    Bug, ERRORS, Outcome, REQUESTS, Tamper::Requests, Tamper::Responses, covered, require_equal,
-    run,
-};
-use metastore_conformance::{runtime, targets};
+use metastore_conformance::differential::{ERRORS, Outcome, REQUESTS, covered, require_equal, run};
+use metastore_conformance::{Bug, runtime, targets};
 use metastore_harness::{Target, seed};
 use metastore_proto::etcdserverpb as pb;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use prost::Message;
 
 const STEPS: usize = 1200;
 /// The number of seeds of a target, and the limit of further ones until all fields and errors have occurred.
@@ -77,265 +72,114 @@ fn generated_calls_have_equal_responses_from_three_members() -> Result<()> {
     differ(3)
 }
 
-fn change_message<M: Message + Default>(body: &Bytes, change: impl FnOnce(&mut M)) -> Bytes {
-    let Ok(mut message) = M::decode(body.clone()) else {
-        return body.clone();
+fn bugs_of_ranges() -> Vec<Bug> {
+    let request =
+        |name, change: fn(&mut pb::RangeRequest)| Bug::in_requests("KV/Range", name, change);
+    let response =
+        |name, change: fn(&mut pb::RangeResponse)| Bug::in_responses("KV/Range", name, change);
+    vec![
+        request("limit is off by one", |r| r.limit += i64::from(r.limit > 0)),
+        request("keys_only is ignored", |r| r.keys_only = false),
+        request("descending order is taken for ascending", |r| {
+            r.sort_order = r.sort_order.min(1);
+        }),
+        request("min_mod_revision is exclusive", |r| {
+            r.min_mod_revision += i64::from(r.min_mod_revision > 0);
+        }),
+        request("an old revision is read one too late", |r| {
+            r.revision += i64::from(r.revision > 2);
+        }),
+        response("count is the number of keys on the page", |r| {
+            r.count = r.count.min(r.kvs.len() as i64);
+        }),
+        response("more is never set", |r| r.more = false),
+        response("the version of a key stops at 2", |r| {
+            for kv in &mut r.kvs {
+                kv.version = kv.version.min(2);
+            }
+        }),
+        response("the lease of a key is omitted", |r| {
+            r.kvs.iter_mut().for_each(|kv| kv.lease = 0);
+        }),
+    ]
+}
+
+fn bugs_of_writes() -> Vec<Bug> {
+    let put = |name, change: fn(&mut pb::PutRequest)| Bug::in_requests("KV/Put", name, change);
+    let txn = |name, change: fn(&mut pb::TxnRequest)| Bug::in_requests("KV/Txn", name, change);
+    vec![
+        put("ignore_lease removes the lease", |r| r.ignore_lease = false),
+        put("prev_kv of a put is ignored", |r| r.prev_kv = false),
+        Bug::in_responses::<pb::PutResponse>("KV/Put", "a put has the previous revision", |r| {
+            r.header.iter_mut().for_each(|header| header.revision -= 1);
+        }),
+        txn("NOT_EQUAL is taken for EQUAL", |r| {
+            r.compare.iter_mut().for_each(|c| c.result %= 3);
+        }),
+        txn("a comparison over a range checks only the first key", |r| {
+            r.compare.iter_mut().for_each(|c| c.range_end.clear());
+        }),
+        txn("reads in a transaction ignore their revision", |r| {
+            for op in r.success.iter_mut().chain(&mut r.failure) {
+                if let Some(Request::RequestRange(range)) = &mut op.request {
+                    range.revision = 0;
+                }
+            }
+        }),
+        Bug::in_responses::<pb::TxnResponse>("KV/Txn", "a transaction always succeeds", |r| {
+            r.succeeded = true;
+        }),
+        Bug::in_requests(
+            "KV/DeleteRange",
+            "a deletion of a range leaves its first key",
+            |r: &mut pb::DeleteRangeRequest| {
+                if !r.range_end.is_empty() && !r.key.is_empty() {
+                    r.key = [r.key.as_ref(), b"\0"].concat().into();
+                }
+            },
+        ),
+        Bug::in_responses(
+            "KV/DeleteRange",
+            "a deletion reports one key too few",
+            |r: &mut pb::DeleteRangeResponse| r.deleted -= i64::from(r.deleted > 1),
+        ),
+        Bug::in_requests(
+            "KV/Compact",
+            "a compaction stops one revision early",
+            |r: &mut pb::CompactionRequest| r.revision -= 1,
+        ),
+        Bug::in_responses(
+            "Maintenance/HashKV",
+            "HashKV hashes something else",
+            |r: &mut pb::HashKvResponse| r.hash ^= 1,
+        ),
+    ]
+}
+
+fn bugs_of_watches() -> Vec<Bug> {
+    let creation = |name, change: fn(&mut pb::WatchCreateRequest)| {
+        Bug::in_requests("Watch/Watch", name, move |r: &mut pb::WatchRequest| {
+            if let Some(RequestUnion::CreateRequest(create)) = &mut r.request_union {
+                change(create);
+            }
+        })
     };
-    change(&mut message);
-    message.encode_to_vec().into()
-}
-
-fn range(method: &str, body: Bytes, change: fn(&mut pb::RangeRequest)) -> Bytes {
-    if method == "etcdserverpb.KV/Range" {
-        change_message(&body, change)
-    } else {
-        body
-    }
-}
-
-fn put(method: &str, body: Bytes, change: fn(&mut pb::PutRequest)) -> Bytes {
-    if method == "etcdserverpb.KV/Put" {
-        change_message(&body, change)
-    } else {
-        body
-    }
-}
-
-fn txn(method: &str, body: Bytes, change: fn(&mut pb::TxnRequest)) -> Bytes {
-    if method == "etcdserverpb.KV/Txn" {
-        change_message(&body, change)
-    } else {
-        body
-    }
-}
-
-fn watch(method: &str, body: Bytes, change: fn(&mut pb::WatchCreateRequest)) -> Bytes {
-    if method != "etcdserverpb.Watch/Watch" {
-        return body;
-    }
-    change_message(&body, |request: &mut pb::WatchRequest| {
-        if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
-            change(create);
-        }
-    })
-}
-
-/// Returns possible bugs of a server that changed requests imitate.
-fn request_bugs_of_reads_and_writes() -> Vec<Bug> {
+    let response =
+        |name, change: fn(&mut pb::WatchResponse)| Bug::in_responses("Watch/Watch", name, change);
     vec![
-        Bug {
-            name: "limit is off by one",
-            tamper: Requests(|m, b| range(m, b, |r| r.limit += i64::from(r.limit > 0))),
-        },
-        Bug {
-            name: "keys_only is overlooked",
-            tamper: Requests(|m, b| range(m, b, |r| r.keys_only = false)),
-        },
-        Bug {
-            name: "descending order is taken for ascending",
-            tamper: Requests(|m, b| range(m, b, |r| r.sort_order = r.sort_order.min(1))),
-        },
-        Bug {
-            name: "min_mod_revision is exclusive",
-            tamper: Requests(|m, b| {
-                range(m, b, |r| {
-                    r.min_mod_revision += i64::from(r.min_mod_revision > 0)
-                })
-            }),
-        },
-        Bug {
-            name: "an old revision is read one too late",
-            tamper: Requests(|m, b| range(m, b, |r| r.revision += i64::from(r.revision > 2))),
-        },
-        Bug {
-            name: "ignore_lease takes the lease away",
-            tamper: Requests(|m, b| put(m, b, |r| r.ignore_lease = false)),
-        },
-        Bug {
-            name: "prev_kv of a put is overlooked",
-            tamper: Requests(|m, b| put(m, b, |r| r.prev_kv = false)),
-        },
-        Bug {
-            name: "NOT_EQUAL is taken for EQUAL",
-            tamper: Requests(|m, b| {
-                txn(m, b, |r| r.compare.iter_mut().for_each(|c| c.result %= 3))
-            }),
-        },
-        Bug {
-            name: "a comparison over a range looks at the first key only",
-            tamper: Requests(|m, b| {
-                txn(m, b, |r| {
-                    r.compare
-                        .iter_mut()
-                        .for_each(|c| c.range_end = Bytes::new())
-                })
-            }),
-        },
-        Bug {
-            name: "reads in a transaction ignore their revision",
-            tamper: Requests(|m, b| {
-                txn(m, b, |r| {
-                    for op in r.success.iter_mut().chain(&mut r.failure) {
-                        if let Some(Request::RequestRange(range)) = &mut op.request {
-                            range.revision = 0;
-                        }
-                    }
-                })
-            }),
-        },
-    ]
-}
-
-fn request_bugs_of_other_calls() -> Vec<Bug> {
-    vec![
-        Bug {
-            name: "a watch misses its first revision",
-            tamper: Requests(|m, b| {
-                watch(m, b, |r| {
-                    r.start_revision += i64::from(r.start_revision > 0)
-                })
-            }),
-        },
-        Bug {
-            name: "filters of a watch are overlooked",
-            tamper: Requests(|m, b| watch(m, b, |r| r.filters.clear())),
-        },
-        Bug {
-            name: "prev_kv of a watch is overlooked",
-            tamper: Requests(|m, b| watch(m, b, |r| r.prev_kv = false)),
-        },
-        Bug {
-            name: "a delete of a range leaves its first key",
-            tamper: Requests(|m, b| match m {
-                "etcdserverpb.KV/DeleteRange" => {
-                    change_message(&b, |r: &mut pb::DeleteRangeRequest| {
-                        if !r.range_end.is_empty() && !r.key.is_empty() {
-                            r.key = [r.key.as_ref(), b"\0"].concat().into();
-                        }
-                    })
-                }
-                _ => b,
-            }),
-        },
-        Bug {
-            name: "a compaction stops one revision early",
-            tamper: Requests(|m, b| match m {
-                "etcdserverpb.KV/Compact" => {
-                    change_message(&b, |r: &mut pb::CompactionRequest| r.revision -= 1)
-                }
-                _ => b,
-            }),
-        },
-    ]
-}
-
-fn change_range_response(method: &str, body: Bytes, change: fn(&mut pb::RangeResponse)) -> Bytes {
-    if method == "etcdserverpb.KV/Range" {
-        change_message(&body, change)
-    } else {
-        body
-    }
-}
-
-fn change_watch_response(method: &str, body: Bytes, change: fn(&mut pb::WatchResponse)) -> Bytes {
-    if method == "etcdserverpb.Watch/Watch" {
-        change_message(&body, change)
-    } else {
-        body
-    }
-}
-
-/// Returns possible bugs of a server that changed responses imitate.
-fn response_bugs_of_reads_and_writes() -> Vec<Bug> {
-    vec![
-        Bug {
-            name: "count counts what is on the page",
-            tamper: Responses(|m, b| {
-                change_range_response(m, b, |r| r.count = r.count.min(r.kvs.len() as i64))
-            }),
-        },
-        Bug {
-            name: "more is never told",
-            tamper: Responses(|m, b| change_range_response(m, b, |r| r.more = false)),
-        },
-        Bug {
-            name: "a key's version does not count on",
-            tamper: Responses(|m, b| {
-                change_range_response(m, b, |r| {
-                    r.kvs
-                        .iter_mut()
-                        .for_each(|kv| kv.version = kv.version.min(2));
-                })
-            }),
-        },
-        Bug {
-            name: "the lease of a key is not told",
-            tamper: Responses(|m, b| {
-                change_range_response(m, b, |r| r.kvs.iter_mut().for_each(|kv| kv.lease = 0))
-            }),
-        },
-        Bug {
-            name: "the header of a put tells the revision before",
-            tamper: Responses(|m, b| match m {
-                "etcdserverpb.KV/Put" => change_message(&b, |r: &mut pb::PutResponse| {
-                    if let Some(header) = &mut r.header {
-                        header.revision -= 1;
-                    }
-                }),
-                _ => b,
-            }),
-        },
-        Bug {
-            name: "a deletion tells one key less than it deleted",
-            tamper: Responses(|m, b| match m {
-                "etcdserverpb.KV/DeleteRange" => {
-                    change_message(&b, |r: &mut pb::DeleteRangeResponse| {
-                        r.deleted -= i64::from(r.deleted > 1);
-                    })
-                }
-                _ => b,
-            }),
-        },
-    ]
-}
-
-/// Like [`response_bugs_of_reads_and_writes`], for the other calls.
-fn response_bugs_of_other_calls() -> Vec<Bug> {
-    vec![
-        Bug {
-            name: "a transaction says that it succeeded when it did not",
-            tamper: Responses(|m, b| match m {
-                "etcdserverpb.KV/Txn" => {
-                    change_message(&b, |r: &mut pb::TxnResponse| r.succeeded = true)
-                }
-                _ => b,
-            }),
-        },
-        Bug {
-            name: "a watch loses the last event of an answer",
-            tamper: Responses(|m, b| {
-                change_watch_response(m, b, |r| {
-                    if r.events.len() > 1 {
-                        r.events.pop();
-                    }
-                })
-            }),
-        },
-        Bug {
-            name: "a watch tells an event twice",
-            tamper: Responses(|m, b| {
-                change_watch_response(m, b, |r| r.events.extend(r.events.last().cloned()))
-            }),
-        },
-        Bug {
-            name: "HashKV hashes something else",
-            tamper: Responses(|m, b| match m {
-                "etcdserverpb.Maintenance/HashKV" => {
-                    change_message(&b, |r: &mut pb::HashKvResponse| r.hash ^= 1)
-                }
-                _ => b,
-            }),
-        },
+        creation("a watch misses its first revision", |r| {
+            r.start_revision += i64::from(r.start_revision > 0);
+        }),
+        creation("filters of a watch are ignored", |r| r.filters.clear()),
+        creation("prev_kv of a watch is ignored", |r| r.prev_kv = false),
+        response("a watch loses the last event of a response", |r| {
+            if r.events.len() > 1 {
+                r.events.pop();
+            }
+        }),
+        response("a watch sends an event twice", |r| {
+            r.events.extend(r.events.last().cloned());
+        }),
     ]
 }
 
@@ -347,11 +191,7 @@ fn injected_bugs_are_detected() -> Result<()> {
         // Without a bug there must be no difference.
         let outcome_without_bug = run(Target::Etcd, 1, seed, 3 * STEPS, &coverage, None).await?;
         require_equal(outcome_without_bug, Target::Etcd, seed)?;
-        let bugs = request_bugs_of_reads_and_writes()
-            .into_iter()
-            .chain(request_bugs_of_other_calls())
-            .chain(response_bugs_of_reads_and_writes())
-            .chain(response_bugs_of_other_calls());
+        let bugs = [bugs_of_ranges(), bugs_of_writes(), bugs_of_watches()].concat();
         let inject = async |bug: Bug| {
             let outcome = run(Target::Etcd, 1, seed, 3 * STEPS, &coverage, Some(&bug)).await?;
             anyhow::Ok((bug.name, outcome))

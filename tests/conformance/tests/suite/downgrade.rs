@@ -1,9 +1,8 @@
 //! Preparing a cluster for a downgrade to the previous version.
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
+use metastore_harness::eventually;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use metastore_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use tonic::{Code, Status};
@@ -22,22 +21,13 @@ async fn downgrade(
 
 /// Waits until the cluster has a version.
 pub(crate) async fn wait_for_cluster_version(t: &Session, version: &str) -> Result<()> {
-    let started = Instant::now();
     let expected = format!("\"etcdcluster\":\"{version}\"");
-    while !t
-        .unrecorded()
-        .http_get("/version")
-        .await?
-        .body
-        .contains(&expected)
-    {
-        ensure!(
-            started.elapsed() < Duration::from_secs(60),
-            "the cluster never has version {version}"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
+    let message = format!("the cluster never has version {version}");
+    eventually(&message, async || {
+        let response = t.unrecorded().http_get("/version").await?;
+        Ok(response.body.contains(&expected))
+    })
+    .await
 }
 
 #[test]
@@ -50,12 +40,12 @@ fn only_the_previous_version_is_a_valid_downgrade_target() -> Result<()> {
         for version in ["3.5", "3.7", "3.8.0", "2.6", "4.6.0"] {
             let rejection = downgrade(t, DowngradeAction::Validate, version).await;
             let text = "etcdserver: invalid downgrade target version";
-            fails(rejection, Code::InvalidArgument, text)?;
+            fails(rejection, (Code::InvalidArgument, text))?;
         }
         for version in ["", "three", "3", "3.6.0.0", "v3.6"] {
             let rejection = downgrade(t, DowngradeAction::Enable, version).await;
             let text = "etcdserver: wrong downgrade target version format";
-            fails(rejection, Code::InvalidArgument, text)?;
+            fails(rejection, (Code::InvalidArgument, text))?;
         }
         // Cancelling without a downgrade in progress is not an error.
         downgrade(t, DowngradeAction::Cancel, "").await?;
@@ -65,7 +55,7 @@ fn only_the_previous_version_is_a_valid_downgrade_target() -> Result<()> {
         };
         let method = "etcdserverpb.Maintenance/Downgrade";
         let rejection: Result<DowngradeResponse, _> = t.call(method, &unknown).await;
-        fails(rejection, Code::Unknown, "etcdserver: unknown method")
+        fails(rejection, (Code::Unknown, "etcdserver: unknown method"))
     })
 }
 
@@ -77,10 +67,10 @@ fn a_cluster_has_the_older_version_until_the_downgrade_is_cancelled() -> Result<
         t.status().await?;
         let rejection = downgrade(t, DowngradeAction::Enable, "3.5").await;
         let text = "etcdserver: cluster has a downgrade job in progress";
-        fails(rejection, Code::FailedPrecondition, text)?;
+        fails(rejection, (Code::FailedPrecondition, text))?;
         let rejection = downgrade(t, DowngradeAction::Validate, "3.6").await;
         let text = "etcdserver: invalid downgrade target version";
-        fails(rejection, Code::InvalidArgument, text)?;
+        fails(rejection, (Code::InvalidArgument, text))?;
         downgrade(t, DowngradeAction::Cancel, "").await?;
         wait_for_cluster_version(t, "3.7.0").await?;
         t.status().await?;

@@ -234,7 +234,9 @@ fn transactions_compare_and_branch() -> Result<()> {
 
 async fn next_response(stream: &mut WatchStream) -> Result<WatchResponse> {
     let response = tokio::time::timeout(TIMEOUT, stream.message()).await;
-    response.context("no answer")??.context("the stream ended")
+    response
+        .context("no response")??
+        .context("the stream ended")
 }
 
 /// Reads and records `count` events in order.
@@ -352,7 +354,7 @@ fn a_lease_is_granted_renewed_and_revoked() -> Result<()> {
         for _ in 0..3 {
             keeper.keep_alive().await?;
             let renewed = tokio::time::timeout(TIMEOUT, responses.message()).await??;
-            expect("renewed", renewed.context("an answer")?.ttl(), 600)?;
+            expect("renewed", renewed.context("a response")?.ttl(), 600)?;
         }
         let remaining = client
             .lease_time_to_live(7, Some(LeaseTimeToLiveOptions::new().with_keys()))

@@ -2,8 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::{Session, Setup, check_with, expect};
-use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use metastore_proto::etcdserverpb::AlarmType;
 
 use crate::etcdctl::{etcdctl, etcdctl_with};
 
@@ -73,12 +72,7 @@ fn leadership_is_not_moved_by_a_follower() -> Result<()> {
 #[test]
 fn alarms_are_listed_and_disarmed() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        t.alarm(AlarmRequest {
-            action: AlarmAction::Activate.into(),
-            member_id: t.member_id(),
-            alarm: AlarmType::Nospace.into(),
-        })
-        .await?;
+        t.raise_alarm(AlarmType::Nospace).await?;
         for arguments in [
             &["alarm", "list"][..],
             &["put", "a", "1"],

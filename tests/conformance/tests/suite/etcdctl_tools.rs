@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::{prefix, put};
 use metastore_conformance::{Session, Setup, check, check_with, expect};
+use metastore_harness::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout};
@@ -38,7 +39,9 @@ impl Running {
     /// Returns the next line. In a key, the lease is masked.
     async fn line(&mut self) -> Result<String> {
         let line = timeout(TIMEOUT, self.lines.next_line()).await;
-        let line = line.context("it says nothing")??.context("it has ended")?;
+        let line = line
+            .context("it prints nothing")??
+            .context("it has ended")?;
         let name = line.split_once('/').map(|(name, _)| format!("{name}/*"));
         Ok(name.unwrap_or(line))
     }
@@ -105,21 +108,15 @@ fn a_mirror_copies_existing_and_new_keys() -> Result<()> {
         let mirror = Running::start(t, &[&["make-mirror"], &arguments[..]].concat())?;
         let unrecorded = t.unrecorded();
         let wait_until_copied = async |expected: &[(&str, &str)]| {
-            let comparison = async {
-                loop {
-                    let copied_kvs = unrecorded.range(prefix("to/")).await?.kvs;
-                    let copied_kvs = copied_kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
-                    let expected = expected
-                        .iter()
-                        .map(|(key, value)| (key.as_bytes(), value.as_bytes()));
-                    if copied_kvs.eq(expected) {
-                        return anyhow::Ok(());
-                    }
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-            };
-            let wait_until_copied = timeout(TIMEOUT, comparison).await;
-            wait_until_copied.with_context(|| format!("never copied: {expected:?}"))?
+            let pairs = expected
+                .iter()
+                .map(|(key, value)| (key.as_bytes(), value.as_bytes()));
+            eventually(&format!("never copied: {expected:?}"), async || {
+                let kvs = unrecorded.range(prefix("to/")).await?.kvs;
+                let copied = kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
+                Ok(copied.eq(pairs.clone()))
+            })
+            .await
         };
         wait_until_copied(&[("to/a", "1"), ("to/b", "2")]).await?;
         etcdctl(&unrecorded, &["put", "from/c", "3"]).await?;

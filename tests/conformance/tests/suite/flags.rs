@@ -3,30 +3,19 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use metastore_conformance::build::{all, get, put, watch};
+use metastore_conformance::build::{WatchExt, all, get, physical_compaction, put, watch};
+use metastore_conformance::errors::{COMPACTED, TOO_MANY_OPS};
 use metastore_conformance::{Session, Setup, check_with, expect, fails, time_limit};
 use metastore_harness::{Clients, Engine, Exit, Port, Target};
-use metastore_proto::etcdserverpb::{CompactionRequest, MemberListRequest, WatchCreateRequest};
+use metastore_proto::etcdserverpb::MemberListRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tonic::Code;
-
-/// Restarts the only member with additional flags, which override the previous ones.
-pub(crate) async fn restart_with(t: &Session, flags: &[String]) -> Result<Session> {
-    let mut cluster = t.cluster().await;
-    let member = cluster.member(0);
-    member.stop().await?;
-    member.flags_mut().extend(flags.iter().map(Into::into));
-    member.start().await?;
-    drop(cluster);
-    t.reconnect().await
-}
 
 /// Waits for a line of the member's log.
 async fn wait_for_log_line(t: &Session, expected: &str) -> Result<String> {
     let mut cluster = t.cluster().await;
     let process = cluster.member(t.index()).process()?;
-    let line = process.wait_for_line(|line| line.contains(expected), Duration::from_secs(60));
+    let line = process.wait_for_text(expected, Duration::from_secs(60));
     line.await
         .with_context(|| format!("no line holds {expected:?}"))
 }
@@ -53,10 +42,10 @@ fn slow_requests_are_logged_above_the_configured_durations() -> Result<()> {
         t.put(put("a", "1")).await?;
         t.range(get("a")).await?;
         let flags = [
-            "--warning-apply-duration=1ns".to_owned(),
-            "--warning-unary-request-duration=1ns".to_owned(),
+            "--warning-apply-duration=1ns",
+            "--warning-unary-request-duration=1ns",
         ];
-        let t = restart_with(t, &flags).await?;
+        let t = t.restart_with(&flags).await?;
         t.put(put("secret", "1")).await?;
         t.range(get("secret")).await?;
         let line = wait_for_log_line(&t, APPLY).await?;
@@ -73,10 +62,10 @@ fn slow_requests_are_logged_above_the_configured_durations() -> Result<()> {
             "{line}"
         );
         let flags = [
-            "--warning-apply-duration=1h".to_owned(),
-            "--warning-unary-request-duration=1h".to_owned(),
+            "--warning-apply-duration=1h",
+            "--warning-unary-request-duration=1h",
         ];
-        let t = restart_with(&t, &flags).await?;
+        let t = t.restart_with(&flags).await?;
         t.put(put("a", "1")).await?;
         t.range(get("a")).await?;
         expect("a slow apply", has_logged(&t, APPLY).await?, false)?;
@@ -97,17 +86,17 @@ fn compaction_uses_the_configured_batch_size_and_pause() -> Result<()> {
             "{elapsed:?} for five pauses and more"
         );
         let large_batches = [
-            "--compaction-batch-limit=1000".to_owned(),
-            "--compaction-sleep-interval=15s".to_owned(),
+            "--compaction-batch-limit=1000",
+            "--compaction-sleep-interval=15s",
         ];
-        let t = restart_with(t, &large_batches).await?;
+        let t = t.restart_with(&large_batches).await?;
         // The pauses between batches of ten would exceed the timeout of the request.
         compact_sixty_revisions(&t).await?;
         let single_revisions = [
-            "--compaction-batch-limit=1".to_owned(),
-            "--compaction-sleep-interval=50ms".to_owned(),
+            "--compaction-batch-limit=1",
+            "--compaction-sleep-interval=50ms",
         ];
-        let t = restart_with(&t, &single_revisions).await?;
+        let t = t.restart_with(&single_revisions).await?;
         let elapsed = compact_sixty_revisions(&t).await?;
         ensure!(
             elapsed >= Duration::from_secs(2),
@@ -129,11 +118,7 @@ async fn compact_sixty_revisions(t: &Session) -> Result<Duration> {
             .revision;
     }
     let started = Instant::now();
-    let request = CompactionRequest {
-        revision,
-        physical: true,
-    };
-    unrecorded.compact(request).await?;
+    unrecorded.compact(physical_compaction(revision)).await?;
     Ok(started.elapsed())
 }
 
@@ -146,11 +131,7 @@ async fn is_compacted_automatically(t: &Session, timeout: Duration) -> Result<bo
         let mut old_read = get("a");
         old_read.revision = 2;
         if let Err(status) = unrecorded.range(old_read).await {
-            fails(
-                Err::<(), _>(status),
-                Code::OutOfRange,
-                "etcdserver: mvcc: required revision has been compacted",
-            )?;
+            fails::<()>(Err(status), COMPACTED)?;
             return Ok(true);
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -198,20 +179,18 @@ fn in_mode_revision_the_retention_is_a_number_of_revisions() -> Result<()> {
 
 #[test]
 fn the_number_of_streams_of_a_connection_is_limited() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--max-concurrent-streams=2"]),
-        async |t| {
-            let t = &t.unrecorded();
-            let (mut first, mut second) = (t.watch(), t.watch());
-            first.created(watch("a")).await?;
-            second.created(watch("b")).await?;
-            let third = tokio::time::timeout(Duration::from_secs(1), t.range(get("a"))).await;
-            expect("a third is served", third.is_ok(), false)?;
-            drop(second);
-            let third = tokio::time::timeout(Duration::from_secs(60), t.range(get("a"))).await;
-            expect("it is served when there is room", third.is_ok(), true)
-        },
-    )
+    let setup = Setup::single().flags(&["--max-concurrent-streams=2"]);
+    check_with(&setup, async |t| {
+        let t = &t.unrecorded();
+        let (mut first, mut second) = (t.watch(), t.watch());
+        first.created(watch("a")).await?;
+        second.created(watch("b")).await?;
+        let third = tokio::time::timeout(Duration::from_secs(1), t.range(get("a"))).await;
+        expect("a third is served", third.is_ok(), false)?;
+        drop(second);
+        let third = tokio::time::timeout(Duration::from_secs(60), t.range(get("a"))).await;
+        expect("it is served when there is room", third.is_ok(), true)
+    })
 }
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -254,14 +233,14 @@ fn an_idle_connection_is_pinged_and_closed_after_the_configured_times() -> Resul
             "ended after {closed_after:?}"
         );
         // With a longer timeout, the connection is not closed.
-        let t = restart_with(t, &["--grpc-keepalive-timeout=1h".to_owned()]).await?;
+        let t = t.restart_with(&["--grpc-keepalive-timeout=1h"]).await?;
         let (types, closed_after) = frames_until_closed(t.url(), Duration::from_secs(10)).await?;
         ensure!(
             types.contains(&PING) && closed_after.is_none(),
             "{types:?}, ended after {closed_after:?}"
         );
         // With a longer interval, there are no pings.
-        let t = restart_with(&t, &["--grpc-keepalive-interval=1h".to_owned()]).await?;
+        let t = t.restart_with(&["--grpc-keepalive-interval=1h"]).await?;
         let (types, closed_after) = frames_until_closed(t.url(), Duration::from_secs(3)).await?;
         ensure!(
             !types.contains(&PING) && closed_after.is_none(),
@@ -280,7 +259,7 @@ fn extensive_metrics_contain_the_duration_of_each_method() -> Result<()> {
             Ok(page.body.contains("grpc_server_handling_seconds_bucket"))
         };
         expect("basic", has_durations(t).await?, false)?;
-        let t = restart_with(t, &["--metrics=extensive".to_owned()]).await?;
+        let t = t.restart_with(&["--metrics=extensive"]).await?;
         expect("extensive", has_durations(&t).await?, true)
     })
 }
@@ -293,7 +272,7 @@ fn only_allowed_origins_and_hosts_are_accepted() -> Result<()> {
     ];
     check_with(&Setup::single(), async |t| {
         // With these flags, the member would reject the requests of the harness after its first start.
-        let t = restart_with(t, &flags.map(str::to_owned)).await?;
+        let t = t.restart_with(&flags).await?;
         for (host, origin) in [
             ("good.example", "http://good.example:80"),
             ("good.example", "http://bad.example:80"),
@@ -350,10 +329,8 @@ fn a_configuration_file_overrides_flags_and_variables() -> Result<()> {
         );
         let file = directory.join("member.yaml");
         std::fs::write(&file, text)?;
-        member
-            .flags_mut()
-            .push(format!("--config-file={}", file.display()).into());
-        member.flags_mut().push("--max-txn-ops=100".into());
+        member.add_flag(format!("--config-file={}", file.display()));
+        member.add_flag("--max-txn-ops=100");
         member
             .environment_mut()
             .push(("ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL".into(), "1h".into()));
@@ -362,19 +339,16 @@ fn a_configuration_file_overrides_flags_and_variables() -> Result<()> {
         use metastore_conformance::build::{IntoOp, txn};
         let t = &t.reconnect().await?;
         let ops = ["a", "b", "c"].map(|key| put(key, "1").op());
-        fails(
-            t.txn(txn([], ops, [])).await,
-            Code::InvalidArgument,
-            "etcdserver: too many operations in txn request",
-        )?;
+        fails(t.txn(txn([], ops, [])).await, TOO_MANY_OPS)?;
         let mut stream = t.watch();
-        let request = WatchCreateRequest {
-            progress_notify: true,
-            ..watch("a")
-        };
+        let request = watch("a").with_progress_notify();
         stream.created(request).await?;
         let progress = stream.next().await?;
-        expect("events of a notice of progress", progress.events.len(), 0)
+        expect(
+            "events of a progress notification",
+            progress.events.len(),
+            0,
+        )
     })
 }
 
@@ -386,7 +360,7 @@ fn a_member_reports_the_name_and_client_urls_of_its_flags() -> Result<()> {
             "--name=other".to_owned(),
             format!("--advertise-client-urls={urls}"),
         ];
-        let t = restart_with(t, &flags).await?;
+        let t = t.restart_with(&flags).await?;
         let response = t
             .member_list(MemberListRequest { linearizable: true })
             .await?;
@@ -412,7 +386,7 @@ fn the_ids_follow_the_peer_urls_and_the_token() -> Result<()> {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=m1={peer}"),
         ];
-        let t = restart_with(t, &flags).await?.unrecorded();
+        let t = t.restart_with(&flags).await?.unrecorded();
         let header = t.range(all()).await?.header.context("a header")?;
         let member = metastore_harness::member_id(&[&peer], "another");
         expect("member", header.member_id, member)?;
@@ -438,7 +412,7 @@ fn the_log_is_written_to_the_configured_directory() -> Result<()> {
             format!("--data-dir={}", data.display()),
             format!("--wal-dir={}", log.display()),
         ];
-        let t = restart_with(t, &flags).await?;
+        let t = t.restart_with(&flags).await?;
         t.put(put("a", "1")).await?;
         ensure!(
             std::fs::read_dir(&log)?.count() > 0,
@@ -450,9 +424,7 @@ fn the_log_is_written_to_the_configured_directory() -> Result<()> {
             data.join("member/wal").exists(),
             false,
         )?;
-        t.cluster().await.member(0).stop().await?;
-        t.cluster().await.member(0).start().await?;
-        expect("kept", t.reconnect().await?.range(get("a")).await?.count, 1)
+        expect("kept", t.restart().await?.range(get("a")).await?.count, 1)
     })
 }
 
@@ -460,15 +432,15 @@ fn the_log_is_written_to_the_configured_directory() -> Result<()> {
 fn a_member_without_data_joins_only_an_existing_cluster() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         t.put(put("a", "1")).await?;
-        let t = restart_with(t, &["--initial-cluster-state=existing".to_owned()]).await?;
+        let t = t
+            .restart_with(&["--initial-cluster-state=existing"])
+            .await?;
         expect("kept", t.range(get("a")).await?.count, 1)?;
         let mut cluster = t.cluster().await;
         let data = cluster.directory().join("blank");
         let member = cluster.member(0);
         member.stop().await?;
-        member
-            .flags_mut()
-            .push(format!("--data-dir={}", data.display()).into());
+        member.add_flag(format!("--data-dir={}", data.display()));
         member.launch()?;
         let exit = member.process()?.wait(Duration::from_secs(60)).await?;
         expect("ending", exit, Exit::Code(1))
@@ -485,7 +457,7 @@ fn a_port_can_be_shared_with_the_flag() -> Result<()> {
         member.launch()?;
         let exit = member.process()?.wait(Duration::from_secs(60)).await?;
         expect("ending", exit, Exit::Code(1))?;
-        member.flags_mut().push("--socket-reuse-port".into());
+        member.add_flag("--socket-reuse-port");
         member.start().await?;
         drop(shared);
         Ok(())
@@ -506,8 +478,7 @@ fn shared_listener(url: &str) -> Result<std::net::TcpListener> {
 fn a_member_serves_clients_on_all_its_urls() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let ports = [Port::reserve()?, Port::reserve()?];
-        let [client, peer] =
-            [&ports[0], &ports[1]].map(|port| format!("http://127.0.0.1:{}", port.number()));
+        let [client, peer] = [&ports[0], &ports[1]].map(Port::url);
         let mut cluster = t.cluster().await;
         let directory = cluster.directory().to_owned();
         let member = cluster.member(0);
@@ -522,7 +493,7 @@ fn a_member_serves_clients_on_all_its_urls() -> Result<()> {
             ),
             format!("--listen-peer-urls={first_peer},{peer}"),
         ];
-        let t = restart_with(t, &flags).await?;
+        let t = t.restart_with(&flags).await?;
         t.put(put("a", "1")).await?;
         let mut second_client = Clients::new(metastore_harness::connect(&client).await?);
         expect(
@@ -547,8 +518,10 @@ fn a_member_serves_clients_on_all_its_urls() -> Result<()> {
 fn http_pages_can_have_their_own_port() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let port = Port::reserve()?;
-        let http_url = format!("http://127.0.0.1:{}", port.number());
-        let t = restart_with(t, &[format!("--listen-client-http-urls={http_url}")]).await?;
+        let http_url = port.url();
+        let t = t
+            .restart_with(&[format!("--listen-client-http-urls={http_url}")])
+            .await?;
         for path in [
             "/health",
             "/version",

@@ -1,29 +1,21 @@
 //! `etcd gateway` forwards connections to reachable members.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use metastore_conformance::build::{get, put};
 use metastore_conformance::{Setup, check_with, expect};
-use metastore_harness::{Clients, Port, Process, connect};
+use metastore_harness::{Clients, Port, Process, connect, retry};
 
 /// Puts through the gateway as soon as it is reachable. Returns the id of the member that has responded.
 async fn write(url: &str, value: &'static str) -> Result<u64> {
-    let start = Instant::now();
-    loop {
-        if let Ok(channel) = connect(url).await {
-            let mut clients = Clients::new(channel);
-            if let Ok(response) = clients.kv.put(put("a", value)).await {
-                return Ok(response.into_inner().header.unwrap_or_default().member_id);
-            }
-        }
-        ensure!(
-            start.elapsed() < Duration::from_secs(60),
-            "no endpoint answers"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    retry(Duration::from_secs(60), async || {
+        let mut kv = Clients::new(connect(url).await?).kv;
+        let response = kv.put(put("a", value)).await?.into_inner();
+        Ok(response.header.unwrap_or_default().member_id)
+    })
+    .await
 }
 
 #[test]

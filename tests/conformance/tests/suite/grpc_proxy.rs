@@ -1,4 +1,4 @@
-//! `grpc-proxy start`: the same calls through the proxies of etcd and MetaStore, each with members of the same program.
+//! `grpc-proxy start`: the same calls through the proxies of etcd and MetaStore, each with members of the same binary.
 
 mod failures;
 mod limits;
@@ -11,16 +11,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{IntoOp, all, compare, delete, delete_range, get, put, txn};
+use metastore_conformance::build::{
+    IntoOp, PutExt, RangeExt, all, compare, delete, delete_range, get, physical_compaction, put,
+    txn,
+};
 use metastore_conformance::{Session, Setup, check_with, expect};
 use metastore_harness::{Port, Process, connect, get as read_page, request as request_page};
+use metastore_proto::etcdserverpb::StatusRequest;
 use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
-    StatusRequest,
-};
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::Status;
 use tonic::codec::CompressionEncoding::Gzip;
@@ -52,13 +52,13 @@ impl Proxy {
             .directory()
             .join(format!("proxy-{}.log", port.number()));
         let mut process = Process::spawn("gRPC proxy", &mut command, &log)?;
-        let ready = process.wait_for_line(|line| line.contains("started gRPC proxy"), START);
+        let ready = process.wait_for_text("started gRPC proxy", START);
         ready.await?;
         Ok(Self { process, port })
     }
 
     fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port.number())
+        self.port.url()
     }
 
     /// Returns a client of the proxy.
@@ -76,23 +76,13 @@ fn record_error<R>(t: &Session, request_name: &str, response: Result<R, Status>)
     Ok(())
 }
 
-fn serializable(key: &'static str) -> RangeRequest {
-    RangeRequest {
-        serializable: true,
-        ..get(key)
-    }
-}
-
 #[test]
 fn the_proxy_forwards_all_kinds_of_requests() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let proxy = Proxy::start(t, NO_FLAGS).await?;
         let p = proxy.session(t).await?;
         p.put(put("a", "1")).await?;
-        let with_previous = PutRequest {
-            prev_kv: true,
-            ..put("a", "2")
-        };
+        let with_previous = put("a", "2").with_prev_kv();
         p.put(with_previous).await?;
         p.put(put("b", "1")).await?;
         p.range(all()).await?;
@@ -102,22 +92,11 @@ fn the_proxy_forwards_all_kinds_of_requests() -> Result<()> {
         p.txn(txn([is_second_version], branch, [])).await?;
         p.delete(delete_range("a", "b")).await?;
         p.range(all()).await?;
-        p.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
+        p.compact(physical_compaction(4)).await?;
         p.lease_grant(600, 0x7a1).await?;
-        let leased = PutRequest {
-            lease: 0x7a1,
-            ..put("leased", "1")
-        };
+        let leased = put("leased", "1").with_lease(0x7a1);
         p.put(leased).await?;
-        p.lease_time_to_live(LeaseTimeToLiveRequest {
-            id: 0x7a1,
-            keys: true,
-        })
-        .await?;
+        p.lease_time_to_live(0x7a1, true).await?;
         p.leases().await?;
         let lock = LockRequest {
             name: "lock".into(),
@@ -126,27 +105,19 @@ fn the_proxy_forwards_all_kinds_of_requests() -> Result<()> {
         let locked: LockResponse = p.call("v3lockpb.Lock/Lock", &lock).await?;
         let unlock = UnlockRequest { key: locked.key };
         let _: UnlockResponse = p.call("v3lockpb.Lock/Unlock", &unlock).await?;
-        p.lease_revoke(LeaseRevokeRequest { id: 0x7a1 }).await?;
+        p.lease_revoke(0x7a1).await?;
         p.range(all()).await?;
 
         let unrecorded = p.unrecorded();
         record_error(t, "an empty key", unrecorded.range(get("")).await)?;
         record_error(t, "an empty key to put", unrecorded.put(put("", "1")).await)?;
-        let compacted_read = RangeRequest {
-            revision: 2,
-            ..get("a")
-        };
+        let compacted_read = get("a").with_revision(2);
         record_error(
             t,
             "a compacted revision",
             unrecorded.range(compacted_read).await,
         )?;
-        let unknown = LeaseRevokeRequest { id: 5 };
-        record_error(
-            t,
-            "an unknown lease",
-            unrecorded.lease_revoke(unknown).await,
-        )
+        record_error(t, "an unknown lease", unrecorded.lease_revoke(5).await)
     })
 }
 
@@ -181,14 +152,14 @@ fn serializable_reads_are_cached_until_a_write_through_the_proxy() -> Result<()>
         let proxy = Proxy::start(t, NO_FLAGS).await?;
         let p = proxy.session(t).await?;
         p.put(put("a", "1")).await?;
-        p.range(serializable("a")).await?;
+        p.range(get("a").with_serializable()).await?;
         // This write does not pass the proxy.
         t.put(put("a", "2")).await?;
-        p.range(serializable("a")).await?;
+        p.range(get("a").with_serializable()).await?;
         p.range(get("a")).await?;
-        p.range(serializable("a")).await?;
+        p.range(get("a").with_serializable()).await?;
         p.put(put("a", "3")).await?;
-        p.range(serializable("a")).await?;
+        p.range(get("a").with_serializable()).await?;
         let page = read_page(&proxy.url(), "/proxy/metrics").await?.body;
         let cache = page
             .lines()
@@ -216,17 +187,10 @@ fn a_namespace_is_invisible_to_clients() -> Result<()> {
         p.txn(txn([exists], branch, [get("a").op()])).await?;
         p.lease_grant(600, 0x7a1).await?;
         for (session, key) in [(&p, "leased"), (t, "leased outside")] {
-            let leased = PutRequest {
-                lease: 0x7a1,
-                ..put(key, "1")
-            };
+            let leased = put(key, "1").with_lease(0x7a1);
             session.put(leased).await?;
         }
-        let with_keys = LeaseTimeToLiveRequest {
-            id: 0x7a1,
-            keys: true,
-        };
-        p.lease_time_to_live(with_keys).await?;
+        p.lease_time_to_live(0x7a1, true).await?;
         p.delete(delete_range("\0", "\0")).await?;
         t.range(all()).await?;
         record_error(t, "an empty key", p.unrecorded().put(put("", "1")).await)

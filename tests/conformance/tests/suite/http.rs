@@ -134,15 +134,9 @@ fn without_a_quorum_only_livez_succeeds() -> Result<()> {
 fn the_metrics_listener_serves_metrics_and_health() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let port = metastore_harness::Port::reserve()?;
-        let url = format!("http://127.0.0.1:{}", port.number());
-        let mut cluster = t.cluster().await;
-        let member = cluster.member(0);
-        member.stop().await?;
-        member
-            .flags_mut()
-            .push(format!("--listen-metrics-urls={url}").into());
-        member.start().await?;
-        drop(cluster);
+        let url = port.url();
+        t.restart_with(&[format!("--listen-metrics-urls={url}")])
+            .await?;
         for path in [
             "/health",
             "/livez",
@@ -169,7 +163,7 @@ fn http_1_and_http_2_pages_are_served_on_the_port_with_tls() -> Result<()> {
     check_with(&setup, async |t| {
         t.put(put("a", "1")).await?;
         let cluster = t.cluster().await;
-        let ca = cluster.ca().context("made for this cluster")?;
+        let ca = cluster.ca().context("the cluster has a CA")?;
         let client = ca.issue("client", &["client"])?;
         let options = TlsClientOptions::new(ca, Some(&client));
         for path in ["/health", "/version", "/livez", "/nothing"] {

@@ -6,15 +6,13 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::{SinkExt, StreamExt};
-use metastore_conformance::build::put;
+use metastore_conformance::build::{physical_compaction, put};
 use metastore_conformance::{Session, Setup, check, check_with, expect};
 use metastore_harness::{HttpResponse, first_lines, normalize_json, post};
 use tokio::net::TcpStream;
 use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
-
-use crate::flags::restart_with;
 
 /// Fields whose values differ between runs: those of raft and of the storage, and random values.
 const MASKED: [&str; 8] = [
@@ -270,11 +268,7 @@ fn a_watch_sends_one_event_per_line() -> Result<()> {
         lines.sort();
         t.record_text("a watch", &lines.join("\n"));
         let compacted = r#"{"create_request":{"key":"Zm9v","start_revision":1}}"#;
-        t.compact(metastore_proto::etcdserverpb::CompactionRequest {
-            revision: 3,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(3)).await?;
         for line in first_lines(t.url(), "/v3/watch", compacted, 2).await? {
             t.record_text("a watch of the past", &masked(&line));
         }
@@ -285,7 +279,7 @@ fn a_watch_sends_one_event_per_line() -> Result<()> {
 #[test]
 fn the_paths_exist_only_with_the_flag() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        let t = restart_with(t, &["--enable-grpc-gateway=false".to_owned()]).await?;
+        let t = t.restart_with(&["--enable-grpc-gateway=false"]).await?;
         let response = call(&t, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await?;
         expect("status", response.status, 404)
     })

@@ -2,33 +2,27 @@
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::{
-    IntoOp, compare, delete, get, prefix_end, put, range, txn, unchanged_since, watch, watch_prefix,
+    IntoOp, PutExt, RangeExt, WatchExt, compaction, compare, delete, get, prefix_end, put, range,
+    txn, unchanged_since, watch, watch_prefix,
 };
+use metastore_conformance::errors::COMPACTED;
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
 use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
 use metastore_proto::etcdserverpb::response_op::Response;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse, WatchCreateRequest,
-};
-use tonic::Code;
+use metastore_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 
 const PODS: &str = "/registry/pods/";
 
 fn list(limit: i64, revision: i64) -> RangeRequest {
-    RangeRequest {
-        limit,
-        revision,
-        ..range(PODS, prefix_end(PODS))
-    }
+    range(PODS, prefix_end(PODS))
+        .with_limit(limit)
+        .with_revision(revision)
 }
 
 /// `OptimisticPut` of etcd's kubernetes client.
 fn update(key: &str, value: &str, expected: i64, lease: i64) -> TxnRequest {
     let key = key.to_owned();
-    let write = PutRequest {
-        lease,
-        ..put(key.clone(), value.to_owned())
-    };
+    let write = put(key.clone(), value.to_owned()).with_lease(lease);
     txn(
         [unchanged_since(key.clone(), expected)],
         [write.op()],
@@ -120,17 +114,11 @@ fn a_single_object_is_read_with_a_limit_of_one() -> Result<()> {
     check(async |t| {
         create_pods(t, 2).await?;
         let page = t
-            .range(RangeRequest {
-                limit: 1,
-                ..get("/registry/pods/default/p001")
-            })
+            .range(get("/registry/pods/default/p001").with_limit(1))
             .await?;
         expect("count, more", (page.count, page.more), (1, false))?;
         let page = t
-            .range(RangeRequest {
-                limit: 1,
-                ..get("/registry/pods/default/none")
-            })
+            .range(get("/registry/pods/default/none").with_limit(1))
             .await?;
         expect(
             "revision of a miss",
@@ -155,11 +143,9 @@ fn lists_are_paged_at_the_first_pages_revision() -> Result<()> {
         let mut remaining_counts = Vec::new();
         loop {
             last_key.push(0);
-            let request = RangeRequest {
-                limit: 10,
-                revision,
-                ..range(last_key, prefix_end(PODS))
-            };
+            let request = range(last_key, prefix_end(PODS))
+                .with_limit(10)
+                .with_revision(revision);
             let page = t.range(request).await?;
             remaining_counts.push(page.count);
             expect("header", page.header.unwrap_or_default().revision, 29)?;
@@ -176,14 +162,9 @@ fn lists_are_paged_at_the_first_pages_revision() -> Result<()> {
 fn a_continue_token_that_was_compacted_is_an_out_of_range_error() -> Result<()> {
     check(async |t| {
         create_pods(t, 5).await?;
-        t.compact(CompactionRequest {
-            revision: 6,
-            physical: false,
-        })
-        .await?;
-        let text = "etcdserver: mvcc: required revision has been compacted";
-        fails(t.range(list(2, 5)).await, Code::OutOfRange, text)?;
-        fails(t.range_stream(list(0, 5)).await, Code::OutOfRange, text)?;
+        t.compact(compaction(6)).await?;
+        fails(t.range(list(2, 5)).await, COMPACTED)?;
+        fails(t.range_stream(list(0, 5)).await, COMPACTED)?;
         expect("at the compaction", t.range(list(2, 6)).await?.count, 5)
     })
 }
@@ -192,26 +173,11 @@ fn a_continue_token_that_was_compacted_is_an_out_of_range_error() -> Result<()> 
 fn counting_by_count_only_and_by_keys_only() -> Result<()> {
     check(async |t| {
         create_pods(t, 12).await?;
-        let page = t
-            .range(RangeRequest {
-                count_only: true,
-                ..list(0, 0)
-            })
-            .await?;
+        let page = t.range(list(0, 0).with_count_only()).await?;
         expect("count", page.count, 12)?;
-        let page = t
-            .range(RangeRequest {
-                keys_only: true,
-                ..list(0, 0)
-            })
-            .await?;
+        let page = t.range(list(0, 0).with_keys_only()).await?;
         expect("keys", page.kvs.len(), 12)?;
-        let page = t
-            .range(RangeRequest {
-                keys_only: true,
-                ..list(5, 0)
-            })
-            .await?;
+        let page = t.range(list(5, 0).with_keys_only()).await?;
         expect(
             "keys, more, count",
             (page.kvs.len(), page.more, page.count),
@@ -268,22 +234,14 @@ fn concurrent_compactors_compare_the_version_of_their_key() -> Result<()> {
             t.txn(compaction_txn(1, revision)).await?.succeeded,
             true,
         )?;
-        t.compact(CompactionRequest {
-            revision,
-            physical: false,
-        })
-        .await?;
+        t.compact(compaction(revision)).await?;
         let second = t.txn(compaction_txn(1, revision)).await?;
         let Some(Response::ResponseRange(page)) = &second.responses[0].response else {
             anyhow::bail!("a get was asked for")
         };
         expect("version survives the compaction", page.kvs[0].version, 2)?;
         expect("won", t.txn(compaction_txn(2, 8)).await?.succeeded, true)?;
-        t.compact(CompactionRequest {
-            revision: 8,
-            physical: false,
-        })
-        .await?;
+        t.compact(compaction(8)).await?;
         Ok(())
     })
 }
@@ -295,11 +253,7 @@ fn the_compactors_key_is_watched() -> Result<()> {
         stream.created(watch("compact_rev_key")).await?;
         t.put(put("compact_rev_key", "0")).await?;
         t.put(put("compact_rev_key", "2")).await?;
-        t.compact(CompactionRequest {
-            revision: 2,
-            physical: false,
-        })
-        .await?;
+        t.compact(compaction(2)).await?;
         let events = stream.events(2).await?;
         expect(
             "versions",
@@ -326,12 +280,10 @@ fn a_watch_from_the_revision_of_a_list_misses_no_event() -> Result<()> {
             .await?;
         t.txn(remove("/registry/pods/default/p001", 3)).await?;
         let mut stream = t.with_metadata(&[("hasleader", "true")]).watch();
-        let request = WatchCreateRequest {
-            start_revision: revision + 1,
-            prev_kv: true,
-            progress_notify: true,
-            ..watch_prefix(PODS)
-        };
+        let request = watch_prefix(PODS)
+            .with_start_revision(revision + 1)
+            .with_prev_kv()
+            .with_progress_notify();
         stream.created(request).await?;
         t.txn(update("/registry/pods/default/p005", "new", 0, 0))
             .await?;
@@ -351,21 +303,12 @@ fn consistent_reads_from_the_cache_request_progress() -> Result<()> {
         // Several resources share a stream; a get of the newest revision, then progress until that revision.
         let mut stream = t.with_metadata(&[("hasleader", "true")]).watch();
         for resource in ["/registry/pods/", "/registry/nodes/", "/registry/events/"] {
-            let request = WatchCreateRequest {
-                prev_kv: true,
-                progress_notify: true,
-                ..watch_prefix(resource)
-            };
+            let request = watch_prefix(resource).with_prev_kv().with_progress_notify();
             stream.created(request).await?;
         }
         for round in 0..5 {
             t.put(put("/registry/other", round.to_string())).await?;
-            let newest = t
-                .range(RangeRequest {
-                    limit: 1,
-                    ..get("/registry/pods/")
-                })
-                .await?;
+            let newest = t.range(get("/registry/pods/").with_limit(1)).await?;
             let newest = newest.header.unwrap_or_default().revision;
             expect("progress", stream.progress().await?, newest)?;
         }
@@ -377,17 +320,9 @@ fn consistent_reads_from_the_cache_request_progress() -> Result<()> {
 fn a_watch_from_a_compacted_revision_gets_the_compact_revision() -> Result<()> {
     check(async |t| {
         create_pods(t, 5).await?;
-        t.compact(CompactionRequest {
-            revision: 5,
-            physical: false,
-        })
-        .await?;
+        t.compact(compaction(5)).await?;
         let mut stream = t.with_metadata(&[("hasleader", "true")]).watch();
-        let request = WatchCreateRequest {
-            start_revision: 3,
-            prev_kv: true,
-            ..watch_prefix(PODS)
-        };
+        let request = watch_prefix(PODS).with_start_revision(3).with_prev_kv();
         stream.created(request).await?;
         let response = stream.next().await?;
         expect(
@@ -448,23 +383,6 @@ fn the_health_check_reads_a_missing_key() -> Result<()> {
     check(async |t| {
         let page = t.range(get("/registry/health")).await?;
         expect("count", page.count, 0)
-    })
-}
-
-#[test]
-fn a_watch_that_requires_a_leader_is_cancelled_without_one() -> Result<()> {
-    check_with(&Setup::three(), async |t| {
-        let mut stream = t.with_metadata(&[("hasleader", "true")]).watch();
-        stream.created(watch("a")).await?;
-        let mut without_requirement = t.watch();
-        without_requirement.created(watch("a")).await?;
-        t.cluster().await.kill_all_but(t.index())?;
-        let status = stream.wait_ended().await?;
-        expect("code", status.code(), Code::Unavailable)?;
-        expect("text", status.message(), "etcdserver: no leader")?;
-        let mut rejection = t.with_metadata(&[("hasleader", "true")]).watch();
-        let status = rejection.wait_ended().await?;
-        expect("text", status.message(), "etcdserver: no leader")
     })
 }
 

@@ -3,14 +3,13 @@
 
 use anyhow::{Context, Result};
 use metastore_conformance::build::{
-    IntoOp, delete, get, prefix_end, put, range, txn, unchanged_since, watch_prefix,
+    IntoOp, PutExt, RangeExt, WatchExt, compaction, delete, get, prefix_end, put, range, txn,
+    unchanged_since, watch_prefix,
 };
+use metastore_conformance::errors::{COMPACTED, FUTURE_REVISION, LEASE_NOT_FOUND};
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, RangeRequest, RangeResponse, WatchCreateRequest, WatchProgressRequest,
-};
-use tonic::Code;
+use metastore_proto::etcdserverpb::{RangeResponse, WatchProgressRequest};
 
 const PODS: &str = "/registry/pods/";
 
@@ -30,11 +29,9 @@ async fn stream_list(
     limit: i64,
     revision: i64,
 ) -> Result<RangeResponse> {
-    let request = RangeRequest {
-        limit,
-        revision,
-        ..range(start_key, prefix_end(PODS))
-    };
+    let request = range(start_key, prefix_end(PODS))
+        .with_limit(limit)
+        .with_revision(revision);
     let mut merged = RangeResponse::default();
     for part in t.range_stream(request).await? {
         let part = part.range_response.context("a part without an answer")?;
@@ -87,24 +84,12 @@ fn an_empty_collection_is_streamed_with_a_revision() -> Result<()> {
 fn a_streamed_page_at_a_compacted_or_future_revision_is_rejected() -> Result<()> {
     check(async |t| {
         create_pods(t, 12).await?;
-        t.compact(CompactionRequest {
-            revision: 8,
-            physical: false,
-        })
-        .await?;
-        for (revision, text) in [
-            (7, "etcdserver: mvcc: required revision has been compacted"),
-            (
-                14,
-                "etcdserver: mvcc: required revision is a future revision",
-            ),
-        ] {
-            let request = RangeRequest {
-                limit: 5,
-                revision,
-                ..range(format!("{PODS}default/p003\0"), prefix_end(PODS))
-            };
-            fails(t.range_stream(request).await, Code::OutOfRange, text)?;
+        t.compact(compaction(8)).await?;
+        for (revision, error) in [(7, COMPACTED), (14, FUTURE_REVISION)] {
+            let request = range(format!("{PODS}default/p003\0"), prefix_end(PODS))
+                .with_limit(5)
+                .with_revision(revision);
+            fails(t.range_stream(request).await, error)?;
         }
         Ok(())
     })
@@ -123,10 +108,7 @@ fn a_page_of_ten_thousand_objects_is_complete() -> Result<()> {
             number += 100;
         }
         let page = t
-            .range(RangeRequest {
-                limit: 10_000,
-                ..range(PODS, prefix_end(PODS))
-            })
+            .range(range(PODS, prefix_end(PODS)).with_limit(10_000))
             .await?;
         expect(
             "objects, more, count",
@@ -146,16 +128,9 @@ fn a_page_of_ten_thousand_objects_is_complete() -> Result<()> {
 fn a_create_with_an_expired_lease_writes_nothing() -> Result<()> {
     check(async |t| {
         let key = "/registry/events/default/e";
-        let write = metastore_proto::etcdserverpb::PutRequest {
-            lease: 4711,
-            ..put(key, "{}")
-        };
+        let write = put(key, "{}").with_lease(4711);
         let create = txn([unchanged_since(key, 0)], [write.op()], [get(key).op()]);
-        fails(
-            t.txn(create).await,
-            Code::NotFound,
-            "etcdserver: requested lease not found",
-        )?;
+        fails(t.txn(create).await, LEASE_NOT_FOUND)?;
         expect("count", t.range(get(key)).await?.count, 0)
     })
 }
@@ -167,12 +142,10 @@ fn many_watches_and_progress_requests_are_sent_at_once() -> Result<()> {
         create_pods(t, 3).await?;
         let mut stream = t.with_metadata(&[("hasleader", "true")]).watch();
         for number in 0..WATCHES {
-            let request = WatchCreateRequest {
-                start_revision: 2,
-                prev_kv: true,
-                progress_notify: true,
-                ..watch_prefix(&format!("/registry/kind{number:02}/"))
-            };
+            let request = watch_prefix(&format!("/registry/kind{number:02}/"))
+                .with_start_revision(2)
+                .with_prev_kv()
+                .with_progress_notify();
             stream.send(RequestUnion::CreateRequest(request)).await?;
             stream
                 .send(RequestUnion::ProgressRequest(WatchProgressRequest {}))

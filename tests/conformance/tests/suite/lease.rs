@@ -3,26 +3,17 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use metastore_conformance::build::{IntoOp, all, delete, get, put, txn, watch};
+use metastore_conformance::build::{
+    IntoOp, PutExt, all, delete, get, put, txn, watch, watch_prefix,
+};
+use metastore_conformance::errors::LEASE_NOT_FOUND;
 use metastore_conformance::{
     SHORT_TTL, Session, Setup, check, check_with, expect, fails, labelled, time_limit,
 };
-use metastore_proto::etcdserverpb::{LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest};
 use tonic::Code;
 
-const NOT_FOUND: &str = "etcdserver: requested lease not found";
-
-fn leased(key: &'static str, value: &'static str, lease: i64) -> PutRequest {
-    PutRequest {
-        lease,
-        ..put(key, value)
-    }
-}
-
 async fn keys_of(t: &Session, id: i64) -> Result<Vec<String>> {
-    let response = t
-        .lease_time_to_live(LeaseTimeToLiveRequest { id, keys: true })
-        .await?;
+    let response = t.lease_time_to_live(id, true).await?;
     let mut keys: Vec<String> = response
         .keys
         .iter()
@@ -59,11 +50,7 @@ fn the_server_selects_a_positive_id_by_default() -> Result<()> {
             first > 0 && second > 0 && first != second,
             "{first} and {second}"
         );
-        t.put(PutRequest {
-            lease: first,
-            ..put("a", "1")
-        })
-        .await?;
+        t.put(put("a", "1").with_lease(first)).await?;
         expect("lease", t.range(get("a")).await?.kvs[0].lease, first)
     })
 }
@@ -74,10 +61,9 @@ fn a_lease_cannot_be_granted_twice() -> Result<()> {
         t.lease_grant(60, 7).await?;
         fails(
             t.lease_grant(10, 7).await,
-            Code::FailedPrecondition,
-            "etcdserver: lease already exists",
+            (Code::FailedPrecondition, "etcdserver: lease already exists"),
         )?;
-        t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        t.lease_revoke(7).await?;
         t.lease_grant(10, 7).await?;
         Ok(())
     })
@@ -91,7 +77,7 @@ fn ttls_have_a_minimum_and_a_maximum() -> Result<()> {
         }
         let text = "etcdserver: too large lease TTL";
         for ttl in [9_000_000_001, i64::MAX] {
-            fails(t.lease_grant(ttl, 100).await, Code::OutOfRange, text)?;
+            fails(t.lease_grant(ttl, 100).await, (Code::OutOfRange, text))?;
         }
         Ok(())
     })
@@ -109,18 +95,14 @@ fn the_minimum_ttl_depends_on_the_election_timeout() -> Result<()> {
 fn time_to_live_of_a_missing_lease() -> Result<()> {
     check(async |t| {
         for keys in [false, true] {
-            let response = t
-                .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys })
-                .await?;
+            let response = t.lease_time_to_live(7, keys).await?;
             expect(
                 "ttl, granted",
                 (response.ttl, response.granted_ttl),
                 (-1, 0),
             )?;
         }
-        let response = t
-            .lease_time_to_live(LeaseTimeToLiveRequest { id: 0, keys: true })
-            .await?;
+        let response = t.lease_time_to_live(0, true).await?;
         expect("ttl of lease 0", response.ttl, -1)
     })
 }
@@ -130,11 +112,9 @@ fn time_to_live_returns_the_remaining_ttl_and_the_keys() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
         for key in ["b", "a", "c"] {
-            t.put(leased(key, "1", 7)).await?;
+            t.put(put(key, "1").with_lease(7)).await?;
         }
-        let response = t
-            .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: false })
-            .await?;
+        let response = t.lease_time_to_live(7, false).await?;
         expect("keys without a request for them", response.keys.len(), 0)?;
         let max_age = time_limit(Duration::from_secs(30)).as_secs() as i64;
         ensure!(
@@ -156,17 +136,17 @@ fn a_key_belongs_to_the_lease_of_its_last_put() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
         t.lease_grant(600, 8).await?;
-        t.put(leased("a", "1", 7)).await?;
-        t.put(leased("b", "1", 7)).await?;
-        t.put(leased("c", "1", 7)).await?;
-        t.put(leased("d", "1", 7)).await?;
-        t.put(leased("a", "2", 8)).await?;
+        t.put(put("a", "1").with_lease(7)).await?;
+        t.put(put("b", "1").with_lease(7)).await?;
+        t.put(put("c", "1").with_lease(7)).await?;
+        t.put(put("d", "1").with_lease(7)).await?;
+        t.put(put("a", "2").with_lease(8)).await?;
         t.put(put("b", "2")).await?;
         t.delete(delete("c")).await?;
         expect("keys of 7", keys_of(t, 7).await?, vec!["d".to_owned()])?;
         expect("keys of 8", keys_of(t, 8).await?, vec!["a".to_owned()])?;
         t.put(put("c", "again")).await?;
-        t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        t.lease_revoke(7).await?;
         let page = t.range(all()).await?;
         expect("only d went with its lease", page.count, 3)
     })
@@ -176,15 +156,11 @@ fn a_key_belongs_to_the_lease_of_its_last_put() -> Result<()> {
 fn a_lease_can_be_attached_twice_to_the_same_key() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
-        t.put(leased("a", "1", 7)).await?;
-        t.put(leased("a", "2", 7)).await?;
-        t.put(PutRequest {
-            ignore_lease: true,
-            ..put("a", "3")
-        })
-        .await?;
+        t.put(put("a", "1").with_lease(7)).await?;
+        t.put(put("a", "2").with_lease(7)).await?;
+        t.put(put("a", "3").with_ignore_lease()).await?;
         expect("keys", keys_of(t, 7).await?, vec!["a".to_owned()])?;
-        t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        t.lease_revoke(7).await?;
         expect("left", t.range(all()).await?.count, 0)
     })
 }
@@ -194,19 +170,23 @@ fn leases_in_transactions_attach_and_detach() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
         t.lease_grant(600, 8).await?;
-        t.put(leased("x", "1", 8)).await?;
+        t.put(put("x", "1").with_lease(8)).await?;
         let request = txn(
             [],
             [
-                leased("a", "1", 7).op(),
-                leased("b", "1", 8).op(),
+                put("a", "1").with_lease(7).op(),
+                put("b", "1").with_lease(8).op(),
                 delete("x").op(),
             ],
             [],
         );
         t.txn(request).await?;
-        t.txn(txn([], [leased("b", "2", 7).op(), put("a", "2").op()], []))
-            .await?;
+        t.txn(txn(
+            [],
+            [put("b", "2").with_lease(7).op(), put("a", "2").op()],
+            [],
+        ))
+        .await?;
         expect("keys of 7", keys_of(t, 7).await?, vec!["b".to_owned()])?;
         expect("keys of 8", keys_of(t, 8).await?.len(), 0)
     })
@@ -217,14 +197,14 @@ fn revoking_deletes_the_keys_at_one_revision() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
         for key in ["b", "a", "c"] {
-            t.put(leased(key, "1", 7)).await?;
+            t.put(put(key, "1").with_lease(7)).await?;
         }
         t.put(put("z", "stays")).await?;
         let mut stream = t.watch();
         let mut request = watch("a");
         request.range_end = "\0".into();
         stream.created(request).await?;
-        let response = t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        let response = t.lease_revoke(7).await?;
         expect("revision", response.header.unwrap_or_default().revision, 6)?;
         let events = stream.next().await?.events;
         let events: Vec<_> = events.into_iter().map(|event| (0, event)).collect();
@@ -236,9 +216,7 @@ fn revoking_deletes_the_keys_at_one_revision() -> Result<()> {
                 .to_vec(),
         )?;
         expect("left", t.range(all()).await?.count, 1)?;
-        let response = t
-            .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: true })
-            .await?;
+        let response = t.lease_time_to_live(7, true).await?;
         expect("ttl", response.ttl, -1)
     })
 }
@@ -247,19 +225,11 @@ fn revoking_deletes_the_keys_at_one_revision() -> Result<()> {
 fn revoking_a_lease_without_keys_uses_up_no_revision() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
-        let response = t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        let response = t.lease_revoke(7).await?;
         expect("revision", response.header.unwrap_or_default().revision, 1)?;
-        fails(
-            t.lease_revoke(LeaseRevokeRequest { id: 7 }).await,
-            Code::NotFound,
-            NOT_FOUND,
-        )?;
-        fails(
-            t.lease_revoke(LeaseRevokeRequest { id: 0 }).await,
-            Code::NotFound,
-            NOT_FOUND,
-        )?;
-        fails(t.put(leased("a", "1", 7)).await, Code::NotFound, NOT_FOUND)
+        fails(t.lease_revoke(7).await, LEASE_NOT_FOUND)?;
+        fails(t.lease_revoke(0).await, LEASE_NOT_FOUND)?;
+        fails(t.put(put("a", "1").with_lease(7)).await, LEASE_NOT_FOUND)
     })
 }
 
@@ -271,7 +241,7 @@ fn leases_are_listed() -> Result<()> {
             t.lease_grant(ttl, id).await?;
         }
         expect("three", t.leases().await?.leases.len(), 3)?;
-        t.lease_revoke(LeaseRevokeRequest { id: 1 }).await?;
+        t.lease_revoke(1).await?;
         expect("two", t.leases().await?.leases.len(), 2)
     })
 }
@@ -313,7 +283,7 @@ fn a_keepalive_restores_the_full_ttl() -> Result<()> {
         t.put(put("a", "1")).await?;
         let response = stream.renew(7).await?;
         expect("revision", response.header.unwrap_or_default().revision, 2)?;
-        t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        t.lease_revoke(7).await?;
         expect("a revoked one", stream.renew(7).await?.ttl, 0)
     })
 }
@@ -322,11 +292,11 @@ fn a_keepalive_restores_the_full_ttl() -> Result<()> {
 fn an_expired_lease_deletes_its_keys() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 8).await?;
-        t.put(leased("c", "1", 8)).await?;
+        t.put(put("c", "1").with_lease(8)).await?;
         let start = Instant::now();
         t.lease_grant(SHORT_TTL, 7).await?;
-        t.put(leased("a", "1", 7)).await?;
-        t.put(leased("b", "1", 7)).await?;
+        t.put(put("a", "1").with_lease(7)).await?;
+        t.put(put("b", "1").with_lease(7)).await?;
         let mut stream = t.watch();
         let mut request = watch("\0");
         request.range_end = "\0".into();
@@ -342,15 +312,9 @@ fn an_expired_lease_deletes_its_keys() -> Result<()> {
         );
         expect("events", response.events.len(), 2)?;
         expect("left", t.range(all()).await?.count, 1)?;
-        let response = t
-            .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: true })
-            .await?;
+        let response = t.lease_time_to_live(7, true).await?;
         expect("ttl", response.ttl, -1)?;
-        fails(
-            t.lease_revoke(LeaseRevokeRequest { id: 7 }).await,
-            Code::NotFound,
-            NOT_FOUND,
-        )
+        fails(t.lease_revoke(7).await, LEASE_NOT_FOUND)
     })
 }
 
@@ -359,8 +323,8 @@ fn a_renewed_lease_does_not_expire() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         t.lease_grant(SHORT_TTL, 7).await?;
         t.lease_grant(SHORT_TTL, 8).await?;
-        t.put(leased("kept", "1", 7)).await?;
-        t.put(leased("gone", "1", 8)).await?;
+        t.put(put("kept", "1").with_lease(7)).await?;
+        t.put(put("gone", "1").with_lease(8)).await?;
         let mut watch_stream = t.watch();
         watch_stream.created(watch("gone")).await?;
         let mut stream = t.keep_alive();
@@ -388,25 +352,21 @@ fn leases_and_their_keys_survive_a_restart() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         t.lease_grant(600, 7).await?;
         t.lease_grant(700, 8).await?;
-        t.put(leased("a", "1", 7)).await?;
-        t.put(leased("b", "1", 7)).await?;
+        t.put(put("a", "1").with_lease(7)).await?;
+        t.put(put("b", "1").with_lease(7)).await?;
         t.put(put("b", "2")).await?;
-        t.lease_revoke(LeaseRevokeRequest { id: 8 }).await?;
-        t.cluster().await.member(0).stop().await?;
-        t.cluster().await.member(0).start().await?;
-        let t = &t.reconnect().await?;
+        t.lease_revoke(8).await?;
+        let t = &t.restart().await?;
         t.leases().await?;
         expect("keys", keys_of(t, 7).await?, vec!["a".to_owned()])?;
-        let response = t
-            .lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: false })
-            .await?;
+        let response = t.lease_time_to_live(7, false).await?;
         let max_age = time_limit(Duration::from_secs(30)).as_secs() as i64;
         ensure!(
             (600 - max_age..=600).contains(&response.ttl),
             "left: {}",
             response.ttl
         );
-        t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        t.lease_revoke(7).await?;
         expect("left", t.range(all()).await?.count, 1)
     })
 }
@@ -416,15 +376,11 @@ fn many_leases_are_granted_listed_and_revoked() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         for id in 1..=200 {
             t.lease_grant(600 + id, id).await?;
-            t.put(PutRequest {
-                lease: id,
-                ..put(format!("k{id:03}"), "v")
-            })
-            .await?;
+            t.put(put(format!("k{id:03}"), "v").with_lease(id)).await?;
         }
         expect("listed", t.leases().await?.leases.len(), 200)?;
         for id in (1..=200).step_by(2) {
-            t.lease_revoke(LeaseRevokeRequest { id }).await?;
+            t.lease_revoke(id).await?;
         }
         expect("listed", t.leases().await?.leases.len(), 100)?;
         expect("keys", t.range(all()).await?.count, 100)
@@ -436,21 +392,13 @@ fn a_lease_with_a_thousand_keys_expires_at_one_revision() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         t.lease_grant(SHORT_TTL, 7).await?;
         let puts = |start: usize| {
-            (start..start + 100).map(|number| {
-                PutRequest {
-                    lease: 7,
-                    ..put(format!("k{number:04}"), "v")
-                }
-                .op()
-            })
+            (start..start + 100).map(|number| put(format!("k{number:04}"), "v").with_lease(7).op())
         };
         for start in (0..1000).step_by(100) {
             t.txn(txn([], puts(start), [])).await?;
         }
         let mut stream = t.watch();
-        stream
-            .created(metastore_conformance::build::watch_prefix("k"))
-            .await?;
+        stream.created(watch_prefix("k")).await?;
         let events = stream.events(1000).await?;
         ensure!(
             events

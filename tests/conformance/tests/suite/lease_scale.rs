@@ -4,9 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt, TryStreamExt};
-use metastore_conformance::build::{IntoOp, all, put, txn, watch_prefix};
+use metastore_conformance::build::{IntoOp, PutExt, all, put, txn, watch_prefix};
 use metastore_conformance::{Session, Setup, check_with, expect};
-use metastore_proto::etcdserverpb::{LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest};
 
 const AT_ONCE: usize = 256;
 const MANY: i64 = 100_000;
@@ -38,29 +37,24 @@ fn a_hundred_thousand_leases_exist_at_the_same_time() -> Result<()> {
         grant(t, 1..=MANY, 100_000).await?;
         expect("listed", lease_count(t).await?, MANY as usize)?;
         for id in (1..=MANY).step_by(10_000) {
-            t.put(PutRequest {
-                lease: id,
-                ..put(format!("k{id:06}"), "v")
-            })
-            .await?;
+            t.put(put(format!("k{id:06}"), "v").with_lease(id)).await?;
         }
         let mut renewals = t.keep_alive();
         for id in (1..=MANY).step_by(10_000) {
             expect("renewed", renewals.renew(id).await?.ttl, 100_000)?;
-            let request = LeaseTimeToLiveRequest { id, keys: true };
-            expect("keys", t.lease_time_to_live(request).await?.keys.len(), 1)?;
+            expect("keys", t.lease_time_to_live(id, true).await?.keys.len(), 1)?;
         }
-        t.lease_revoke(LeaseRevokeRequest { id: 10_001 }).await?;
+        t.lease_revoke(10_001).await?;
         t.cluster().await.member(0).kill()?;
         t.cluster().await.member(0).start().await?;
         let t = &t.reconnect().await?;
         expect("after a restart", lease_count(t).await?, MANY as usize - 1)?;
-        let request = LeaseTimeToLiveRequest {
-            id: 20_001,
-            keys: true,
-        };
-        expect("keys", t.lease_time_to_live(request).await?.keys.len(), 1)?;
-        t.lease_revoke(LeaseRevokeRequest { id: 20_001 }).await?;
+        expect(
+            "keys",
+            t.lease_time_to_live(20_001, true).await?.keys.len(),
+            1,
+        )?;
+        t.lease_revoke(20_001).await?;
         expect("left", t.range(all()).await?.count, 8)
     })
 }
@@ -72,13 +66,8 @@ fn two_thousand_leases_expire_at_the_same_time() -> Result<()> {
         let start = Instant::now();
         grant(t, 1..=2000, TTL.as_secs() as i64).await?;
         for start_id in (1..=2000).step_by(100) {
-            let puts = (start_id..start_id + 100).map(|id| {
-                PutRequest {
-                    lease: id,
-                    ..put(format!("k{id:04}"), "v")
-                }
-                .op()
-            });
+            let puts = (start_id..start_id + 100)
+                .map(|id| put(format!("k{id:04}"), "v").with_lease(id).op());
             unrecorded.txn(txn([], puts, [])).await?;
         }
         let grant_duration = start.elapsed();

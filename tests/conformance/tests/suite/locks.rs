@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{all, get, prefix, put};
+use metastore_conformance::build::{RangeExt, all, get, prefix, put};
 use metastore_conformance::{Session, check, expect, fails};
-use metastore_harness::Target;
-use metastore_proto::etcdserverpb::{LeaseRevokeRequest, RangeRequest};
+use metastore_harness::{Metrics, eventually};
 use metastore_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
@@ -80,26 +79,15 @@ async fn leases(t: &Session, ids: &[i64]) -> Result<()> {
     Ok(())
 }
 
-async fn revoke(t: &Session, id: i64) -> Result<()> {
-    t.lease_revoke(LeaseRevokeRequest { id }).await?;
-    Ok(())
-}
-
 /// Waits until there are `count` keys with a prefix.
 async fn wait_for_keys(t: &Session, start: &str, count: i64) -> Result<()> {
     let unrecorded = t.unrecorded();
-    let polling = async {
-        let request = RangeRequest {
-            count_only: true,
-            ..prefix(start)
-        };
-        while unrecorded.range(request.clone()).await?.count != count {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        Ok(())
-    };
-    let result = timeout(TIMEOUT, polling).await;
-    result.with_context(|| format!("there are never {count} keys with {start}"))?
+    let request = prefix(start).with_count_only();
+    let message = format!("there are never {count} keys with {start}");
+    eventually(&message, async || {
+        Ok(unrecorded.range(request.clone()).await?.count == count)
+    })
+    .await
 }
 
 /// Requests the lock in the background. Only the requests of the case are recorded.
@@ -141,13 +129,11 @@ fn locks_without_a_lease_or_a_key_are_rejected() -> Result<()> {
         let rejection = lock(t, "lock", 0x7ff).await;
         fails(
             rejection,
-            Code::Unknown,
-            "etcdserver: requested lease not found",
+            (Code::Unknown, "etcdserver: requested lease not found"),
         )?;
         fails(
             unlock(t, "").await,
-            Code::Unknown,
-            "etcdserver: key is not provided",
+            (Code::Unknown, "etcdserver: key is not provided"),
         )
     })
 }
@@ -160,8 +146,7 @@ fn a_lock_request_without_a_lease_gets_a_lease_of_one_minute() -> Result<()> {
         let key = String::from_utf8(locked.key.to_vec())?;
         let id = key.strip_prefix("lock/").context("the name's prefix")?;
         let id = i64::from_str_radix(id, 16)?;
-        let lease = metastore_proto::etcdserverpb::LeaseTimeToLiveRequest { id, keys: true };
-        let lease = unrecorded.lease_time_to_live(lease).await?;
+        let lease = unrecorded.lease_time_to_live(id, true).await?;
         expect("ttl", lease.granted_ttl, 60)?;
         expect("keys", lease.keys, vec![locked.key])
     })
@@ -181,7 +166,7 @@ fn a_lock_is_acquired_in_the_order_of_requests() -> Result<()> {
         let header = response.header.context("a header")?;
         t.record("the second gets it at", header.revision.to_string());
         ensure!(!third.is_finished(), "two have the lock");
-        revoke(t, 2).await?;
+        t.lease_revoke(2).await?;
         join("the third", third).await??;
         t.range(prefix("lock/")).await?;
         Ok(())
@@ -195,10 +180,7 @@ pub(crate) async fn delivered_events(t: &Session) -> Result<u64> {
 
 /// Returns the value of a metric without labels.
 pub(crate) async fn metric_value(t: &Session, metric: &str) -> Result<u64> {
-    let page = t.unrecorded().http_get("/metrics").await?.body;
-    let mut lines = page.lines();
-    let count = lines.find_map(|line| line.strip_prefix(metric)?.strip_prefix(' '));
-    Ok(count.context("the metric")?.parse()?)
+    Ok(Metrics::scrape(t.url()).await?.value(metric)? as u64)
 }
 
 #[test]
@@ -215,7 +197,7 @@ fn an_unlock_notifies_only_the_next_waiter() -> Result<()> {
         let before = delivered_events(t).await?;
         unlock(t, "lock/1").await?;
         join("the second", waiters.remove(0)).await??;
-        expect("events told", delivered_events(t).await? - before, 1)?;
+        expect("events delivered", delivered_events(t).await? - before, 1)?;
         ensure!(waiters.iter().all(|waiter| !waiter.is_finished()));
         Ok(())
     })
@@ -232,10 +214,10 @@ fn a_cancelled_waiter_leaves_no_key_and_a_lost_lease_is_reported() -> Result<()>
         wait_for_keys(t, "lock/", 1).await?;
         let without_lease = request_lock(t, 3);
         wait_for_keys(t, "lock/", 2).await?;
-        revoke(t, 3).await?;
+        t.lease_revoke(3).await?;
         unlock(t, "lock/1").await?;
         let without_lease = join("the lost one", without_lease).await?;
-        fails(without_lease, Code::Unknown, "mutex: session is expired")?;
+        fails(without_lease, (Code::Unknown, "mutex: session is expired"))?;
         wait_for_keys(t, "lock/", 0).await
     })
 }
@@ -245,7 +227,7 @@ fn a_cancelled_waiter_leaves_no_key_and_a_lost_lease_is_reported() -> Result<()>
 #[test]
 fn a_waiter_with_a_lost_lease_is_skipped() -> Result<()> {
     check(async |t| {
-        let is_etcd = t.cluster().await.target() == Target::Etcd;
+        let is_etcd = t.is_etcd().await;
         leases(t, &[1, 2, 3, 4]).await?;
         lock(t, "lock", 1).await?;
         let first = campaign(t, 1, "one").await?.leader;
@@ -261,8 +243,8 @@ fn a_waiter_with_a_lost_lease_is_skipped() -> Result<()> {
         wait_for_keys(t, "lock/", 3).await?;
         let next_candidate = start_campaign(4, "three");
         wait_for_keys(t, "election/", 3).await?;
-        revoke(t, 2).await?;
-        revoke(t, 3).await?;
+        t.lease_revoke(2).await?;
+        t.lease_revoke(3).await?;
         let release_first = async || {
             unlock(t, "lock/1").await?;
             resign(t, first.clone()).await
@@ -272,12 +254,12 @@ fn a_waiter_with_a_lost_lease_is_skipped() -> Result<()> {
         }
         let expired = "mutex: session is expired";
         let result = join("the lost waiter", lost_lock).await?;
-        fails(result, Code::Unknown, expired)?;
+        fails(result, (Code::Unknown, expired))?;
         let result = join("the lost candidate", lost_candidate).await?;
         if is_etcd {
             result.context("etcd has changed")?;
         } else {
-            fails(result, Code::Unknown, "election: not leader")?;
+            fails(result, (Code::Unknown, "election: not leader"))?;
             ensure!(!next_lock.is_finished() && !next_candidate.is_finished());
             release_first().await?;
         }
@@ -313,7 +295,7 @@ fn a_waiter_returns_while_its_lock_key_is_being_deleted() -> Result<()> {
             unlock(&unrecorded, "lock/1").await?;
             match join("the second try", second_request).await? {
                 Ok(_) => ensure!(key_revision().await?.is_some(), "the lock is lost"),
-                rejection => fails(rejection, Code::Unknown, "mutex: session is expired")?,
+                rejection => fails(rejection, (Code::Unknown, "mutex: session is expired"))?,
             }
             unlock(&unrecorded, "lock/2").await?;
         }
@@ -325,7 +307,7 @@ fn a_waiter_returns_while_its_lock_key_is_being_deleted() -> Result<()> {
 fn an_election_from_campaign_to_resignation() -> Result<()> {
     check(async |t| {
         leases(t, &[0xa, 0xb]).await?;
-        fails(leader(t).await, Code::Unknown, "election: no leader")?;
+        fails(leader(t).await, (Code::Unknown, "election: no leader"))?;
         let first = campaign(t, 0xa, "one").await?.leader;
         leader(t).await?;
         // The same candidate again, with another value.
@@ -343,8 +325,7 @@ fn an_election_from_campaign_to_resignation() -> Result<()> {
         t.record("the second leader", format!("{second:?}"));
         fails(
             proclaim(t, first.clone(), "late").await,
-            Code::Unknown,
-            "election: not leader",
+            (Code::Unknown, "election: not leader"),
         )?;
         resign(t, first).await?;
         leader(t).await?;
@@ -358,11 +339,11 @@ fn an_election_from_campaign_to_resignation() -> Result<()> {
 fn election_requests_without_a_leader_are_rejected() -> Result<()> {
     check(async |t| {
         let text = "\"leader\" field must be provided";
-        fails(proclaim(t, None, "x").await, Code::Unknown, text)?;
-        fails(resign(t, None).await, Code::Unknown, text)?;
+        fails(proclaim(t, None, "x").await, (Code::Unknown, text))?;
+        fails(resign(t, None).await, (Code::Unknown, text))?;
         let rejection = campaign(t, 0x7ff, "x").await;
         let text = "etcdserver: requested lease not found";
-        fails(rejection, Code::Unknown, text)
+        fails(rejection, (Code::Unknown, text))
     })
 }
 

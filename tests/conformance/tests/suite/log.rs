@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::{
-    IntoOp, compare, delete_range, get, prefix, put, txn, unchanged_since,
+    IntoOp, compare, delete_range, get, physical_compaction, prefix, put, txn, unchanged_since,
 };
 use metastore_conformance::{Session, Setup, check_with, expect};
-use metastore_harness::Target;
+use metastore_harness::eventually;
 use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
 use metastore_proto::etcdserverpb::{
-    CompactionRequest, LeaseRevokeRequest, MemberAddRequest, MemberAddResponse,
-    MemberRemoveRequest, MemberUpdateRequest,
+    MemberAddRequest, MemberAddResponse, MemberRemoveRequest, MemberUpdateRequest,
 };
 use metastore_proto::v3lockpb::LockRequest;
 use serde_json::{Map, Value};
@@ -21,7 +20,7 @@ use crate::etcdctl::{etcdctl, etcdctl_with};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Fields that only one of the programs has.
+/// Fields that only one of the binaries has.
 const OWN_FIELDS: [&str; 6] = [
     "caller",
     "path",
@@ -30,7 +29,7 @@ const OWN_FIELDS: [&str; 6] = [
     "disk-size-bytes",
     "disk-size-bytes-diff",
 ];
-/// Parts of the names of fields whose values differ between two runs, or between the programs.
+/// Parts of the names of fields whose values differ between two runs, or between the binaries.
 const VARYING_FIELDS: [&str; 8] = [
     "-id",
     "took",
@@ -85,10 +84,6 @@ async fn run_commands(t: &Session, commands: &[&str]) -> Result<()> {
         etcdctl(&t.unrecorded(), &arguments).await?;
     }
     Ok(())
-}
-
-async fn is_etcd(t: &Session) -> bool {
-    t.cluster().await.target() == Target::Etcd
 }
 
 #[test]
@@ -146,7 +141,7 @@ fn changes_of_users_and_roles_are_logged() -> Result<()> {
         record_lines(t, &messages).await?;
         let lines = t.cluster().await.member(0).process()?.lines();
         let leaked = lines.iter().find(|line| line.contains("hidden"));
-        ensure!(is_etcd(t).await || leaked.is_none(), "{leaked:?}");
+        ensure!(t.is_etcd().await || leaked.is_none(), "{leaked:?}");
         Ok(())
     })
 }
@@ -159,14 +154,12 @@ fn maintenance_and_changes_of_members_are_logged() -> Result<()> {
         for value in ["1", "2", "3"] {
             unrecorded.put(put("a", value)).await?;
         }
-        let (revision, physical) = (4, true);
-        let compaction = CompactionRequest { revision, physical };
-        unrecorded.compact(compaction).await?;
+        unrecorded.compact(physical_compaction(4)).await?;
         unrecorded.defragment().await?;
         let id = add_update_and_remove_learner(&unrecorded).await?;
         let added = find_line(t, "added member", &format!("{id:x}")).await?;
         record(t, &added, &[]);
-        let revoked = unrecorded.lease_revoke(LeaseRevokeRequest { id: 7 }).await;
+        let revoked = unrecorded.lease_revoke(7).await;
         ensure!(revoked.is_err(), "an unknown lease is revoked");
         let failed = find_line(
             t,
@@ -193,7 +186,7 @@ fn maintenance_and_changes_of_members_are_logged() -> Result<()> {
         let compacted = find_line(t, "finished scheduled compaction", "").await?;
         record(t, &compacted, &["hash"]);
         // etcd 3.7 raises and disarms this alarm silently.
-        if !is_etcd(t).await {
+        if !t.is_etcd().await {
             find_line(t, "message exceeded backend quota; raising alarm", "500 kB").await?;
             for message in ["alarm raised", "alarm disarmed"] {
                 let line = find_line(t, message, "NOSPACE").await?;
@@ -271,7 +264,7 @@ fn slow_requests_are_logged_with_their_client_keys_and_sizes() -> Result<()> {
         let request = write["request"].as_str().context("a request")?;
         let has_all = request.contains("root") && request.contains("value_size:6");
         ensure!(has_all, "{request}");
-        if !is_etcd(t).await {
+        if !t.is_etcd().await {
             ensure!(lines.iter().all(|line| line["user"] == "root"), "{lines:?}");
         }
         let log = t.cluster().await.member(0).process()?.lines();
@@ -303,6 +296,6 @@ fn a_slow_request_that_the_client_cancels_is_logged() -> Result<()> {
             });
             Ok(locks.count() == 2)
         };
-        crate::metrics::load::eventually("both locks should be logged", is_logged).await
+        eventually("both locks should be logged", is_logged).await
     })
 }

@@ -1,37 +1,20 @@
 //! Maintenance: Status, Alarm, Hash, Defragment.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use metastore_conformance::build::{IntoOp, all, delete, delete_range, get, put, txn};
-use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
-use metastore_harness::Target;
+use metastore_conformance::build::{
+    IntoOp, RangeExt, all, compaction, delete, delete_range, get, physical_compaction, put, txn,
+};
+use metastore_conformance::errors::{CORRUPT, EMPTY_KEY, NO_SPACE};
+use metastore_conformance::{Setup, check, check_with, expect, fails};
+use metastore_harness::eventually;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{
-    AlarmRequest, AlarmResponse, AlarmType, CompactionRequest, HashKvRequest, LeaseRevokeRequest,
-    MoveLeaderRequest, MoveLeaderResponse, RangeRequest, SnapshotResponse,
+    AlarmType, MoveLeaderRequest, MoveLeaderResponse, SnapshotResponse,
 };
 use prost::Message as _;
-use tonic::Code;
 
-use crate::metrics::load::eventually;
 use crate::metrics::page::Page;
-
-const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-const CORRUPT: &str = "etcdserver: corrupt cluster";
-
-fn alarm(action: AlarmAction, member_id: u64, alarm: AlarmType) -> AlarmRequest {
-    AlarmRequest {
-        action: action.into(),
-        member_id,
-        alarm: alarm.into(),
-    }
-}
-
-async fn alarms(t: &Session) -> Result<AlarmResponse> {
-    Ok(t.alarm(alarm(AlarmAction::Get, 0, AlarmType::None)).await?)
-}
 
 #[test]
 fn status_returns_version_leader_and_sizes() -> Result<()> {
@@ -57,10 +40,10 @@ fn status_returns_version_leader_and_sizes() -> Result<()> {
 
 #[test]
 fn status_returns_the_quota_of_the_flag() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--quota-backend-bytes=104857600"]),
-        async |t| expect("quota", t.status().await?.db_size_quota, 104_857_600),
-    )
+    let setup = Setup::single().flags(&["--quota-backend-bytes=104857600"]);
+    check_with(&setup, async |t| {
+        expect("quota", t.status().await?.db_size_quota, 104_857_600)
+    })
 }
 
 #[test]
@@ -80,18 +63,12 @@ fn raft_indexes_and_sizes_grow() -> Result<()> {
         }
         // etcd updates its size every 100 ms.
         let unrecorded = t.unrecorded();
-        let start = Instant::now();
-        let after = loop {
-            let after = unrecorded.status().await?;
-            if after.db_size_in_use > before.db_size_in_use + 100_000 {
-                break after;
-            }
-            ensure!(
-                start.elapsed() < Duration::from_secs(60),
-                "{before:?} {after:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+        let mut after = before.clone();
+        eventually("the size in use should grow", async || {
+            after = unrecorded.status().await?;
+            Ok(after.db_size_in_use > before.db_size_in_use + 100_000)
+        })
+        .await?;
         ensure!(
             after.raft_applied_index > before.raft_applied_index,
             "{before:?} {after:?}"
@@ -100,10 +77,6 @@ fn raft_indexes_and_sizes_grow() -> Result<()> {
         t.status().await?;
         Ok(())
     })
-}
-
-async fn is_etcd(t: &Session) -> bool {
-    t.cluster().await.target() == Target::Etcd
 }
 
 /// OpenShift derives from `raftIndex` by how much a restore must raise the revision.
@@ -136,7 +109,7 @@ fn raft_indexes_grow_with_each_revision() -> Result<()> {
             Ok(indexes.iter().all(|index| *index >= least as f64))
         })
         .await?;
-        if is_etcd(&t).await {
+        if t.is_etcd().await {
             return Ok(());
         }
         eventually("own fields should have the log's end", async || {
@@ -171,17 +144,13 @@ fn history_counts_as_in_use() -> Result<()> {
         let in_use = page.value("etcd_mvcc_db_total_size_in_use_in_bytes", "");
         let total = page.value("etcd_mvcc_db_total_size_in_bytes", "");
         ensure!(in_use > total * 0.9, "{in_use} of {total}");
-        if is_etcd(&t).await {
+        if t.is_etcd().await {
             return Ok(());
         }
         ensure!(status.history_size / 100_000 == 19, "{status:?}");
         let history = page.value("metastore_store_history_bytes", "");
         expect("the metric", history as i64, status.history_size)?;
-        t.compact(CompactionRequest {
-            revision: 21,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(21)).await?;
         let compacted = t.status().await?;
         expect("history", compacted.history_size, 0)?;
         expect("size", compacted.db_size, status.size_without_history())
@@ -208,7 +177,7 @@ fn headers_name_the_leader() -> Result<()> {
             moved.header,
         ];
         let leaders = headers.map(|header| header.unwrap_or_default().leader_id);
-        let expected = if is_etcd(t).await { 0 } else { target_id };
+        let expected = if t.is_etcd().await { 0 } else { target_id };
         expect("leaders", leaders, [expected; 6])
     })
 }
@@ -217,39 +186,28 @@ fn headers_name_the_leader() -> Result<()> {
 fn alarms_are_raised_listed_and_disarmed() -> Result<()> {
     check(async |t| {
         let this = t.member_id();
-        expect("none", alarms(t).await?.alarms.len(), 0)?;
-        t.alarm(alarm(AlarmAction::Activate, this, AlarmType::None))
+        expect("none", t.alarms().await?.len(), 0)?;
+        t.raise_alarm(AlarmType::None).await?;
+        expect("still none", t.alarms().await?.len(), 0)?;
+        t.raise_alarm(AlarmType::Nospace).await?;
+        expect("one", t.alarms().await?.len(), 1)?;
+        t.raise_alarm(AlarmType::Nospace).await?;
+        expect("raised twice", t.alarms().await?.len(), 1)?;
+        t.alarm(AlarmAction::Activate, 77, AlarmType::Nospace)
             .await?;
-        expect("still none", alarms(t).await?.alarms.len(), 0)?;
-        t.alarm(alarm(AlarmAction::Activate, this, AlarmType::Nospace))
-            .await?;
-        expect("one", alarms(t).await?.alarms.len(), 1)?;
-        t.alarm(alarm(AlarmAction::Activate, this, AlarmType::Nospace))
-            .await?;
-        expect("raised twice", alarms(t).await?.alarms.len(), 1)?;
-        t.alarm(alarm(AlarmAction::Activate, 77, AlarmType::Nospace))
-            .await?;
-        expect(
-            "a member that does not exist",
-            alarms(t).await?.alarms.len(),
-            2,
-        )?;
-        t.alarm(alarm(AlarmAction::Get, 0, AlarmType::Corrupt))
-            .await?;
-        t.alarm(alarm(AlarmAction::Get, this, AlarmType::Nospace))
-            .await?;
+        expect("a member that does not exist", t.alarms().await?.len(), 2)?;
+        t.alarm(AlarmAction::Get, 0, AlarmType::Corrupt).await?;
+        t.alarm(AlarmAction::Get, this, AlarmType::Nospace).await?;
         t.status().await?;
-        t.alarm(alarm(AlarmAction::Deactivate, 0, AlarmType::Nospace))
+        t.alarm(AlarmAction::Deactivate, 0, AlarmType::Nospace)
             .await?;
-        t.alarm(alarm(AlarmAction::Deactivate, 77, AlarmType::Nospace))
+        t.alarm(AlarmAction::Deactivate, 77, AlarmType::Nospace)
             .await?;
-        t.alarm(alarm(AlarmAction::Deactivate, 77, AlarmType::Nospace))
+        t.alarm(AlarmAction::Deactivate, 77, AlarmType::Nospace)
             .await?;
-        t.alarm(alarm(AlarmAction::Deactivate, this, AlarmType::None))
-            .await?;
-        t.alarm(alarm(AlarmAction::Deactivate, this, AlarmType::Nospace))
-            .await?;
-        expect("none left", alarms(t).await?.alarms.len(), 0)?;
+        t.disarm_alarm(AlarmType::None).await?;
+        t.disarm_alarm(AlarmType::Nospace).await?;
+        expect("none left", t.alarms().await?.len(), 0)?;
         t.status().await?;
         t.put(put("a", "1")).await?;
         Ok(())
@@ -262,28 +220,11 @@ fn a_nospace_alarm_rejects_only_requests_that_need_space() -> Result<()> {
         t.lease_grant(600, 7).await?;
         t.put(put("a", "1")).await?;
         t.put(put("b", "1")).await?;
-        t.alarm(alarm(
-            AlarmAction::Activate,
-            t.member_id(),
-            AlarmType::Nospace,
-        ))
-        .await?;
-        fails(
-            t.put(put("a", "2")).await,
-            Code::ResourceExhausted,
-            NO_SPACE,
-        )?;
-        fails(t.put(put("a", "")).await, Code::ResourceExhausted, NO_SPACE)?;
-        fails(
-            t.lease_grant(600, 8).await,
-            Code::ResourceExhausted,
-            NO_SPACE,
-        )?;
-        fails(
-            t.txn(txn([], [put("c", "1").op()], [])).await,
-            Code::ResourceExhausted,
-            NO_SPACE,
-        )?;
+        t.raise_alarm(AlarmType::Nospace).await?;
+        fails(t.put(put("a", "2")).await, NO_SPACE)?;
+        fails(t.put(put("a", "")).await, NO_SPACE)?;
+        fails(t.lease_grant(600, 8).await, NO_SPACE)?;
+        fails(t.txn(txn([], [put("c", "1").op()], [])).await, NO_SPACE)?;
         let _ = t.txn(txn([], [], [put("c", "1").op()])).await;
         let _ = t.txn(txn([], [delete("c").op()], [])).await;
         let _ = t
@@ -292,30 +233,13 @@ fn a_nospace_alarm_rejects_only_requests_that_need_space() -> Result<()> {
         let _ = t.txn(txn([], [get("a").op()], [])).await;
         t.range(all()).await?;
         t.delete(delete("b")).await?;
-        t.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(4)).await?;
         t.keep_alive().renew(7).await?;
-        t.lease_revoke(LeaseRevokeRequest { id: 7 }).await?;
+        t.lease_revoke(7).await?;
         t.defragment().await?;
-        fails(
-            t.put(put("a", "2")).await,
-            Code::ResourceExhausted,
-            NO_SPACE,
-        )?;
-        fails(
-            t.put(put("", "2")).await,
-            Code::InvalidArgument,
-            "etcdserver: key is not provided",
-        )?;
-        t.alarm(alarm(
-            AlarmAction::Deactivate,
-            t.member_id(),
-            AlarmType::Nospace,
-        ))
-        .await?;
+        fails(t.put(put("a", "2")).await, NO_SPACE)?;
+        fails(t.put(put("", "2")).await, EMPTY_KEY)?;
+        t.disarm_alarm(AlarmType::Nospace).await?;
         t.put(put("a", "2")).await?;
         Ok(())
     })
@@ -326,53 +250,22 @@ fn a_corrupt_alarm_rejects_all_writes() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
         t.put(put("a", "1")).await?;
-        t.alarm(alarm(
-            AlarmAction::Activate,
-            t.member_id(),
-            AlarmType::Corrupt,
-        ))
-        .await?;
-        fails(t.put(put("a", "2")).await, Code::DataLoss, CORRUPT)?;
-        fails(t.delete(delete("a")).await, Code::DataLoss, CORRUPT)?;
-        fails(
-            t.txn(txn([], [put("a", "2").op()], [])).await,
-            Code::DataLoss,
-            CORRUPT,
-        )?;
-        fails(t.lease_grant(600, 8).await, Code::DataLoss, CORRUPT)?;
-        fails(
-            t.lease_revoke(LeaseRevokeRequest { id: 7 }).await,
-            Code::DataLoss,
-            CORRUPT,
-        )?;
-        fails(
-            t.compact(CompactionRequest {
-                revision: 2,
-                physical: false,
-            })
-            .await,
-            Code::DataLoss,
-            CORRUPT,
-        )?;
+        t.raise_alarm(AlarmType::Corrupt).await?;
+        fails(t.put(put("a", "2")).await, CORRUPT)?;
+        fails(t.delete(delete("a")).await, CORRUPT)?;
+        fails(t.txn(txn([], [put("a", "2").op()], [])).await, CORRUPT)?;
+        fails(t.lease_grant(600, 8).await, CORRUPT)?;
+        fails(t.lease_revoke(7).await, CORRUPT)?;
+        fails(t.compact(compaction(2)).await, CORRUPT)?;
         let _ = t.range(get("a")).await;
-        let _ = t
-            .range(RangeRequest {
-                serializable: true,
-                ..get("a")
-            })
-            .await;
+        let _ = t.range(get("a").with_serializable()).await;
         let _ = t.txn(txn([], [get("a").op()], [])).await;
         t.status().await?;
         t.http_get("/health").await?;
         t.http_get("/livez").await?;
         t.http_get("/readyz").await?;
         t.http_get("/readyz?verbose").await?;
-        t.alarm(alarm(
-            AlarmAction::Deactivate,
-            t.member_id(),
-            AlarmType::Corrupt,
-        ))
-        .await?;
+        t.disarm_alarm(AlarmType::Corrupt).await?;
         t.put(put("a", "2")).await?;
         t.http_get("/readyz").await?;
         Ok(())
@@ -382,27 +275,11 @@ fn a_corrupt_alarm_rejects_all_writes() -> Result<()> {
 #[test]
 fn an_alarm_survives_a_restart() -> Result<()> {
     check_with(&Setup::single(), async |t| {
-        t.alarm(alarm(
-            AlarmAction::Activate,
-            t.member_id(),
-            AlarmType::Nospace,
-        ))
-        .await?;
-        t.cluster().await.member(0).stop().await?;
-        t.cluster().await.member(0).start().await?;
-        let t = &t.reconnect().await?;
-        expect("one", alarms(t).await?.alarms.len(), 1)?;
-        fails(
-            t.put(put("a", "2")).await,
-            Code::ResourceExhausted,
-            NO_SPACE,
-        )?;
-        t.alarm(alarm(
-            AlarmAction::Deactivate,
-            t.member_id(),
-            AlarmType::Nospace,
-        ))
-        .await?;
+        t.raise_alarm(AlarmType::Nospace).await?;
+        let t = &t.restart().await?;
+        expect("one", t.alarms().await?.len(), 1)?;
+        fails(t.put(put("a", "2")).await, NO_SPACE)?;
+        t.disarm_alarm(AlarmType::Nospace).await?;
         t.put(put("a", "2")).await?;
         Ok(())
     })
@@ -416,16 +293,12 @@ fn hash_returns_the_revision() -> Result<()> {
         let after_put = t.hash().await?;
         ensure!(empty.hash != after_put.hash, "a put changes the hash");
         expect("revision", after_put.header.unwrap_or_default().revision, 2)?;
-        // The data that etcd writes automatically after its start also change the hash.
+        // The data that etcd writes automatically after its start also changes the hash.
         let unrecorded = t.unrecorded();
-        let start = Instant::now();
-        while unrecorded.hash().await?.hash != unrecorded.hash().await?.hash {
-            ensure!(
-                start.elapsed() < Duration::from_secs(60),
-                "the hash changes and changes"
-            );
-        }
-        Ok(())
+        eventually("the hash should stop changing", async || {
+            Ok(unrecorded.hash().await?.hash == unrecorded.hash().await?.hash)
+        })
+        .await
     })
 }
 
@@ -437,20 +310,12 @@ fn defragment_does_not_change_the_data() -> Result<()> {
                 .await?;
         }
         t.delete(delete_range("k1", "k2")).await?;
-        t.compact(CompactionRequest {
-            revision: 100,
-            physical: true,
-        })
-        .await?;
-        let before = t.hash_kv(HashKvRequest { revision: 0 }).await?;
+        t.compact(physical_compaction(100)).await?;
+        let before = t.hash_kv(0).await?;
         t.defragment().await?;
-        let after = t.hash_kv(HashKvRequest { revision: 0 }).await?;
+        let after = t.hash_kv(0).await?;
         expect("hash", after.hash, before.hash)?;
-        t.range(RangeRequest {
-            keys_only: true,
-            ..all()
-        })
-        .await?;
+        t.range(all().with_keys_only()).await?;
         t.put(put("a", "1")).await?;
         Ok(())
     })

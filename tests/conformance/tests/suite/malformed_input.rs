@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{get, put};
+use metastore_conformance::build::{get, put, watch};
 use metastore_conformance::{Session, Setup, check_with, expect};
 use metastore_harness::{Identity, Port, TlsClientOptions, get_over_tls, send};
 use rand::rngs::StdRng;
@@ -39,7 +39,7 @@ async fn send_invalid(url: &str, bytes: &[u8]) -> Result<Vec<u8>> {
     // A reset also closes the connection.
     let _ = tokio::time::timeout(CLOSED_WITHIN, read)
         .await
-        .with_context(|| format!("{url} is open still after {} bytes", bytes.len()))?;
+        .with_context(|| format!("{url} is still open after {} bytes", bytes.len()))?;
     check_response(&response).with_context(|| format!("{url} was sent {} bytes", bytes.len()))?;
     Ok(response)
 }
@@ -67,48 +67,31 @@ fn check_response(response: &[u8]) -> Result<()> {
 /// A member with all types of listeners.
 struct Ports {
     session: Session,
-    /// URLs for gRPC, peers, metrics and HTTP pages.
+    /// URLs for gRPC, peers, metrics and HTTP endpoints.
     urls: [String; 4],
     _reserved: [Port; 2],
 }
 
 impl Ports {
-    /// Restarts the member with additional ports for metrics and HTTP pages.
+    /// Restarts the member with additional ports for metrics and HTTP endpoints.
     async fn open(t: &Session) -> Result<Self> {
         let ports = [Port::reserve()?, Port::reserve()?];
-        let [metrics, pages] = ports
-            .each_ref()
-            .map(|port| format!("http://127.0.0.1:{}", port.number()));
-        let mut cluster = t.cluster().await;
-        let member = cluster.member(0);
-        member.stop().await?;
-        for flag in [
+        let [metrics, pages] = ports.each_ref().map(Port::url);
+        let flags = [
             format!("--listen-metrics-urls={metrics}"),
             format!("--listen-client-http-urls={pages}"),
-        ] {
-            member.flags_mut().push(flag.into());
-        }
-        member.start().await?;
-        let urls = [
-            member.client_url().to_owned(),
-            member.peer_url().to_owned(),
-            metrics,
-            pages,
         ];
-        drop(cluster);
+        let [client, peer] = urls(t).await;
         Ok(Self {
-            session: t.reconnect().await?,
-            urls,
+            session: t.restart_with(&flags).await?,
+            urls: [client, peer, metrics, pages],
             _reserved: ports,
         })
     }
 
     /// Checks that the member still serves requests on all ports.
     async fn expect_served_on_all_ports(&self) -> Result<()> {
-        let t = &self.session;
-        t.put(put("alive", "yes")).await?;
-        let new_session = t.reconnect().await?;
-        expect("served", new_session.range(get("alive")).await?.count, 1)?;
+        write_and_read(&self.session).await?;
         for (url, page) in self.urls[1..]
             .iter()
             .zip(["/version", "/health", "/version"])
@@ -126,11 +109,17 @@ async fn urls(t: &Session) -> [String; 2] {
     [member.client_url().to_owned(), member.peer_url().to_owned()]
 }
 
-/// Checks that the member still serves existing and new connections.
-async fn expect_served(t: &Session) -> Result<()> {
+/// Writes on the existing connection and reads on a new one, which it returns.
+async fn write_and_read(t: &Session) -> Result<Session> {
     t.put(put("alive", "yes")).await?;
     let new_session = t.reconnect().await?;
     expect("served", new_session.range(get("alive")).await?.count, 1)?;
+    Ok(new_session)
+}
+
+/// Checks that the member still serves existing and new connections.
+async fn expect_served(t: &Session) -> Result<()> {
+    let new_session = write_and_read(t).await?;
     expect("health", new_session.http_get("/health").await?.status, 200)
 }
 
@@ -234,7 +223,7 @@ impl<'a> Secure<'a> {
     async fn of(session: &'a Session) -> Result<Self> {
         let urls = urls(session).await;
         let cluster = session.cluster().await;
-        let ca = cluster.ca().context("made for this cluster")?;
+        let ca = cluster.ca().context("the cluster has a CA")?;
         let client = ca.issue("abuser", &["127.0.0.1"])?;
         drop(cluster);
         Ok(Self {
@@ -247,24 +236,19 @@ impl<'a> Secure<'a> {
     /// Sends bytes over TLS.
     async fn send_invalid(&self, url: &str, bytes: &[u8]) -> Result<()> {
         let cluster = self.session.cluster().await;
-        let ca = cluster.ca().context("made for this cluster")?;
+        let ca = cluster.ca().context("the cluster has a CA")?;
         let sent = send(url, bytes, TlsClientOptions::new(ca, Some(&self.client)));
         let response = tokio::time::timeout(CLOSED_WITHIN, sent)
             .await
-            .with_context(|| format!("{url} is open still after {} bytes", bytes.len()))??;
+            .with_context(|| format!("{url} is still open after {} bytes", bytes.len()))??;
         check_response(&response).with_context(|| format!("{url} was sent {} bytes", bytes.len()))
     }
 
     async fn expect_served_on_all_ports(&self) -> Result<()> {
         let t = self.session;
-        t.put(put("alive", "yes")).await?;
-        expect(
-            "served",
-            t.reconnect().await?.range(get("alive")).await?.count,
-            1,
-        )?;
+        write_and_read(t).await?;
         let cluster = t.cluster().await;
-        let ca = cluster.ca().context("made for this cluster")?;
+        let ca = cluster.ca().context("the cluster has a CA")?;
         for url in &self.urls {
             let response = get_over_tls(
                 url,
@@ -413,9 +397,7 @@ fn repeated_connections_of_a_client_leave_nothing_open() -> Result<()> {
         for _ in 0..100 {
             let session = t.reconnect().await?.unrecorded();
             let mut stream = session.watch();
-            stream
-                .created(metastore_conformance::build::watch("a"))
-                .await?;
+            stream.created(watch("a")).await?;
             session.put(put("a", "1")).await?;
             // The connection is dropped before the event has been read.
         }

@@ -3,28 +3,29 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{get, put};
+use metastore_conformance::build::{RangeExt, get, put};
+use metastore_conformance::errors::{
+    BAD_TRANSFEREE, INVALID_URLS, MEMBER_NOT_FOUND, NOT_FOR_LEARNER, PEER_URLS_EXIST,
+    TOO_MANY_LEARNERS, UNHEALTHY,
+};
 use metastore_conformance::{Session, Setup, check_with, expect, fails};
-use metastore_harness::Exit;
+use metastore_harness::{Exit, Metrics, eventually, retry};
 use metastore_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest,
-    MemberUpdateResponse, MoveLeaderRequest, MoveLeaderResponse, RangeRequest,
+    MemberUpdateResponse, MoveLeaderRequest, MoveLeaderResponse,
 };
 use prost::Message;
 use tonic::{Code, Status};
 
 use crate::auth::matrix;
-use crate::metrics::load::eventually;
 use crate::metrics::page::Page;
 
-const NOT_FOUND: &str = "etcdserver: member not found";
 const NOT_ENOUGH: &str = "etcdserver: re-configuration failed due to not enough started members";
-const TOO_MANY: &str = "etcdserver: too many learner members in cluster";
-const BAD_TRANSFEREE: &str = "etcdserver: bad leader transferee";
 
 /// etcd rejects changes of the members until the existing ones have been connected for this time (`HealthInterval`).
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn add(t: &Session, url: &str, is_learner: bool) -> Result<MemberAddResponse, Status> {
     let request = MemberAddRequest {
@@ -58,8 +59,8 @@ async fn move_leader(t: &Session, target_id: u64) -> Result<MoveLeaderResponse, 
         .await
 }
 
-/// Formats members without their ids, which depend on the time at which they were added.
-fn format_members(members: &[Member]) -> String {
+/// Records members without their ids, which depend on the time at which they were added.
+fn record_members(t: &Session, description: &str, members: &[Member]) {
     let mut formatted: Vec<String> = members
         .iter()
         .map(|member| {
@@ -72,7 +73,12 @@ fn format_members(members: &[Member]) -> String {
         })
         .collect();
     formatted.sort();
-    formatted.join("; ")
+    t.record(description, formatted.join("; "));
+}
+
+async fn member_ids(t: &Session) -> Vec<u64> {
+    let cluster = t.cluster().await;
+    cluster.members().iter().map(|member| member.id()).collect()
 }
 
 /// Adds a member to the cluster and starts it. Returns its index and id.
@@ -82,7 +88,7 @@ async fn add_and_start(t: &Session, peers: &[usize], is_learner: bool) -> Result
     t.cluster().await.set_initial_cluster(index, peers);
     let url = t.cluster().await.members()[index].peer_url().to_owned();
     let response = retry_until_healthy(async || add(&unrecorded, &url, is_learner).await).await?;
-    t.record("members after MemberAdd", format_members(&response.members));
+    record_members(t, "members after MemberAdd", &response.members);
     let id = response.member.context("the new member")?.id;
     wait_until_listed(t, peers, id).await?;
     let mut cluster = t.cluster().await;
@@ -112,7 +118,7 @@ async fn retry_until_healthy<T>(mut request: impl AsyncFnMut() -> Result<T, Stat
             Err(status) if status.code() == Code::Unavailable => {}
             response => return Ok(response?),
         }
-        ensure!(start.elapsed() < Duration::from_secs(60), "never healthy");
+        ensure!(start.elapsed() < TIMEOUT, "never healthy");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -127,35 +133,21 @@ fn invalid_member_changes_are_rejected() -> Result<()> {
             let member = &cluster.members()[0];
             (member.id(), member.peer_url().to_owned())
         };
-        fails(
-            add(&t, "nothing", false).await,
-            Code::InvalidArgument,
-            "etcdserver: given member URLs are invalid",
-        )?;
-        fails(
-            add(&t, "http://127.0.0.1", false).await,
-            Code::InvalidArgument,
-            "etcdserver: given member URLs are invalid",
-        )?;
-        fails(
-            add(&t, &url, false).await,
-            Code::FailedPrecondition,
-            "etcdserver: Peer URLs already exists",
-        )?;
-        fails(remove(&t, 7).await, Code::NotFound, NOT_FOUND)?;
-        fails(remove(&t, local_id).await, Code::Unknown, NOT_ENOUGH)?;
-        fails(promote(&t, 7).await, Code::NotFound, NOT_FOUND)?;
+        fails(add(&t, "nothing", false).await, INVALID_URLS)?;
+        fails(add(&t, "http://127.0.0.1", false).await, INVALID_URLS)?;
+        fails(add(&t, &url, false).await, PEER_URLS_EXIST)?;
+        fails(remove(&t, 7).await, MEMBER_NOT_FOUND)?;
+        fails(remove(&t, local_id).await, (Code::Unknown, NOT_ENOUGH))?;
+        fails(promote(&t, 7).await, MEMBER_NOT_FOUND)?;
         fails(
             promote(&t, local_id).await,
-            Code::FailedPrecondition,
-            "etcdserver: can only promote a learner member",
+            (
+                Code::FailedPrecondition,
+                "etcdserver: can only promote a learner member",
+            ),
         )?;
-        fails(update(&t, 7, "http://a:1").await, Code::NotFound, NOT_FOUND)?;
-        fails(
-            move_leader(&t, 7).await,
-            Code::FailedPrecondition,
-            BAD_TRANSFEREE,
-        )?;
+        fails(update(&t, 7, "http://a:1").await, MEMBER_NOT_FOUND)?;
+        fails(move_leader(&t, 7).await, BAD_TRANSFEREE)?;
         move_leader(&t, local_id).await?;
         Ok(())
     })
@@ -169,19 +161,16 @@ fn a_cluster_grows_from_one_to_three_members_and_shrinks_again() -> Result<()> {
         let (third, third_id) = add_and_start(t, &[0, second], false).await?;
         let list = MemberListRequest { linearizable: true };
         let members = t.unrecorded().member_list(list).await?.members;
-        t.record("members", format_members(&members));
+        record_members(t, "members", &members);
         let session_of_third = t.at(third).await?.unrecorded();
         expect("read", session_of_third.range(get("a")).await?.count, 1)?;
         for (index, id) in [(third, third_id), (second, second_id)] {
             let unrecorded = t.unrecorded();
             let response = retry_until_healthy(async || remove(&unrecorded, id).await).await?;
-            t.record(
-                "members after MemberRemove",
-                format_members(&response.members),
-            );
+            record_members(t, "members after MemberRemove", &response.members);
             let mut cluster = t.cluster().await;
             let process = cluster.member(index).process()?;
-            let exit = process.wait(Duration::from_secs(60)).await?;
+            let exit = process.wait(TIMEOUT).await?;
             expect("the end of a removed member", exit, Exit::Code(0))?;
         }
         t.put(put("a", "2")).await?;
@@ -199,53 +188,33 @@ fn a_learner_serves_serializable_reads_and_is_promoted() -> Result<()> {
         let unstarted = unstarted.member.context("the new member")?.id;
         fails(
             promote(&unrecorded, unstarted).await,
-            Code::FailedPrecondition,
-            "etcdserver: can only promote a learner member which is in sync with leader",
+            (
+                Code::FailedPrecondition,
+                "etcdserver: can only promote a learner member which is in sync with leader",
+            ),
         )?;
         let second = add(&unrecorded, "http://127.0.0.1:10", true).await;
-        fails(second, Code::FailedPrecondition, TOO_MANY)?;
+        fails(second, TOO_MANY_LEARNERS)?;
         remove(&unrecorded, unstarted).await?;
         let (index, id) = add_and_start(t, &[0], true).await?;
-        fails(
-            move_leader(&unrecorded, id).await,
-            Code::FailedPrecondition,
-            BAD_TRANSFEREE,
-        )?;
+        fails(move_leader(&unrecorded, id).await, BAD_TRANSFEREE)?;
         let learner = t.at(index).await?;
-        let serializable = RangeRequest {
-            serializable: true,
-            ..get("a")
-        };
+        let serializable = get("a").with_serializable();
         let read = learner.unrecorded().range(serializable).await?;
         expect("a serializable read", read.count, 1)?;
-        let rejection = "etcdserver: rpc not supported for learner";
-        fails(
-            learner.range(get("a")).await,
-            Code::FailedPrecondition,
-            rejection,
-        )?;
-        fails(
-            learner.put(put("a", "2")).await,
-            Code::FailedPrecondition,
-            rejection,
-        )?;
-        fails(learner.leases().await, Code::FailedPrecondition, rejection)?;
+        fails(learner.range(get("a")).await, NOT_FOR_LEARNER)?;
+        fails(learner.put(put("a", "2")).await, NOT_FOR_LEARNER)?;
+        fails(learner.leases().await, NOT_FOR_LEARNER)?;
         expect(
             "learner",
             learner.unrecorded().status().await?.is_learner,
             true,
         )?;
         let response = retry_until_healthy(async || promote(&unrecorded, id).await).await?;
-        t.record(
-            "members after MemberPromote",
-            format_members(&response.members),
-        );
+        record_members(t, "members after MemberPromote", &response.members);
         // The learner applies its promotion a little later than the leader.
-        let start = Instant::now();
-        while learner.unrecorded().status().await?.is_learner {
-            ensure!(start.elapsed().as_secs() < 60, "still a learner");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let is_voter = async || Ok(!learner.unrecorded().status().await?.is_learner);
+        eventually("still a learner", is_voter).await?;
         learner.unrecorded().put(put("a", "3")).await?;
         Ok(())
     })
@@ -257,10 +226,7 @@ fn a_learner_accepts_the_same_methods_as_in_etcd() -> Result<()> {
         t.put(put("key", "1")).await?;
         let (index, _) = add_and_start(t, &[0], true).await?;
         let learner = t.at(index).await?.unrecorded();
-        let serializable = RangeRequest {
-            serializable: true,
-            ..get("key")
-        };
+        let serializable = get("key").with_serializable();
         let other_requests = [
             (
                 "KV/Range@serializable",
@@ -296,11 +262,7 @@ fn failed_and_successful_promotions_are_counted() -> Result<()> {
         expect(&reason, failures as i64, 1)?;
         remove(&unrecorded, unstarted).await?;
         let (_, id) = add_and_start(t, &[0], true).await?;
-        let start = Instant::now();
-        while let Err(status) = promote(&unrecorded, id).await {
-            ensure!(start.elapsed().as_secs() < 60, "{status}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        retry(TIMEOUT, async || Ok(promote(&unrecorded, id).await?)).await?;
         let page = Page::get(t).await?;
         let successes = page.value("etcd_server_learner_promote_successes", "");
         expect("successes", successes as i64, 1)
@@ -323,12 +285,9 @@ fn a_failed_member_is_replaced_at_the_same_address() -> Result<()> {
         };
         let unrecorded = t.unrecorded();
         let removed = retry_until_healthy(async || remove(&unrecorded, id).await).await?;
-        t.record(
-            "members after MemberRemove",
-            format_members(&removed.members),
-        );
+        record_members(t, "members after MemberRemove", &removed.members);
         let added = retry_until_healthy(async || add(&unrecorded, &url, false).await).await?;
-        t.record("members after MemberAdd", format_members(&added.members));
+        record_members(t, "members after MemberAdd", &added.members);
         let new_id = added.member.context("the new member")?.id;
         ensure!(new_id != id, "a member that was removed has come back");
         wait_until_listed(t, &remaining, new_id).await?;
@@ -368,14 +327,10 @@ fn a_member_moves_to_another_address() -> Result<()> {
             (cluster.members()[moved].id(), url(other_member), url(spare))
         };
         let unrecorded = t.unrecorded();
-        let exists = "etcdserver: Peer URLs already exists";
         let rejection = update(&unrecorded, id, &used_url).await;
-        fails(rejection, Code::FailedPrecondition, exists)?;
+        fails(rejection, PEER_URLS_EXIST)?;
         let updated = update(&unrecorded, id, &free_url).await?;
-        t.record(
-            "members after MemberUpdate",
-            format_members(&updated.members),
-        );
+        record_members(t, "members after MemberUpdate", &updated.members);
         let member = updated.members.iter().find(|member| member.id == id);
         expect(
             "url",
@@ -405,25 +360,22 @@ fn a_member_moves_to_another_address() -> Result<()> {
 
 /// Waits until all three members are voters, if the target reports that: in etcd they are voters immediately.
 async fn wait_until_voters(t: &Session) -> Result<()> {
-    let start = Instant::now();
-    loop {
-        let page = metastore_harness::get(t.url(), "/metrics").await?.body;
-        let mut lines = page.lines();
-        match lines.find_map(|line| line.strip_prefix("metastore_raft_voters ")) {
-            None | Some("3") => return Ok(()),
-            Some(voters) => ensure!(start.elapsed() < Duration::from_secs(60), "{voters} votes"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually("all members should be voters", async || {
+        let voters = Metrics::scrape(t.url())
+            .await?
+            .value("metastore_raft_voters")
+            .ok();
+        Ok(voters.is_none_or(|voters| voters as usize == 3))
+    })
+    .await
 }
 
 /// Writes `a`, and retries until there is a leader.
 async fn write_when_possible(t: &Session, value: &'static str) -> Result<()> {
-    let start = Instant::now();
-    while let Err(status) = t.put(put("a", value)).await {
-        ensure!(start.elapsed() < Duration::from_secs(60), "{status}");
-    }
-    Ok(())
+    retry(TIMEOUT, async || {
+        Ok(t.put(put("a", value)).await.map(drop)?)
+    })
+    .await
 }
 
 #[test]
@@ -433,29 +385,20 @@ fn the_number_of_learners_is_limited_by_the_flag() -> Result<()> {
         add(&unrecorded, "http://127.0.0.1:9", true).await?;
         add(&unrecorded, "http://127.0.0.1:10", true).await?;
         let third = add(&unrecorded, "http://127.0.0.1:11", true).await;
-        fails(third, Code::FailedPrecondition, TOO_MANY)
+        fails(third, TOO_MANY_LEARNERS)
     })
 }
 
 #[test]
 fn leadership_moves_to_the_requested_member() -> Result<()> {
     check_with(&Setup::three().leader(), async |t| {
-        let (leader, ids) = {
-            let mut cluster = t.cluster().await;
-            let leader = cluster.leader().await?;
-            let ids: Vec<u64> = cluster
-                .members()
-                .iter()
-                .map(metastore_harness::Member::id)
-                .collect();
-            (leader, ids)
-        };
+        let leader = t.cluster().await.leader().await?;
+        let ids = member_ids(t).await;
         let target = (leader + 1) % 3;
         let follower = t.at(target).await?.unrecorded();
         fails(
             move_leader(&follower, ids[leader]).await,
-            Code::FailedPrecondition,
-            "etcdserver: not leader",
+            (Code::FailedPrecondition, "etcdserver: not leader"),
         )?;
         move_leader(&t.unrecorded(), ids[target]).await?;
         expect("leader", t.unrecorded().status().await?.leader, ids[target])?;
@@ -470,7 +413,7 @@ fn a_follower_adds_a_member_after_the_health_interval() -> Result<()> {
     check_with(&Setup::three(), async |t| {
         tokio::time::sleep(HEALTH_INTERVAL).await;
         let added = add(&t.unrecorded(), "http://127.0.0.1:9", false).await?;
-        t.record("members after MemberAdd", format_members(&added.members));
+        record_members(t, "members after MemberAdd", &added.members);
         Ok(())
     })
 }
@@ -479,37 +422,23 @@ fn a_follower_adds_a_member_after_the_health_interval() -> Result<()> {
 fn membership_changes_cannot_cost_the_quorum() -> Result<()> {
     check_with(&Setup::three(), async |t| {
         tokio::time::sleep(HEALTH_INTERVAL).await;
-        let ids: Vec<u64> = {
-            let cluster = t.cluster().await;
-            cluster
-                .members()
-                .iter()
-                .map(metastore_harness::Member::id)
-                .collect()
-        };
+        let ids = member_ids(t).await;
         let failed = (t.index() + 1) % 3;
         let healthy = (t.index() + 2) % 3;
         t.cluster().await.member(failed).kill()?;
-        let start = Instant::now();
-        while t.unrecorded().put(put("a", "1")).await.is_err() {
-            ensure!(start.elapsed() < Duration::from_secs(60), "no leader");
-        }
+        write_when_possible(&t.unrecorded(), "1").await?;
         let unrecorded = t.unrecorded();
-        let unhealthy = "etcdserver: unhealthy cluster";
         let removed = remove(&unrecorded, ids[healthy]).await;
-        fails(removed, Code::Unavailable, unhealthy)?;
+        fails(removed, UNHEALTHY)?;
         let added = add(&unrecorded, "http://127.0.0.1:9", false).await;
-        fails(added, Code::Unavailable, unhealthy)?;
+        fails(added, UNHEALTHY)?;
         let removed = remove(&unrecorded, ids[failed]).await?;
-        t.record(
-            "members after MemberRemove",
-            format_members(&removed.members),
-        );
+        record_members(t, "members after MemberRemove", &removed.members);
         // The removed member cannot rejoin with its old data.
         let mut cluster = t.cluster().await;
         let member = cluster.member(failed);
         member.launch()?;
-        let exit = member.process()?.wait(Duration::from_secs(60)).await?;
+        let exit = member.process()?.wait(TIMEOUT).await?;
         ensure!(
             exit == Exit::Code(1) || exit == Exit::Code(0),
             "a removed member came back: {exit:?}"
@@ -524,13 +453,13 @@ fn without_the_strict_check_a_second_member_can_be_added_immediately() -> Result
     check_with(&setup, async |t| {
         let unrecorded = t.unrecorded();
         let added = add(&unrecorded, "http://127.0.0.1:9", false).await?;
-        t.record("members", format_members(&added.members));
+        record_members(t, "members", &added.members);
         Ok(())
     })?;
     check_with(&Setup::single(), async |t| {
         let unrecorded = t.unrecorded();
         add(&unrecorded, "http://127.0.0.1:9", false).await?;
         let second = add(&unrecorded, "http://127.0.0.1:10", false).await;
-        fails(second, Code::Unknown, NOT_ENOUGH)
+        fails(second, (Code::Unknown, NOT_ENOUGH))
     })
 }

@@ -2,7 +2,7 @@
 
 mod documents;
 mod failures;
-pub(crate) mod load;
+mod load;
 mod mixin;
 pub(crate) mod page;
 mod transfers;
@@ -13,8 +13,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use metastore_conformance::build::put;
 use metastore_conformance::{Session, Setup, check_with};
+use metastore_harness::eventually;
+use metastore_proto::etcdserverpb::AlarmType;
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 
-use load::eventually;
 use page::Page;
 
 /// Metrics of etcd that MetaStore does not have, and the reason.
@@ -44,7 +46,7 @@ const ABSENT: [(&str, &str); 8] = [
     ),
 ];
 
-/// Prefixes of the metrics that are compared. Others depend on the program.
+/// Prefixes of the metrics that are compared. Others depend on the binary.
 const OURS: [&str; 4] = ["etcd_", "grpc_", "process_", "os_"];
 
 /// Additional metrics of members in a cluster.
@@ -132,21 +134,19 @@ fn all_metrics_of_etcd_exist_with_their_types_and_labels() -> Result<()> {
 
 #[test]
 fn extensive_metrics_contain_durations_of_each_method() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--metrics=extensive"]),
-        async |t| {
-            t.put(put("a", "1")).await?;
-            let page = Page::get(t).await?;
-            let families = page.families();
-            let family = families.get("grpc_server_handling_seconds");
-            let family = family.context("etcd times its methods")?;
-            t.record("the family", family.to_string());
-            t.record("its buckets", format!("{:?}", family.bounds));
-            let puts = page.value("grpc_server_handling_seconds", "grpc_method=\"Put\"");
-            t.record("puts", puts.to_string());
-            Ok(())
-        },
-    )
+    let setup = Setup::single().flags(&["--metrics=extensive"]);
+    check_with(&setup, async |t| {
+        t.put(put("a", "1")).await?;
+        let page = Page::get(t).await?;
+        let families = page.families();
+        let family = families.get("grpc_server_handling_seconds");
+        let family = family.context("etcd times its methods")?;
+        t.record("the family", family.to_string());
+        t.record("its buckets", format!("{:?}", family.bounds));
+        let puts = page.value("grpc_server_handling_seconds", "grpc_method=\"Put\"");
+        t.record("puts", puts.to_string());
+        Ok(())
+    })
 }
 
 /// Metrics with equal changes for any storage and timing: the amount by which the load changes them.
@@ -282,10 +282,9 @@ fn metrics_change_with_the_same_requests_as_in_etcd() -> Result<()> {
 
 #[test]
 fn an_alarm_is_exported_while_it_is_raised() -> Result<()> {
-    use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
     check_with(&Setup::single(), async |t| {
         for action in [AlarmAction::Activate, AlarmAction::Deactivate] {
-            load::no_space(t, action).await?;
+            t.alarm(action, t.member_id(), AlarmType::Nospace).await?;
             let page = Page::get(t).await?;
             let labels = format!("alarm_type=\"NOSPACE\",server_id=\"{:x}\"", t.member_id());
             let raised = page.value("etcd_debugging_server_alarms", &labels);

@@ -1,10 +1,11 @@
 //! KV.Put: all fields and errors.
 
 use anyhow::Result;
-use metastore_conformance::build::{all, delete, get, put};
+use metastore_conformance::build::{PutExt, all, delete, get, put};
+use metastore_conformance::errors::{
+    EMPTY_KEY, KEY_NOT_FOUND, LEASE_NOT_FOUND, LEASE_PROVIDED, VALUE_PROVIDED,
+};
 use metastore_conformance::{check, expect, fails};
-use metastore_proto::etcdserverpb::PutRequest;
-use tonic::Code;
 
 #[test]
 fn the_first_put_is_revision_two_and_version_one() -> Result<()> {
@@ -82,10 +83,7 @@ fn values_may_be_empty_and_keys_and_values_any_bytes() -> Result<()> {
 #[test]
 fn prev_kv_is_the_previous_value() -> Result<()> {
     check(async |t| {
-        let with_prev = |value: &'static str| PutRequest {
-            prev_kv: true,
-            ..put("a", value)
-        };
+        let with_prev = |value: &'static str| put("a", value).with_prev_kv();
         expect(
             "none before the first",
             t.put(with_prev("1")).await?.prev_kv,
@@ -108,12 +106,12 @@ fn ignore_value_keeps_the_value() -> Result<()> {
     check(async |t| {
         t.put(put("a", "1")).await?;
         t.lease_grant(1000, 7).await?;
-        t.put(PutRequest {
-            ignore_value: true,
-            lease: 7,
-            prev_kv: true,
-            ..put("a", "")
-        })
+        t.put(
+            put("a", "")
+                .with_ignore_value()
+                .with_lease(7)
+                .with_prev_kv(),
+        )
         .await?;
         let kv = t.range(get("a")).await?.kvs.remove(0);
         expect("value", kv.value.as_ref(), b"1")?;
@@ -125,38 +123,14 @@ fn ignore_value_keeps_the_value() -> Result<()> {
 #[test]
 fn ignore_value_rejects_a_value_and_a_missing_key() -> Result<()> {
     check(async |t| {
-        let request = |key, value| PutRequest {
-            ignore_value: true,
-            ..put(key, value)
-        };
-        let missing = "etcdserver: key not found";
-        fails(
-            t.put(request("a", "")).await,
-            Code::InvalidArgument,
-            missing,
-        )?;
-        fails(
-            t.put(request("a", "v")).await,
-            Code::InvalidArgument,
-            "etcdserver: value is provided",
-        )?;
+        let request = |key, value| put(key, value).with_ignore_value();
+        fails(t.put(request("a", "")).await, KEY_NOT_FOUND)?;
+        fails(t.put(request("a", "v")).await, VALUE_PROVIDED)?;
         t.put(put("a", "1")).await?;
-        fails(
-            t.put(request("a", "v")).await,
-            Code::InvalidArgument,
-            "etcdserver: value is provided",
-        )?;
+        fails(t.put(request("a", "v")).await, VALUE_PROVIDED)?;
         t.delete(delete("a")).await?;
-        fails(
-            t.put(request("a", "")).await,
-            Code::InvalidArgument,
-            missing,
-        )?;
-        expect(
-            "no refusal used up a revision",
-            t.range(all()).await?.header.unwrap_or_default().revision,
-            3,
-        )
+        fails(t.put(request("a", "")).await, KEY_NOT_FOUND)?;
+        expect("no refusal used up a revision", t.revision().await?, 3)
     })
 }
 
@@ -164,25 +138,13 @@ fn ignore_value_rejects_a_value_and_a_missing_key() -> Result<()> {
 fn ignore_lease_keeps_the_lease() -> Result<()> {
     check(async |t| {
         t.lease_grant(1000, 7).await?;
-        t.put(PutRequest {
-            lease: 7,
-            ..put("a", "1")
-        })
-        .await?;
-        t.put(PutRequest {
-            ignore_lease: true,
-            ..put("a", "2")
-        })
-        .await?;
+        t.put(put("a", "1").with_lease(7)).await?;
+        t.put(put("a", "2").with_ignore_lease()).await?;
         let kv = t.range(get("a")).await?.kvs.remove(0);
         expect("value", kv.value.as_ref(), b"2")?;
         expect("lease", kv.lease, 7)?;
-        t.put(PutRequest {
-            ignore_lease: true,
-            ignore_value: true,
-            ..put("a", "")
-        })
-        .await?;
+        t.put(put("a", "").with_ignore_lease().with_ignore_value())
+            .await?;
         t.put(put("a", "3")).await?;
         let kv = t.range(get("a")).await?.kvs.remove(0);
         expect("a plain put takes the lease away", kv.lease, 0)
@@ -192,51 +154,25 @@ fn ignore_lease_keeps_the_lease() -> Result<()> {
 #[test]
 fn ignore_lease_rejects_a_lease_and_a_missing_key() -> Result<()> {
     check(async |t| {
-        let request = |lease| PutRequest {
-            ignore_lease: true,
-            lease,
-            ..put("a", "1")
-        };
-        fails(
-            t.put(request(0)).await,
-            Code::InvalidArgument,
-            "etcdserver: key not found",
-        )?;
-        fails(
-            t.put(request(7)).await,
-            Code::InvalidArgument,
-            "etcdserver: lease is provided",
-        )?;
+        let request = |lease| put("a", "1").with_ignore_lease().with_lease(lease);
+        fails(t.put(request(0)).await, KEY_NOT_FOUND)?;
+        fails(t.put(request(7)).await, LEASE_PROVIDED)?;
         t.put(put("a", "1")).await?;
-        fails(
-            t.put(request(-1)).await,
-            Code::InvalidArgument,
-            "etcdserver: lease is provided",
-        )
+        fails(t.put(request(-1)).await, LEASE_PROVIDED)
     })
 }
 
 #[test]
 fn a_put_with_an_unknown_lease_is_rejected() -> Result<()> {
     check(async |t| {
-        let text = "etcdserver: requested lease not found";
         for lease in [7, -7, i64::MAX] {
             fails(
-                t.put(PutRequest {
-                    lease,
-                    ..put("a", "1")
-                })
-                .await,
-                Code::NotFound,
-                text,
+                t.put(put("a", "1").with_lease(lease)).await,
+                LEASE_NOT_FOUND,
             )?;
         }
-        let request = PutRequest {
-            lease: 7,
-            ignore_value: true,
-            ..put("a", "")
-        };
-        fails(t.put(request).await, Code::NotFound, text)?;
+        let request = put("a", "").with_lease(7).with_ignore_value();
+        fails(t.put(request).await, LEASE_NOT_FOUND)?;
         expect("nothing was put", t.range(all()).await?.count, 0)
     })
 }
@@ -244,14 +180,11 @@ fn a_put_with_an_unknown_lease_is_rejected() -> Result<()> {
 #[test]
 fn a_put_without_a_key_is_rejected() -> Result<()> {
     check(async |t| {
-        let text = "etcdserver: key is not provided";
-        fails(t.put(put("", "1")).await, Code::InvalidArgument, text)?;
-        let request = PutRequest {
-            ignore_value: true,
-            ignore_lease: true,
-            lease: 1,
-            ..put("", "1")
-        };
-        fails(t.put(request).await, Code::InvalidArgument, text)
+        fails(t.put(put("", "1")).await, EMPTY_KEY)?;
+        let request = put("", "1")
+            .with_ignore_value()
+            .with_ignore_lease()
+            .with_lease(1);
+        fails(t.put(request).await, EMPTY_KEY)
     })
 }

@@ -1,15 +1,12 @@
 //! The alarm NOSPACE after the quota was reached: raising, listing, rejected requests and disarming.
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{IntoOp, all, delete_range, get, put, txn};
+use metastore_conformance::build::{IntoOp, delete_range, get, physical_compaction, put, txn};
+use metastore_conformance::errors::NO_SPACE;
 use metastore_conformance::{Session, Setup, check_with, expect, fails};
+use metastore_harness::eventually;
+use metastore_proto::etcdserverpb::AlarmType;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, CompactionRequest};
-use tonic::Code;
-
-use crate::metrics::load::eventually;
-
-const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Writes until the quota is reached. The number of writes depends on the storage, so they are not recorded.
 async fn fill_up(t: &Session) -> Result<i64> {
@@ -23,7 +20,7 @@ async fn fill_up(t: &Session) -> Result<i64> {
                 "a put when the quota is reached",
                 format!("{:?}: {}", status.code(), status.message()),
             );
-            fails(Err::<(), _>(status), Code::ResourceExhausted, NO_SPACE)?;
+            fails(Err::<(), _>(status), NO_SPACE)?;
             let page = unrecorded.range(get("fill/000")).await?;
             return Ok(page.header.context("a header")?.revision);
         }
@@ -31,17 +28,9 @@ async fn fill_up(t: &Session) -> Result<i64> {
     anyhow::bail!("200 puts of 4 KiB fit into the quota")
 }
 
-async fn alarms(t: &Session) -> Result<Vec<AlarmMember>> {
-    let request = AlarmRequest {
-        action: AlarmAction::Get.into(),
-        ..Default::default()
-    };
-    Ok(t.unrecorded().alarm(request).await?.alarms)
-}
-
 /// Checks that there is an alarm. Any number of members can have raised it.
 async fn expect_alarm(t: &Session) -> Result<()> {
-    let alarms = alarms(t).await?;
+    let alarms = t.unrecorded().alarms().await?;
     ensure!(!alarms.is_empty(), "no alarm");
     ensure!(
         alarms
@@ -53,14 +42,10 @@ async fn expect_alarm(t: &Session) -> Result<()> {
 }
 
 async fn disarm(t: &Session) -> Result<()> {
-    for alarm in alarms(t).await? {
-        let action = AlarmAction::Deactivate.into();
-        let request = AlarmRequest {
-            action,
-            member_id: alarm.member_id,
-            alarm: alarm.alarm,
-        };
-        t.unrecorded().alarm(request).await?;
+    let t = t.unrecorded();
+    for alarm in t.alarms().await? {
+        t.alarm(AlarmAction::Deactivate, alarm.member_id, alarm.alarm())
+            .await?;
     }
     Ok(())
 }
@@ -76,136 +61,101 @@ async fn shrink(t: &Session) -> Result<()> {
 
 #[test]
 fn a_full_store_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> Result<()> {
-    check_with(
-        &Setup::default().flags(&["--quota-backend-bytes=106496"]),
-        async |t| {
-            let revision = fill_up(t).await?;
-            expect_alarm(t).await?;
-            let unrecorded = t.unrecorded();
-            fails(
-                unrecorded.put(put("a", "1")).await,
-                Code::ResourceExhausted,
-                NO_SPACE,
-            )?;
-            fails(
-                unrecorded.txn(txn([], [put("a", "1").op()], [])).await,
-                Code::ResourceExhausted,
-                NO_SPACE,
-            )?;
-            fails(
-                unrecorded.lease_grant(60, 7).await,
-                Code::ResourceExhausted,
-                NO_SPACE,
-            )?;
-            expect(
-                "no revision was used up",
-                unrecorded
-                    .range(all())
-                    .await?
-                    .header
-                    .context("a header")?
-                    .revision,
-                revision,
-            )?;
-            let status = unrecorded.status().await?;
-            ensure!(
-                !status.errors.is_empty()
-                    && status.errors.iter().all(|error| error.contains("NOSPACE")),
-                "{status:?}"
-            );
-            unrecorded.delete(delete_range("fill/", "fill0")).await?;
-            unrecorded
-                .compact(CompactionRequest {
-                    revision: revision + 1,
-                    physical: true,
-                })
-                .await?;
-            unrecorded.defragment().await?;
-            for index in (0..t.size()).filter(|index| *index != t.index()) {
-                shrink(&unrecorded.at(index).await?).await?;
-            }
-            fails(
-                unrecorded.put(put("a", "1")).await,
-                Code::ResourceExhausted,
-                NO_SPACE,
-            )?;
-            disarm(t).await?;
-            expect("alarm", alarms(t).await?, vec![])?;
-            let status = unrecorded.status().await?;
-            ensure!(
-                status.db_size < 106_496,
-                "{} bytes after compaction and defragmentation",
-                status.db_size
-            );
-            unrecorded.put(put("a", "1")).await?;
-            unrecorded.put(put("b", vec![b'x'; 4096])).await?;
-            Ok(())
-        },
-    )
+    let setup = Setup::default().flags(&["--quota-backend-bytes=106496"]);
+    check_with(&setup, async |t| {
+        let revision = fill_up(t).await?;
+        expect_alarm(t).await?;
+        let unrecorded = t.unrecorded();
+        fails(unrecorded.put(put("a", "1")).await, NO_SPACE)?;
+        fails(
+            unrecorded.txn(txn([], [put("a", "1").op()], [])).await,
+            NO_SPACE,
+        )?;
+        fails(unrecorded.lease_grant(60, 7).await, NO_SPACE)?;
+        expect(
+            "no revision was used up",
+            unrecorded.revision().await?,
+            revision,
+        )?;
+        let status = unrecorded.status().await?;
+        ensure!(
+            !status.errors.is_empty()
+                && status.errors.iter().all(|error| error.contains("NOSPACE")),
+            "{status:?}"
+        );
+        unrecorded.delete(delete_range("fill/", "fill0")).await?;
+        unrecorded
+            .compact(physical_compaction(revision + 1))
+            .await?;
+        unrecorded.defragment().await?;
+        for index in (0..t.size()).filter(|index| *index != t.index()) {
+            shrink(&unrecorded.at(index).await?).await?;
+        }
+        fails(unrecorded.put(put("a", "1")).await, NO_SPACE)?;
+        disarm(t).await?;
+        expect("alarm", t.unrecorded().alarms().await?, vec![])?;
+        let status = unrecorded.status().await?;
+        ensure!(
+            status.db_size < 106_496,
+            "{} bytes after compaction and defragmentation",
+            status.db_size
+        );
+        unrecorded.put(put("a", "1")).await?;
+        unrecorded.put(put("b", vec![b'x'; 4096])).await?;
+        Ok(())
+    })
 }
 
 #[test]
 fn a_full_store_that_is_disarmed_too_early_raises_the_alarm_again() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--quota-backend-bytes=106496"]),
-        async |t| {
-            fill_up(t).await?;
-            disarm(t).await?;
-            let unrecorded = t.unrecorded();
-            fails(
-                unrecorded.put(put("a", vec![b'x'; 4096])).await,
-                Code::ResourceExhausted,
-                NO_SPACE,
-            )?;
-            expect_alarm(t).await
-        },
-    )
+    let setup = Setup::single().flags(&["--quota-backend-bytes=106496"]);
+    check_with(&setup, async |t| {
+        fill_up(t).await?;
+        disarm(t).await?;
+        let unrecorded = t.unrecorded();
+        fails(unrecorded.put(put("a", vec![b'x'; 4096])).await, NO_SPACE)?;
+        expect_alarm(t).await
+    })
 }
 
 #[test]
 fn nospace_fails_health_but_neither_livez_nor_readyz() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--quota-backend-bytes=106496"]),
-        async |t| {
-            fill_up(t).await?;
-            expect("/health", t.http_get("/health").await?.status, 503)?;
-            expect(
-                "/health",
-                t.http_get("/health?exclude=NOSPACE").await?.status,
-                200,
-            )?;
-            t.http_get("/health?serializable=true").await?;
-            t.http_get("/health?exclude=CORRUPT").await?;
-            t.http_get("/health?exclude=NOSPACE&exclude=CORRUPT")
-                .await?;
-            expect("/livez", t.http_get("/livez").await?.status, 200)?;
-            expect("/readyz", t.http_get("/readyz?verbose").await?.status, 200)
-        },
-    )
+    let setup = Setup::single().flags(&["--quota-backend-bytes=106496"]);
+    check_with(&setup, async |t| {
+        fill_up(t).await?;
+        expect("/health", t.http_get("/health").await?.status, 503)?;
+        expect(
+            "/health",
+            t.http_get("/health?exclude=NOSPACE").await?.status,
+            200,
+        )?;
+        t.http_get("/health?serializable=true").await?;
+        t.http_get("/health?exclude=CORRUPT").await?;
+        t.http_get("/health?exclude=NOSPACE&exclude=CORRUPT")
+            .await?;
+        expect("/livez", t.http_get("/livez").await?.status, 200)?;
+        expect("/readyz", t.http_get("/readyz?verbose").await?.status, 200)
+    })
 }
 
 #[test]
 fn the_small_quota_of_operator_tests_raises_the_alarm() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--quota-backend-bytes=53248"]),
-        async |t| {
-            fill_up(t).await?;
-            expect_alarm(t).await
-        },
-    )
+    let setup = Setup::single().flags(&["--quota-backend-bytes=53248"]);
+    check_with(&setup, async |t| {
+        fill_up(t).await?;
+        expect_alarm(t).await
+    })
 }
 
 #[test]
 fn a_negative_quota_disables_the_limit() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--quota-backend-bytes=-1"]),
-        async |t| {
-            for number in 0..30 {
-                t.put(put(format!("k{number:02}"), vec![b'x'; 10_000]))
-                    .await?;
-            }
-            t.status().await?;
-            Ok(())
-        },
-    )
+    let setup = Setup::single().flags(&["--quota-backend-bytes=-1"]);
+    check_with(&setup, async |t| {
+        for number in 0..30 {
+            t.put(put(format!("k{number:02}"), vec![b'x'; 10_000]))
+                .await?;
+        }
+        t.status().await?;
+        Ok(())
+    })
 }

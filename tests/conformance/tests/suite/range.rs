@@ -1,11 +1,11 @@
 //! KV.Range: all fields, separately and combined.
 
 use anyhow::Result;
-use metastore_conformance::build::{all, delete, get, prefix, put, range};
+use metastore_conformance::build::{PutExt, RangeExt, all, delete, get, prefix, put, range};
+use metastore_conformance::errors::{EMPTY_KEY, FUTURE_REVISION, INVALID_SORT_OPTION};
 use metastore_conformance::{Session, check, expect, fails};
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use metastore_proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
-use tonic::Code;
+use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 fn keys(page: &RangeResponse) -> Vec<String> {
     page.kvs
@@ -91,12 +91,7 @@ fn a_limit_affects_the_page_but_not_the_count() -> Result<()> {
     check(async |t| {
         fill(t).await?;
         for limit in [1, 2, 4, 5, 6, i64::MAX, 0, -1] {
-            let page = t
-                .range(RangeRequest {
-                    limit,
-                    ..prefix("k")
-                })
-                .await?;
+            let page = t.range(prefix("k").with_limit(limit)).await?;
             let page_size = if limit > 0 { limit.min(5) } else { 5 };
             expect("kvs", page.kvs.len() as i64, page_size)?;
             expect("more", page.more, page_size < 5)?;
@@ -112,40 +107,18 @@ fn count_only_returns_no_pairs() -> Result<()> {
         fill(t).await?;
         for limit in [0, 2] {
             let page = t
-                .range(RangeRequest {
-                    count_only: true,
-                    limit,
-                    ..prefix("k")
-                })
+                .range(prefix("k").with_count_only().with_limit(limit))
                 .await?;
             expect("kvs", page.kvs.len(), 0)?;
             expect("count", page.count, 5)?;
             expect("more", page.more, false)?;
         }
-        t.range(RangeRequest {
-            count_only: true,
-            keys_only: true,
-            ..all()
-        })
-        .await?;
-        t.range(RangeRequest {
-            count_only: true,
-            min_mod_revision: 5,
-            ..all()
-        })
-        .await?;
-        t.range(RangeRequest {
-            count_only: true,
-            revision: 4,
-            ..all()
-        })
-        .await?;
-        t.range(RangeRequest {
-            count_only: true,
-            sort_order: SortOrder::Descend.into(),
-            ..all()
-        })
-        .await?;
+        t.range(all().with_count_only().with_keys_only()).await?;
+        t.range(all().with_count_only().with_min_mod_revision(5))
+            .await?;
+        t.range(all().with_count_only().with_revision(4)).await?;
+        t.range(all().with_count_only().with_sort_order(SortOrder::Descend))
+            .await?;
         Ok(())
     })
 }
@@ -155,18 +128,12 @@ fn keys_only_returns_everything_but_values() -> Result<()> {
     check(async |t| {
         t.lease_grant(1000, 7).await?;
         fill(t).await?;
-        t.put(PutRequest {
-            lease: 7,
-            ..put("k9", "leased")
-        })
-        .await?;
+        t.put(put("k9", "leased").with_lease(7)).await?;
         for (limit, revision) in [(0, 0), (3, 0), (0, 6), (2, 6)] {
-            let request = RangeRequest {
-                keys_only: true,
-                limit,
-                revision,
-                ..prefix("k")
-            };
+            let request = prefix("k")
+                .with_keys_only()
+                .with_limit(limit)
+                .with_revision(revision);
             let page = t.range(request).await?;
             expect(
                 "values",
@@ -174,11 +141,11 @@ fn keys_only_returns_everything_but_values() -> Result<()> {
                 0,
             )?;
         }
-        let order = |target: SortTarget| RangeRequest {
-            keys_only: true,
-            sort_target: target.into(),
-            sort_order: SortOrder::Descend.into(),
-            ..prefix("k")
+        let order = |target: SortTarget| {
+            prefix("k")
+                .with_keys_only()
+                .with_sort_target(target)
+                .with_sort_order(SortOrder::Descend)
         };
         for target in [
             SortTarget::Key,
@@ -219,10 +186,7 @@ fn every_order_and_target_with_and_without_a_limit() -> Result<()> {
                 }
             }
         }
-        let by_value = RangeRequest {
-            sort_target: SortTarget::Value.into(),
-            ..prefix("k")
-        };
+        let by_value = prefix("k").with_sort_target(SortTarget::Value);
         let page = t.range(by_value).await?;
         expect(
             "a target without an order ascends",
@@ -236,12 +200,10 @@ fn every_order_and_target_with_and_without_a_limit() -> Result<()> {
 fn a_sorted_range_with_a_limit_sets_more() -> Result<()> {
     check(async |t| {
         fill(t).await?;
-        let request = RangeRequest {
-            sort_target: SortTarget::Mod.into(),
-            sort_order: SortOrder::Descend.into(),
-            limit: 1,
-            ..prefix("k")
-        };
+        let request = prefix("k")
+            .with_sort_target(SortTarget::Mod)
+            .with_sort_order(SortOrder::Descend)
+            .with_limit(1);
         let page = t.range(request).await?;
         expect("newest", keys(&page), vec!["k2".to_owned()])?;
         expect("more", page.more, true)?;
@@ -263,22 +225,17 @@ fn revision_filters_affect_the_page_but_not_the_count() -> Result<()> {
         for filter in filters {
             for revision in [-1, 1, 4, 6, 8, 11, 100] {
                 for limit in [0, 2] {
-                    let mut request = RangeRequest {
-                        limit,
-                        ..prefix("k")
-                    };
+                    let mut request = prefix("k").with_limit(limit);
                     filter(&mut request, revision);
                     let page = t.range(request).await?;
                     expect("count", page.count, 5)?;
                 }
             }
         }
-        let two_filters = RangeRequest {
-            min_mod_revision: 6,
-            max_create_revision: 4,
-            keys_only: true,
-            ..prefix("k")
-        };
+        let two_filters = prefix("k")
+            .with_min_mod_revision(6)
+            .with_max_create_revision(4)
+            .with_keys_only();
         t.range(two_filters).await?;
         let all_filters = RangeRequest {
             min_mod_revision: 4,
@@ -302,20 +259,11 @@ fn a_range_at_an_old_revision_returns_the_previous_data() -> Result<()> {
         t.delete(delete("k2")).await?;
         for revision in [-5, -1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13] {
             for limit in [0, 2] {
-                t.range(RangeRequest {
-                    revision,
-                    limit,
-                    ..all()
-                })
-                .await?;
+                t.range(all().with_revision(revision).with_limit(limit))
+                    .await?;
             }
         }
-        let page = t
-            .range(RangeRequest {
-                revision: 5,
-                ..get("k2")
-            })
-            .await?;
+        let page = t.range(get("k2").with_revision(5)).await?;
         expect("alive then", page.count, 1)?;
         expect(
             "the header is of now",
@@ -329,35 +277,19 @@ fn a_range_at_an_old_revision_returns_the_previous_data() -> Result<()> {
 #[test]
 fn a_future_revision_is_rejected() -> Result<()> {
     check(async |t| {
-        let text = "etcdserver: mvcc: required revision is a future revision";
-        fails(
-            t.range(RangeRequest {
-                revision: 2,
-                ..all()
-            })
-            .await,
-            Code::OutOfRange,
-            text,
-        )?;
+        fails(t.range(all().with_revision(2)).await, FUTURE_REVISION)?;
         t.put(put("a", "1")).await?;
-        t.range(RangeRequest {
-            revision: 2,
-            ..all()
-        })
-        .await?;
+        t.range(all().with_revision(2)).await?;
         for revision in [3, i64::MAX] {
             fails(
-                t.range(RangeRequest { revision, ..all() }).await,
-                Code::OutOfRange,
-                text,
+                t.range(all().with_revision(revision)).await,
+                FUTURE_REVISION,
             )?;
-            let count = RangeRequest {
-                revision,
-                count_only: true,
-                serializable: true,
-                ..get("a")
-            };
-            fails(t.range(count).await, Code::OutOfRange, text)?;
+            let count = get("a")
+                .with_revision(revision)
+                .with_count_only()
+                .with_serializable();
+            fails(t.range(count).await, FUTURE_REVISION)?;
         }
         Ok(())
     })
@@ -368,12 +300,7 @@ fn a_serializable_range_sees_the_clients_own_writes() -> Result<()> {
     check(async |t| {
         for number in 0..20 {
             t.put(put("a", number.to_string())).await?;
-            let page = t
-                .range(RangeRequest {
-                    serializable: true,
-                    ..get("a")
-                })
-                .await?;
+            let page = t.range(get("a").with_serializable()).await?;
             expect("version", page.kvs[0].version, number + 1)?;
         }
         Ok(())
@@ -384,37 +311,18 @@ fn a_serializable_range_sees_the_clients_own_writes() -> Result<()> {
 fn a_range_without_a_key_or_with_an_unknown_order_is_rejected() -> Result<()> {
     check(async |t| {
         t.put(put("a", "1")).await?;
-        fails(
-            t.range(get("")).await,
-            Code::InvalidArgument,
-            "etcdserver: key is not provided",
-        )?;
-        fails(
-            t.range(range("", "\0")).await,
-            Code::InvalidArgument,
-            "etcdserver: key is not provided",
-        )?;
-        let text = "etcdserver: invalid sort option";
+        fails(t.range(get("")).await, EMPTY_KEY)?;
+        fails(t.range(range("", "\0")).await, EMPTY_KEY)?;
         for order in [3, -1, 99] {
             fails(
-                t.range(RangeRequest {
-                    sort_order: order,
-                    ..all()
-                })
-                .await,
-                Code::InvalidArgument,
-                text,
+                t.range(all().with_sort_order(order)).await,
+                INVALID_SORT_OPTION,
             )?;
         }
         for target in [5, -1, i32::MAX] {
             fails(
-                t.range(RangeRequest {
-                    sort_target: target,
-                    ..all()
-                })
-                .await,
-                Code::InvalidArgument,
-                text,
+                t.range(all().with_sort_target(target)).await,
+                INVALID_SORT_OPTION,
             )?;
         }
         Ok(())
@@ -436,11 +344,7 @@ fn keys_sort_as_bytes() -> Result<()> {
             keys(&page),
             expected.map(|key| key.escape_ascii().to_string()).to_vec(),
         )?;
-        t.range(RangeRequest {
-            sort_order: SortOrder::Descend.into(),
-            ..all()
-        })
-        .await?;
+        t.range(all().with_sort_order(SortOrder::Descend)).await?;
         t.range(range("a", "b")).await?;
         t.range(range("a\0", &b"a\xff"[..])).await?;
         Ok(())
@@ -454,12 +358,7 @@ fn pages_at_one_revision_are_consistent() -> Result<()> {
             t.put(put(format!("p/{number:02}"), number.to_string()))
                 .await?;
         }
-        let first = t
-            .range(RangeRequest {
-                limit: 10,
-                ..prefix("p/")
-            })
-            .await?;
+        let first = t.range(prefix("p/").with_limit(10)).await?;
         let revision = first.header.unwrap_or_default().revision;
         t.delete(delete("p/15")).await?;
         t.put(put("p/99", "new")).await?;
@@ -468,11 +367,7 @@ fn pages_at_one_revision_are_consistent() -> Result<()> {
         while more {
             let next_key = format!("{}\0", String::from_utf8_lossy(&kvs[kvs.len() - 1].key));
             let page = t
-                .range(RangeRequest {
-                    limit: 10,
-                    revision,
-                    ..range(next_key, "p0")
-                })
+                .range(range(next_key, "p0").with_limit(10).with_revision(revision))
                 .await?;
             expect("left", page.count, 25 - kvs.len() as i64)?;
             kvs.extend(page.kvs);

@@ -1,10 +1,13 @@
 //! KV.RangeStream: its merged response equals that of KV.Range.
 
 use anyhow::Result;
-use metastore_conformance::build::{all, delete, get, prefix, put, range};
+use metastore_conformance::build::{
+    RangeExt, all, delete, get, physical_compaction, prefix, put, range,
+};
+use metastore_conformance::errors::{COMPACTED, EMPTY_KEY, FUTURE_REVISION, INVALID_SORT_OPTION};
 use metastore_conformance::{Session, check, expect, fails};
+use metastore_proto::etcdserverpb::RangeRequest;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use metastore_proto::etcdserverpb::{CompactionRequest, RangeRequest};
 use tonic::Code;
 
 async fn fill(t: &Session, count: usize) -> Result<()> {
@@ -47,45 +50,16 @@ fn a_stream_contains_the_same_keys_as_a_range() -> Result<()> {
         fill(t, 75).await?;
         t.delete(delete("k/070")).await?;
         for limit in [0, 1, 9, 10, 11, 30, 73, 74, 75, 100] {
-            expect_equal_to_range(
-                t,
-                RangeRequest {
-                    limit,
-                    ..prefix("k/")
-                },
-            )
-            .await?;
+            expect_equal_to_range(t, prefix("k/").with_limit(limit)).await?;
         }
         for revision in [1, 5, 40, 76, 77] {
-            expect_equal_to_range(
-                t,
-                RangeRequest {
-                    revision,
-                    limit: 20,
-                    ..prefix("k/")
-                },
-            )
-            .await?;
+            expect_equal_to_range(t, prefix("k/").with_revision(revision).with_limit(20)).await?;
         }
         expect_equal_to_range(t, get("k/001")).await?;
         expect_equal_to_range(t, get("missing")).await?;
         expect_equal_to_range(t, range("z", "a")).await?;
-        expect_equal_to_range(
-            t,
-            RangeRequest {
-                keys_only: true,
-                ..all()
-            },
-        )
-        .await?;
-        expect_equal_to_range(
-            t,
-            RangeRequest {
-                serializable: true,
-                ..all()
-            },
-        )
-        .await
+        expect_equal_to_range(t, all().with_keys_only()).await?;
+        expect_equal_to_range(t, all().with_serializable()).await
     })
 }
 
@@ -95,11 +69,7 @@ fn a_stream_that_only_counts_is_one_part() -> Result<()> {
         fill(t, 30).await?;
         for limit in [0, 5] {
             let parts = t
-                .range_stream(RangeRequest {
-                    count_only: true,
-                    limit,
-                    ..all()
-                })
+                .range_stream(all().with_count_only().with_limit(limit))
                 .await?;
             expect("parts", parts.len(), 1)?;
             let part = parts[0].range_response.clone().unwrap_or_default();
@@ -114,32 +84,17 @@ fn a_stream_that_only_counts_is_one_part() -> Result<()> {
 fn only_the_order_of_keys_is_streamed() -> Result<()> {
     check(async |t| {
         fill(t, 3).await?;
-        expect_equal_to_range(
-            t,
-            RangeRequest {
-                sort_order: SortOrder::Ascend.into(),
-                ..all()
-            },
-        )
-        .await?;
+        expect_equal_to_range(t, all().with_sort_order(SortOrder::Ascend)).await?;
         // An order of NONE is streamed with any target.
-        t.range_stream(RangeRequest {
-            sort_target: SortTarget::Mod.into(),
-            ..all()
-        })
-        .await?;
+        t.range_stream(all().with_sort_target(SortTarget::Mod))
+            .await?;
         let order = "RangeStream does not support custom sort orders";
-        let request = RangeRequest {
-            sort_order: SortOrder::Descend.into(),
-            ..all()
-        };
-        fails(t.range_stream(request).await, Code::Unimplemented, order)?;
-        let request = RangeRequest {
-            sort_order: SortOrder::Ascend.into(),
-            sort_target: SortTarget::Value.into(),
-            ..all()
-        };
-        fails(t.range_stream(request).await, Code::Unimplemented, order)
+        let request = all().with_sort_order(SortOrder::Descend);
+        fails(t.range_stream(request).await, (Code::Unimplemented, order))?;
+        let request = all()
+            .with_sort_order(SortOrder::Ascend)
+            .with_sort_target(SortTarget::Value);
+        fails(t.range_stream(request).await, (Code::Unimplemented, order))
     })
 }
 
@@ -149,28 +104,13 @@ fn revision_filters_are_not_streamed() -> Result<()> {
         fill(t, 3).await?;
         let text = "RangeStream does not support revision filters";
         for request in [
-            RangeRequest {
-                min_mod_revision: 1,
-                ..all()
-            },
-            RangeRequest {
-                max_mod_revision: 1,
-                ..all()
-            },
-            RangeRequest {
-                min_create_revision: 1,
-                ..all()
-            },
-            RangeRequest {
-                max_create_revision: 1,
-                ..all()
-            },
-            RangeRequest {
-                max_create_revision: -1,
-                ..all()
-            },
+            all().with_min_mod_revision(1),
+            all().with_max_mod_revision(1),
+            all().with_min_create_revision(1),
+            all().with_max_create_revision(1),
+            all().with_max_create_revision(-1),
         ] {
-            fails(t.range_stream(request).await, Code::Unimplemented, text)?;
+            fails(t.range_stream(request).await, (Code::Unimplemented, text))?;
         }
         Ok(())
     })
@@ -180,64 +120,25 @@ fn revision_filters_are_not_streamed() -> Result<()> {
 fn a_stream_rejects_what_a_range_rejects() -> Result<()> {
     check(async |t| {
         fill(t, 5).await?;
-        t.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(4)).await?;
+        fails(t.range_stream(get("")).await, EMPTY_KEY)?;
         fails(
-            t.range_stream(get("")).await,
-            Code::InvalidArgument,
-            "etcdserver: key is not provided",
-        )?;
-        let text = "etcdserver: invalid sort option";
-        fails(
-            t.range_stream(RangeRequest {
-                sort_order: 9,
-                ..all()
-            })
-            .await,
-            Code::InvalidArgument,
-            text,
+            t.range_stream(all().with_sort_order(9)).await,
+            INVALID_SORT_OPTION,
         )?;
         fails(
-            t.range_stream(RangeRequest {
-                sort_target: 9,
-                ..all()
-            })
-            .await,
-            Code::InvalidArgument,
-            text,
+            t.range_stream(all().with_sort_target(9)).await,
+            INVALID_SORT_OPTION,
         )?;
-        let text = "etcdserver: mvcc: required revision has been compacted";
+        fails(t.range_stream(all().with_revision(3)).await, COMPACTED)?;
         fails(
-            t.range_stream(RangeRequest {
-                revision: 3,
-                ..all()
-            })
-            .await,
-            Code::OutOfRange,
-            text,
-        )?;
-        let text = "etcdserver: mvcc: required revision is a future revision";
-        fails(
-            t.range_stream(RangeRequest {
-                revision: 7,
-                ..all()
-            })
-            .await,
-            Code::OutOfRange,
-            text,
+            t.range_stream(all().with_revision(7)).await,
+            FUTURE_REVISION,
         )?;
         fails(
-            t.range_stream(RangeRequest {
-                revision: 7,
-                count_only: true,
-                ..all()
-            })
-            .await,
-            Code::OutOfRange,
-            text,
+            t.range_stream(all().with_revision(7).with_count_only())
+                .await,
+            FUTURE_REVISION,
         )
     })
 }
@@ -255,13 +156,6 @@ fn a_large_response_is_streamed_in_parts() -> Result<()> {
         expect_equal_to_range(t, prefix("big/")).await?;
         let parts = t.range_stream(prefix("big/")).await?;
         expect("more than one part", parts.len() > 1, true)?;
-        expect_equal_to_range(
-            t,
-            RangeRequest {
-                limit: 3,
-                ..prefix("big/")
-            },
-        )
-        .await
+        expect_equal_to_range(t, prefix("big/").with_limit(3)).await
     })
 }

@@ -2,10 +2,9 @@
 
 use anyhow::Result;
 use metastore_conformance::build::{IntoOp, all, get, put, txn};
+use metastore_conformance::errors::TOO_LARGE;
 use metastore_conformance::{Setup, check, check_with, expect, fails};
 use tonic::Code;
-
-const TOO_LARGE: &str = "etcdserver: request is too large";
 
 #[test]
 fn a_write_above_the_limit_is_rejected() -> Result<()> {
@@ -14,22 +13,10 @@ fn a_write_above_the_limit_is_rejected() -> Result<()> {
         for overhead in [100, 1, 0] {
             let _ = t.put(put("a", vec![b'x'; limit - overhead])).await;
         }
-        fails(
-            t.put(put("b", vec![b'x'; limit])).await,
-            Code::InvalidArgument,
-            TOO_LARGE,
-        )?;
-        fails(
-            t.put(put(vec![b'k'; limit], "v")).await,
-            Code::InvalidArgument,
-            TOO_LARGE,
-        )?;
+        fails(t.put(put("b", vec![b'x'; limit])).await, TOO_LARGE)?;
+        fails(t.put(put(vec![b'k'; limit], "v")).await, TOO_LARGE)?;
         let ops = ["b", "c"].map(|key| put(key, vec![b'x'; limit / 2]).op());
-        fails(
-            t.txn(txn([], ops, [])).await,
-            Code::InvalidArgument,
-            TOO_LARGE,
-        )?;
+        fails(t.txn(txn([], ops, [])).await, TOO_LARGE)?;
         expect("only one put passed", t.range(get("b")).await?.count, 0)
     })
 }
@@ -47,41 +34,25 @@ fn a_message_far_above_the_limit_is_rejected_by_grpc() -> Result<()> {
 
 #[test]
 fn the_limit_follows_its_flag() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--max-request-bytes=1000"]),
-        async |t| {
-            fails(
-                t.put(put("a", vec![b'x'; 1000])).await,
-                Code::InvalidArgument,
-                TOO_LARGE,
-            )?;
-            t.put(put("a", vec![b'x'; 900])).await?;
-            let ops = || ["b", "c"].map(|key| put(key, vec![b'x'; 500]).op());
-            fails(
-                t.txn(txn([], ops(), [])).await,
-                Code::InvalidArgument,
-                TOO_LARGE,
-            )?;
-            // The branch that is not executed counts as well.
-            fails(
-                t.txn(txn([], [], ops())).await,
-                Code::InvalidArgument,
-                TOO_LARGE,
-            )
-        },
-    )
+    let setup = Setup::single().flags(&["--max-request-bytes=1000"]);
+    check_with(&setup, async |t| {
+        fails(t.put(put("a", vec![b'x'; 1000])).await, TOO_LARGE)?;
+        t.put(put("a", vec![b'x'; 900])).await?;
+        let ops = || ["b", "c"].map(|key| put(key, vec![b'x'; 500]).op());
+        fails(t.txn(txn([], ops(), [])).await, TOO_LARGE)?;
+        // The branch that is not executed counts as well.
+        fails(t.txn(txn([], [], ops())).await, TOO_LARGE)
+    })
 }
 
 #[test]
 fn a_larger_limit_is_served() -> Result<()> {
-    check_with(
-        &Setup::single().flags(&["--max-request-bytes=9000000"]),
-        async |t| {
-            t.put(put("a", vec![b'x'; 8 << 20])).await?;
-            let page = t.range(get("a")).await?;
-            expect("bytes", page.kvs[0].value.len(), 8 << 20)
-        },
-    )
+    let setup = Setup::single().flags(&["--max-request-bytes=9000000"]);
+    check_with(&setup, async |t| {
+        t.put(put("a", vec![b'x'; 8 << 20])).await?;
+        let page = t.range(get("a")).await?;
+        expect("bytes", page.kvs[0].value.len(), 8 << 20)
+    })
 }
 
 #[test]
@@ -136,11 +107,7 @@ fn invalid_messages_are_rejected() -> Result<()> {
                 expect("refused", response.is_err(), true)?;
             }
         }
-        expect(
-            "nothing was written",
-            t.range(all()).await?.header.unwrap_or_default().revision,
-            1,
-        )
+        expect("nothing was written", t.revision().await?, 1)
     })
 }
 

@@ -1,7 +1,7 @@
 //! The available services and methods, grpc.health.v1, and TLS.
 
 use anyhow::{Result, ensure};
-use metastore_conformance::build::{all, get, put};
+use metastore_conformance::build::{all, get, put, watch};
 use metastore_conformance::{Setup, check, check_with, expect};
 use metastore_proto::etcdserverpb::MemberListRequest;
 use tonic::Code;
@@ -94,14 +94,12 @@ fn clients_are_served_over_tls_with_certificates() -> Result<()> {
         t.put(put("a", "1")).await?;
         t.range(all()).await?;
         let mut stream = t.watch();
-        stream
-            .created(metastore_conformance::build::watch("a"))
-            .await?;
+        stream.created(watch("a")).await?;
         t.put(put("a", "2")).await?;
         stream.events(1).await?;
         expect("version", t.range(get("a")).await?.kvs[0].version, 2)?;
         let cluster = t.cluster().await;
-        let ca = cluster.ca().expect("made for this cluster");
+        let ca = cluster.ca().expect("the cluster has a CA");
         let url = cluster.members()[0].client_url().to_owned();
         let is_rejected = match metastore_harness::connect_tls(&url, ca, None).await {
             Err(_) => true,

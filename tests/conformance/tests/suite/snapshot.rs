@@ -13,19 +13,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{IntoOp, delete_range, put, txn, watch};
+use metastore_conformance::build::{
+    IntoOp, PutExt, WatchExt, delete_range, physical_compaction, put, txn, watch,
+};
 use metastore_conformance::{expect, runtime, sizes, start_cluster, targets};
 use metastore_harness::{
     Clients, Cluster, Engine, Exit, Process, Signal, Spec, Target, metastore_binary,
     reference_binary,
 };
-use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
-    CompactionRequest, HashKvRequest, LeaseGrantRequest, LeaseLeasesRequest,
-    LeaseTimeToLiveRequest, PutRequest, WatchCreateRequest, WatchRequest,
+    HashKvRequest, LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest,
 };
 use tokio::process::Command;
-use tokio_stream::StreamExt;
 
 /// The values that are equal for two clusters with the same data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,10 +72,8 @@ async fn write_history(clients: &mut Clients, lease: i64) -> Result<()> {
     clients.lease.lease_grant(grant).await?;
     let mut middle_revision = 0;
     for number in 0..60 {
-        let leased = PutRequest {
-            lease: lease * (number % 2),
-            ..put(format!("k{}", number % 23), vec![number as u8; 700])
-        };
+        let leased = put(format!("k{}", number % 23), vec![number as u8; 700])
+            .with_lease(lease * (number % 2));
         clients.kv.put(leased).await?;
         let put_and_delete = txn(
             [],
@@ -91,17 +88,31 @@ async fn write_history(clients: &mut Clients, lease: i64) -> Result<()> {
             middle_revision = response.header.context("a header")?.revision;
         }
     }
-    let compaction = CompactionRequest {
-        revision: middle_revision,
-        physical: true,
-    };
-    clients.kv.compact(compaction).await?;
+    clients
+        .kv
+        .compact(physical_compaction(middle_revision))
+        .await?;
     Ok(())
 }
 
-/// Runs a program and returns its output. Fails unless it succeeds.
-pub(crate) async fn output(program: PathBuf, arguments: &[String]) -> Result<String> {
-    let mut command = Command::new(&program);
+/// Starts an etcd with the keys of [`write_history`].
+async fn etcd_with_history() -> Result<Cluster> {
+    let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
+    write_history(&mut etcd.clients(0).await?, 77).await?;
+    Ok(etcd)
+}
+
+/// Like [`etcd_with_history`], and saves a snapshot.
+async fn etcd_with_snapshot() -> Result<(Cluster, PathBuf)> {
+    let etcd = etcd_with_history().await?;
+    let file = etcd.directory().join("one.db");
+    save(&etcd, &file).await?;
+    Ok((etcd, file))
+}
+
+/// Runs a binary and returns its output. Fails unless it succeeds.
+pub(crate) async fn output(binary: PathBuf, arguments: &[String]) -> Result<String> {
+    let mut command = Command::new(&binary);
     command
         .args(arguments)
         .stdin(Stdio::null())
@@ -111,7 +122,7 @@ pub(crate) async fn output(program: PathBuf, arguments: &[String]) -> Result<Str
     ensure!(
         output.status.success(),
         "{} {arguments:?}: {errors}",
-        program.display()
+        binary.display()
     );
     Ok(String::from_utf8(output.stdout)?)
 }
@@ -163,7 +174,7 @@ async fn restored(
     extra_flags: &[&str],
 ) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&Spec::new(target, size))?;
-    let program = match target {
+    let binary = match target {
         Target::Etcd => reference_binary("etcdutl")?,
         Target::MetaStore(_) => metastore_binary()?,
     };
@@ -172,7 +183,7 @@ async fn restored(
         arguments.extend(identity_flags(&mut cluster, index));
         arguments.extend(engine_flag(target));
         arguments.extend(extra_flags.iter().map(|flag| (*flag).to_owned()));
-        output(program.clone(), &arguments).await?;
+        output(binary.clone(), &arguments).await?;
         cluster.member(index).launch()?;
     }
     for index in 0..size {
@@ -184,11 +195,8 @@ async fn restored(
 #[test]
 fn snapshots_preserve_data_from_etcd_to_metastore_and_back() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
+        let (etcd, etcd_snapshot) = etcd_with_snapshot().await?;
         let original = content(&etcd, 0).await?;
-        let etcd_snapshot = etcd.directory().join("there.db");
-        save(&etcd, &etcd_snapshot).await?;
         for target in targets()? {
             for size in sizes()? {
                 let metastore = restored(target, size, &etcd_snapshot, &[]).await?;
@@ -217,10 +225,7 @@ fn snapshots_preserve_data_from_etcd_to_metastore_and_back() -> Result<()> {
 #[test]
 fn bumped_revisions_are_the_same_as_with_etcdutl() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
-        let file = etcd.directory().join("there.db");
-        save(&etcd, &file).await?;
+        let (etcd, file) = etcd_with_snapshot().await?;
         let bump_flags = ["--bump-revision=1000000", "--mark-compacted"];
         let etcd_cluster = restored(Target::Etcd, 1, &file, &bump_flags).await?;
         let next_put = put("after", "it");
@@ -247,18 +252,10 @@ fn bumped_revisions_are_the_same_as_with_etcdutl() -> Result<()> {
 
 /// Returns whether a watch from a revision before the restore is cancelled, and its compact revision.
 async fn watch_from_past(cluster: &Cluster) -> Result<(bool, i64)> {
-    let create = WatchCreateRequest {
-        start_revision: 150,
-        ..watch("k1")
-    };
-    let create = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    };
-    let requests = tokio_stream::iter([create]).chain(tokio_stream::pending());
-    let mut clients = cluster.clients(0).await?;
-    let mut responses = clients.watch.watch(requests).await?.into_inner();
+    let watches = [watch("k1").with_start_revision(150)];
+    let mut responses = cluster.clients(0).await?.open_watches(watches).await?;
     loop {
-        let response = responses.message().await?.context("an answer")?;
+        let response = responses.message().await?.context("a response")?;
         if !response.created || response.canceled {
             return Ok((response.canceled, response.compact_revision));
         }
@@ -268,10 +265,7 @@ async fn watch_from_past(cluster: &Cluster) -> Result<(bool, i64)> {
 #[test]
 fn the_status_of_files_is_the_same_as_with_etcdutl() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
-        let file = etcd.directory().join("one.db");
-        save(&etcd, &file).await?;
+        let (_etcd, file) = etcd_with_snapshot().await?;
         for format in ["simple", "fields", "json", "table"] {
             for command in [
                 &["snapshot", "status"][..],
@@ -304,10 +298,7 @@ async fn compare_output(file: &Path, command: &[&str], format: &str) -> Result<(
 #[test]
 fn a_killed_restore_can_be_repeated() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
-        let file = etcd.directory().join("there.db");
-        save(&etcd, &file).await?;
+        let (etcd, file) = etcd_with_snapshot().await?;
         let expected = content(&etcd, 0).await?;
         for target in targets()? {
             // The restore is killed at different times, from before the first file until after the last one.
@@ -326,7 +317,7 @@ fn a_killed_restore_can_be_repeated() -> Result<()> {
                     output(metastore_binary()?, &arguments).await?;
                 }
                 let member = cluster.member(0);
-                member.flags_mut().push(log.into());
+                member.add_flag(log);
                 member.start().await?;
                 expect("restored", content(&cluster, 0).await?, expected.clone())?;
             }
@@ -338,8 +329,7 @@ fn a_killed_restore_can_be_repeated() -> Result<()> {
 #[test]
 fn a_running_etcd_is_migrated_while_clients_write() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
+        let etcd = etcd_with_history().await?;
         for target in targets()? {
             let stop = Arc::new(AtomicBool::new(false));
             let load = tokio::spawn(write_until(etcd.clients(0).await?, stop.clone()));

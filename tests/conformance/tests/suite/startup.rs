@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use metastore_conformance::{
     Setup, check, check_with, expect, repeat_if_etcd, targets, time_limit,
 };
-use metastore_harness::{Exit, Port, Process, Target};
+use metastore_harness::{Exit, Port, Process, Target, retry};
 use tokio::net::TcpStream;
 
 struct Run {
@@ -15,15 +15,15 @@ struct Run {
     lines: Vec<String>,
 }
 
-/// Runs the program with these arguments in an empty directory until it exits.
+/// Runs the binary with these arguments in an empty directory until it exits.
 fn run(target: Target, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Run> {
-    let directory = create_temp_directory()?;
+    let directory = tempfile::tempdir()?;
     let mut command = Command::new(target.binary()?);
     command
         .args(arguments)
         .envs(environment.iter().copied())
-        .current_dir(&directory.0);
-    let log = directory.0.join("log");
+        .current_dir(directory.path());
+    let log = directory.path().join("log");
     metastore_conformance::runtime()?.block_on(async {
         let mut process = Process::spawn(&target.to_string(), &mut command, &log)?;
         let exit = process.wait(Duration::from_secs(60)).await?;
@@ -32,26 +32,6 @@ fn run(target: Target, arguments: &[&str], environment: &[(&str, &str)]) -> Resu
             lines: process.lines(),
         })
     })
-}
-
-struct TempDirectory(std::path::PathBuf);
-
-impl Drop for TempDirectory {
-    fn drop(&mut self) {
-        // Files that remain in the system's temporary directory do no harm.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
-fn create_temp_directory() -> Result<TempDirectory> {
-    let name = format!(
-        "metastore-startup-{}-{:x}",
-        std::process::id(),
-        rand::random::<u64>()
-    );
-    let directory = TempDirectory(std::env::temp_dir().join(name));
-    std::fs::create_dir(&directory.0).context("a folder")?;
-    Ok(directory)
 }
 
 impl Run {
@@ -187,7 +167,7 @@ fn a_member_exits_soon_after_sigterm_and_frees_its_ports() -> Result<()> {
 fn each_log_line_is_a_json_object_with_the_keys_of_etcd() -> Result<()> {
     check_with(&Setup::single(), async |t| {
         let lines = t.cluster().await.member(0).process()?.lines();
-        let is_etcd = t.cluster().await.target() == Target::Etcd;
+        let is_etcd = t.is_etcd().await;
         ensure!(lines.len() > 5, "{} lines", lines.len());
         for line in &lines {
             let keys = ["{\"level\":\"", "\"ts\":\"", "\"caller\":\"", "\"msg\":\""];
@@ -220,9 +200,7 @@ fn a_restart_with_the_same_arguments_keeps_the_data() -> Result<()> {
         use metastore_conformance::build::{all, put};
         t.put(put("a", "1")).await?;
         for _ in 0..3 {
-            t.cluster().await.member(0).stop().await?;
-            t.cluster().await.member(0).start().await?;
-            let t = &t.reconnect().await?;
+            let t = &t.restart().await?;
             t.range(all()).await?;
             t.put(put("a", "2")).await?;
         }
@@ -232,8 +210,8 @@ fn a_restart_with_the_same_arguments_keeps_the_data() -> Result<()> {
 
 #[test]
 fn invalid_variables_and_files_prevent_the_start() -> Result<()> {
-    let directory = create_temp_directory()?;
-    let file = directory.0.join("etcd");
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("etcd");
     std::fs::write(&file, "# Debian\nETCD_NAME=\"a\"\nETCD_CORS=\"*\"\n")?;
     let file = format!("--config-file={}", file.display());
     for (arguments, environment) in [
@@ -285,9 +263,7 @@ fn unknown_environment_variables_cause_a_warning() -> Result<()> {
 /// Starts one of two members, and waits until a client can connect to it.
 fn connect_without_a_quorum(target: Target) -> Result<()> {
     let ports = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
-    let [client, peer, unstarted] = ports
-        .each_ref()
-        .map(|port| format!("http://127.0.0.1:{}", port.number()));
+    let [client, peer, unstarted] = ports.each_ref().map(Port::url);
     let flags = [
         "--name=m1".to_owned(),
         format!("--listen-client-urls={client}"),
@@ -298,19 +274,18 @@ fn connect_without_a_quorum(target: Target) -> Result<()> {
     ];
     let address = ("127.0.0.1", ports[0].number());
     metastore_conformance::runtime()?.block_on(repeat_if_etcd(target, async || {
-        let directory = create_temp_directory()?;
+        let directory = tempfile::tempdir()?;
         let mut command = Command::new(target.binary()?);
-        command.current_dir(&directory.0).args(&flags);
-        let _member = Process::spawn(&target.to_string(), &mut command, &directory.0.join("log"))?;
-        let started = Instant::now();
-        while let Err(error) = TcpStream::connect(address).await {
-            ensure!(
-                started.elapsed() < Duration::from_secs(60),
-                "{target}: {error}"
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        Ok(())
+        command.current_dir(directory.path()).args(&flags);
+        let _member = Process::spawn(
+            &target.to_string(),
+            &mut command,
+            &directory.path().join("log"),
+        )?;
+        let connect = async || Ok(TcpStream::connect(address).await.map(drop)?);
+        retry(Duration::from_secs(60), connect)
+            .await
+            .context(target)
     }))
 }
 

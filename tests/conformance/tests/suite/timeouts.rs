@@ -1,28 +1,21 @@
 //! Errors of requests without a quorum, over gRPC and as JSON.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::join_all;
-use metastore_conformance::build::{IntoOp, get, put, txn};
+use metastore_conformance::build::{IntoOp, RangeExt, get, put, txn};
+use metastore_conformance::errors::{EtcdError, UNHEALTHY};
 use metastore_conformance::{Session, Setup, check_with, expect, fails};
-use metastore_harness::{HttpResponse, post};
-use metastore_proto::etcdserverpb::{
-    LeaseGrantRequest, MemberAddRequest, MemberListRequest, RangeRequest,
-};
+use metastore_harness::{HttpResponse, eventually, post};
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, MemberAddRequest, MemberListRequest};
 use prost::Message;
 use tonic::Code;
 
 use crate::json::masked;
 
-/// A code and a text.
-type Refusal = (Code, &'static str);
-
-const TIMED_OUT: Refusal = (Code::Unavailable, "etcdserver: request timed out");
-const TOO_LATE: Refusal = (Code::DeadlineExceeded, "context deadline exceeded");
+const TIMED_OUT: EtcdError<'_> = (Code::Unavailable, "etcdserver: request timed out");
+const TOO_LATE: EtcdError<'_> = (Code::DeadlineExceeded, "context deadline exceeded");
 const STREAM_RESET: &str = "stream terminated by RST_STREAM with error code: CANCEL";
-const UNHEALTHY: Refusal = (Code::Unavailable, "etcdserver: unhealthy cluster");
 
 /// A request as a gRPC message and as JSON.
 struct EncodedRequest {
@@ -105,7 +98,7 @@ fn member_add() -> EncodedRequest {
 }
 
 /// Sends all requests concurrently, because each waits for seconds, and checks their errors.
-async fn expect_errors(t: &Session, expected: &[(EncodedRequest, Refusal)]) -> Result<()> {
+async fn expect_errors(t: &Session, expected: &[(EncodedRequest, EtcdError<'_>)]) -> Result<()> {
     let unrecorded = &t.unrecorded();
     let calls = expected.iter().map(|(request, _)| async move {
         tokio::join!(
@@ -115,7 +108,7 @@ async fn expect_errors(t: &Session, expected: &[(EncodedRequest, Refusal)]) -> R
     });
     let responses = join_all(calls).await;
     for ((request, (code, text)), (over_grpc, as_json)) in expected.iter().zip(responses) {
-        fails(over_grpc, *code, text).context(request.method)?;
+        fails(over_grpc, (*code, *text)).context(request.method)?;
         let response = as_json?;
         record(t, request.path, &response);
         ensure!(
@@ -144,10 +137,7 @@ fn without_a_quorum_only_serializable_reads_succeed() -> Result<()> {
         let requests = writes().into_iter().chain(reads());
         let requests: Vec<_> = requests.map(|request| (request, TIMED_OUT)).collect();
         expect_errors(t, &requests).await?;
-        let serializable = RangeRequest {
-            serializable: true,
-            ..get("a")
-        };
+        let serializable = get("a").with_serializable();
         let page = t.range(serializable).await?;
         expect("value", page.kvs[0].value.as_ref(), b"1")?;
         let local_member_list = MemberListRequest {
@@ -173,11 +163,8 @@ fn without_a_leader_writes_exceed_their_deadline_and_reads_time_out() -> Result<
     check_with(&Setup::three().flags(&flags), async |t| {
         t.cluster().await.kill_all_but(t.index())?;
         let unrecorded = t.unrecorded();
-        let start = Instant::now();
-        while unrecorded.status().await?.leader != 0 {
-            ensure!(start.elapsed() < Duration::from_secs(60), "a leader stays");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let has_no_leader = async || Ok(unrecorded.status().await?.leader == 0);
+        eventually("a leader stays", has_no_leader).await?;
         let writes = writes().map(|request| (request, TOO_LATE));
         let reads = reads().map(|request| (request, TIMED_OUT));
         let requests: Vec<_> = writes.into_iter().chain(reads).collect();

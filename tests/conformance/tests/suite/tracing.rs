@@ -3,15 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{delete, get, put};
+use metastore_conformance::build::{delete, get, physical_compaction, put};
 use metastore_conformance::{Session, Setup, check_with, expect};
 use metastore_harness::Collector;
-use metastore_proto::etcdserverpb::CompactionRequest;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
-
-use crate::flags::restart_with;
 
 /// The id of a sampled span of the client.
 const CLIENT: &str = "b7ad6b7169203331";
@@ -90,10 +87,7 @@ async fn send_requests(t: &Session) -> Result<()> {
     t.delete(delete("a")).await?;
     let revision = revision.context("a header")?.revision;
     for revision in [revision, revision + 1000] {
-        let request = CompactionRequest {
-            revision,
-            physical: true,
-        };
+        let request = physical_compaction(revision);
         // The second revision is in the future.
         let _ = t.compact(request).await;
     }
@@ -112,12 +106,12 @@ fn spans_of_requests_are_children_of_the_clients_spans() -> Result<()> {
             "--distributed-tracing-service-name=a-store".to_owned(),
             "--distributed-tracing-instance-id=one".to_owned(),
         ];
-        let t = restart_with(t, &flags).await?;
+        let t = t.restart_with(&flags).await?;
         send_requests(&t.with_metadata(TRACED)).await?;
         t.put(put("c", "not sampled")).await?;
         let data = collect_spans(&t, &collector).await?;
         let text = format!("{data:?}");
-        ensure!(!text.contains("hidden"), "a value stands in a span: {text}");
+        ensure!(!text.contains("hidden"), "a span contains a value: {text}");
         // The port depends on the member.
         let (_, port) = t.url().rsplit_once(':').context("a port")?;
         let port = format!("server.port={port} ");
@@ -144,7 +138,7 @@ fn calls_without_a_client_trace_are_sampled_at_the_configured_rate() -> Result<(
                 format!("--distributed-tracing-address={address}"),
                 format!("--distributed-tracing-sampling-rate={rate}"),
             ];
-            let t = restart_with(t, &flags).await?;
+            let t = t.restart_with(&flags).await?;
             t.put(put("a", "1")).await?;
             let data = collect_spans(&t, &collector).await?;
             let spans = spans(&data);

@@ -2,16 +2,14 @@
 
 use anyhow::Result;
 use metastore_conformance::build::{
-    IntoOp, all, compare, delete, delete_range, get, put, range, txn, unchanged_since, watch,
+    DeleteExt, IntoOp, PutExt, RangeExt, WatchExt, all, compare, delete, delete_range, get,
+    physical_compaction, put, range, txn, unchanged_since, watch,
 };
 use metastore_conformance::{Session, check, expect};
+use metastore_proto::etcdserverpb::Compare;
 use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use metastore_proto::etcdserverpb::response_op::Response;
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, Compare, DeleteRangeRequest, HashKvRequest, PutRequest, RangeRequest,
-    WatchCreateRequest,
-};
 
 const RESULTS: [CompareResult; 4] = [
     CompareResult::Equal,
@@ -24,11 +22,7 @@ async fn fill(t: &Session) -> Result<()> {
     t.lease_grant(1000, 7).await?;
     t.put(put("a", "1")).await?;
     t.put(put("b", "1")).await?;
-    t.put(PutRequest {
-        lease: 7,
-        ..put("a", "2")
-    })
-    .await?;
+    t.put(put("a", "2").with_lease(7)).await?;
     t.put(put("c", "3")).await?;
     Ok(())
 }
@@ -230,11 +224,7 @@ fn the_writes_of_a_transaction_share_one_revision() -> Result<()> {
             true,
         )?;
         t.txn(txn([], [put("c", "1").op()], [])).await?;
-        expect(
-            "next",
-            t.range(all()).await?.header.unwrap_or_default().revision,
-            3,
-        )
+        expect("next", t.revision().await?, 3)
     })
 }
 
@@ -281,22 +271,9 @@ fn reads_in_a_transaction_see_the_writes_before_them() -> Result<()> {
                 put("b", "1").op(),
                 all().op(),
                 delete("c").op(),
-                RangeRequest {
-                    revision: 2,
-                    ..all()
-                }
-                .op(),
-                RangeRequest {
-                    count_only: true,
-                    ..all()
-                }
-                .op(),
-                RangeRequest {
-                    limit: 1,
-                    keys_only: true,
-                    ..all()
-                }
-                .op(),
+                all().with_revision(2).op(),
+                all().with_count_only().op(),
+                all().with_limit(1).with_keys_only().op(),
             ],
             [],
         );
@@ -317,26 +294,16 @@ fn reads_in_a_transaction_do_not_see_deleted_keys() -> Result<()> {
         let request = txn(
             [],
             [
-                DeleteRangeRequest {
-                    prev_kv: true,
-                    ..delete_range("a", "c")
-                }
-                .op(),
+                delete_range("a", "c").with_prev_kv().op(),
                 all().op(),
                 get("a").op(),
                 put("z", "1").op(),
                 all().op(),
-                RangeRequest {
-                    sort_order: SortOrder::Descend.into(),
-                    sort_target: SortTarget::Mod.into(),
-                    ..all()
-                }
-                .op(),
-                RangeRequest {
-                    min_create_revision: 4,
-                    ..all()
-                }
-                .op(),
+                all()
+                    .with_sort_order(SortOrder::Descend)
+                    .with_sort_target(SortTarget::Mod)
+                    .op(),
+                all().with_min_create_revision(4).op(),
                 delete("c").op(),
                 all().op(),
             ],
@@ -352,26 +319,14 @@ fn reads_in_a_transaction_do_not_see_deleted_keys() -> Result<()> {
 fn prev_kvs_within_a_transaction_include_its_previous_writes() -> Result<()> {
     check(async |t| {
         fill(t).await?;
-        let with_prev = |key: &'static str| PutRequest {
-            prev_kv: true,
-            ..put(key, "n")
-        };
+        let with_prev = |key: &'static str| put(key, "n").with_prev_kv();
         let request = txn(
             [],
             [
                 with_prev("a").op(),
                 with_prev("new").op(),
-                PutRequest {
-                    ignore_value: true,
-                    lease: 7,
-                    ..put("b", "")
-                }
-                .op(),
-                PutRequest {
-                    ignore_lease: true,
-                    ..put("c", "x")
-                }
-                .op(),
+                put("b", "").with_ignore_value().with_lease(7).op(),
+                put("c", "x").with_ignore_lease().op(),
                 all().op(),
             ],
             [],
@@ -389,21 +344,9 @@ fn two_deletes_of_the_same_keys_are_allowed() -> Result<()> {
         let request = txn(
             [],
             [
-                DeleteRangeRequest {
-                    prev_kv: true,
-                    ..delete("a")
-                }
-                .op(),
-                DeleteRangeRequest {
-                    prev_kv: true,
-                    ..delete_range("a", "c")
-                }
-                .op(),
-                DeleteRangeRequest {
-                    prev_kv: true,
-                    ..delete_range("\0", "\0")
-                }
-                .op(),
+                delete("a").with_prev_kv().op(),
+                delete_range("a", "c").with_prev_kv().op(),
+                delete_range("\0", "\0").with_prev_kv().op(),
             ],
             [],
         );
@@ -436,23 +379,11 @@ fn a_key_put_by_one_nested_transaction_can_be_deleted_by_the_next() -> Result<()
     check(async |t| {
         t.put(put("a", "1")).await?;
         let mut stream = t.watch();
-        let request = WatchCreateRequest {
-            prev_kv: true,
-            range_end: "\0".into(),
-            ..watch("a")
-        };
+        let request = watch("a").with_prev_kv().with_range_end("\0");
         stream.created(request.clone()).await?;
         let put_and_delete = || {
             let first = txn([], [put("a", "2").op(), put("new", "1").op()], []);
-            let second = txn(
-                [],
-                [DeleteRangeRequest {
-                    prev_kv: true,
-                    ..delete_range("a", "o")
-                }
-                .op()],
-                [],
-            );
+            let second = txn([], [delete_range("a", "o").with_prev_kv().op()], []);
             txn([], [first.op(), second.op(), all().op()], [])
         };
         t.txn(put_and_delete()).await?;
@@ -470,27 +401,14 @@ fn a_key_put_by_one_nested_transaction_can_be_deleted_by_the_next() -> Result<()
             vec![2, 0, 2, 0],
         )?;
         let mut from_past = t.watch();
-        from_past
-            .created(WatchCreateRequest {
-                start_revision: 3,
-                ..request
-            })
-            .await?;
+        from_past.created(request.with_start_revision(3)).await?;
         from_past.next().await?;
         t.txn(put_and_delete()).await?;
         stream.next().await?;
-        t.range(RangeRequest {
-            revision: 3,
-            ..all()
-        })
-        .await?;
-        t.hash_kv(HashKvRequest { revision: 0 }).await?;
-        t.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
-        t.hash_kv(HashKvRequest { revision: 0 }).await?;
+        t.range(all().with_revision(3)).await?;
+        t.hash_kv(0).await?;
+        t.compact(physical_compaction(4)).await?;
+        t.hash_kv(0).await?;
         Ok(())
     })
 }
@@ -532,7 +450,7 @@ fn nested_transactions_select_their_own_branches() -> Result<()> {
 fn a_read_only_transaction_may_read_at_a_revision() -> Result<()> {
     check(async |t| {
         fill(t).await?;
-        let read_at = |revision| RangeRequest { revision, ..all() }.op();
+        let read_at = |revision| all().with_revision(revision).op();
         t.txn(txn(
             [],
             [
@@ -546,29 +464,9 @@ fn a_read_only_transaction_may_read_at_a_revision() -> Result<()> {
             [],
         ))
         .await?;
-        t.txn(txn(
-            [],
-            [RangeRequest {
-                serializable: true,
-                ..all()
-            }
-            .op()],
-            [],
-        ))
-        .await?;
-        t.txn(txn(
-            [],
-            [
-                RangeRequest {
-                    serializable: true,
-                    ..all()
-                }
-                .op(),
-                get("a").op(),
-            ],
-            [],
-        ))
-        .await?;
+        t.txn(txn([], [all().with_serializable().op()], [])).await?;
+        t.txn(txn([], [all().with_serializable().op(), get("a").op()], []))
+            .await?;
         for revision in [6, i64::MAX] {
             let _ = t.txn(txn([], [read_at(revision)], [])).await;
             let _ = t
@@ -594,48 +492,25 @@ fn limits_in_a_transaction_are_the_same_as_outside() -> Result<()> {
         }
         let mut ops = Vec::new();
         for limit in [0, 1, 3, 7, 8, -1] {
+            ops.push(range("k", "l").with_limit(limit).op());
+            ops.push(range("k", "l").with_limit(limit).with_count_only().op());
             ops.push(
-                RangeRequest {
-                    limit,
-                    ..range("k", "l")
-                }
-                .op(),
+                range("k", "l")
+                    .with_limit(limit)
+                    .with_max_mod_revision(5)
+                    .op(),
             );
             ops.push(
-                RangeRequest {
-                    limit,
-                    count_only: true,
-                    ..range("k", "l")
-                }
-                .op(),
-            );
-            ops.push(
-                RangeRequest {
-                    limit,
-                    max_mod_revision: 5,
-                    ..range("k", "l")
-                }
-                .op(),
-            );
-            ops.push(
-                RangeRequest {
-                    limit,
-                    keys_only: true,
-                    sort_order: SortOrder::Descend.into(),
-                    ..range("k", "l")
-                }
-                .op(),
+                range("k", "l")
+                    .with_limit(limit)
+                    .with_keys_only()
+                    .with_sort_order(SortOrder::Descend)
+                    .op(),
             );
         }
         t.txn(txn([], ops.clone(), [])).await?;
         ops.push(put("k9", "written").op());
-        ops.push(
-            RangeRequest {
-                limit: 3,
-                ..range("k", "l")
-            }
-            .op(),
-        );
+        ops.push(range("k", "l").with_limit(3).op());
         t.txn(txn([], ops, [])).await?;
         Ok(())
     })

@@ -2,26 +2,20 @@
 
 use anyhow::Result;
 use metastore_conformance::build::{
-    IntoOp, all, compare, delete, delete_range, get, put, range, txn, unchanged_since,
+    IntoOp, PutExt, RangeExt, all, compare, delete, delete_range, get, physical_compaction, put,
+    range, txn, unchanged_since,
+};
+use metastore_conformance::errors::{
+    COMPACTED, DUPLICATE_KEY, EMPTY_KEY, EtcdError, FUTURE_REVISION, INVALID_SORT_OPTION,
+    KEY_NOT_FOUND, LEASE_NOT_FOUND, LEASE_PROVIDED, TOO_MANY_OPS, VALUE_PROVIDED,
 };
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
 use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
-use tonic::Code;
+use metastore_proto::etcdserverpb::{RequestOp, TxnRequest};
 
-const DUPLICATE: &str = "etcdserver: duplicate key given in txn request";
-const TOO_MANY: &str = "etcdserver: too many operations in txn request";
-const EMPTY: &str = "etcdserver: key is not provided";
-
-async fn expect_rejected(t: &Session, request: TxnRequest, code: Code, text: &str) -> Result<()> {
-    fails(t.txn(request).await, code, text)?;
-    expect(
-        "nothing was written",
-        t.range(all()).await?.header.unwrap_or_default().revision,
-        1,
-    )
+async fn expect_rejected(t: &Session, request: TxnRequest, error: EtcdError<'_>) -> Result<()> {
+    fails(t.txn(request).await, error)?;
+    expect("nothing was written", t.revision().await?, 1)
 }
 
 fn nested(success: impl IntoIterator<Item = RequestOp>) -> RequestOp {
@@ -45,7 +39,7 @@ fn the_same_key_may_be_put_only_once() -> Result<()> {
             ),
             txn([], [put_a(), txn([], [], [put_a()]).op()], []),
         ] {
-            expect_rejected(t, request, Code::InvalidArgument, DUPLICATE).await?;
+            expect_rejected(t, request, DUPLICATE_KEY).await?;
         }
         Ok(())
     })
@@ -140,7 +134,7 @@ fn the_number_of_operations_is_limited() -> Result<()> {
             txn([], [put("a", "1").op(), nested(puts(127))], []),
             txn(compares(2), [nested(puts(127))], []),
         ] {
-            expect_rejected(t, request, Code::InvalidArgument, TOO_MANY).await?;
+            expect_rejected(t, request, TOO_MANY_OPS).await?;
         }
         for request in [
             txn(compares(128), puts(128), puts(128)),
@@ -158,14 +152,8 @@ fn the_number_of_operations_is_limited() -> Result<()> {
 fn the_limit_of_operations_is_configurable() -> Result<()> {
     check_with(&Setup::single().flags(&["--max-txn-ops=3"]), async |t| {
         let puts = |count: usize| (0..count).map(|number| put(format!("k{number}"), "v").op());
-        expect_rejected(t, txn([], puts(4), []), Code::InvalidArgument, TOO_MANY).await?;
-        expect_rejected(
-            t,
-            txn([], [nested(puts(3))], []),
-            Code::InvalidArgument,
-            TOO_MANY,
-        )
-        .await?;
+        expect_rejected(t, txn([], puts(4), []), TOO_MANY_OPS).await?;
+        expect_rejected(t, txn([], [nested(puts(3))], []), TOO_MANY_OPS).await?;
         t.txn(txn([], puts(3), [])).await?;
         t.txn(txn([], [nested(puts(2))], [])).await?;
         Ok(())
@@ -175,85 +163,43 @@ fn the_limit_of_operations_is_configurable() -> Result<()> {
 #[test]
 fn operations_are_validated_like_separate_requests() -> Result<()> {
     check(async |t| {
-        let invalid = Code::InvalidArgument;
-        for (op, text) in [
-            (put("", "1").op(), EMPTY),
-            (get("").op(), EMPTY),
-            (delete("").op(), EMPTY),
+        for (op, error) in [
+            (put("", "1").op(), EMPTY_KEY),
+            (get("").op(), EMPTY_KEY),
+            (delete("").op(), EMPTY_KEY),
+            (put("a", "1").with_ignore_value().op(), VALUE_PROVIDED),
             (
-                PutRequest {
-                    ignore_value: true,
-                    ..put("a", "1")
-                }
-                .op(),
-                "etcdserver: value is provided",
+                put("a", "1").with_ignore_lease().with_lease(1).op(),
+                LEASE_PROVIDED,
             ),
-            (
-                PutRequest {
-                    ignore_lease: true,
-                    lease: 1,
-                    ..put("a", "1")
-                }
-                .op(),
-                "etcdserver: lease is provided",
-            ),
-            (
-                RangeRequest {
-                    sort_order: 7,
-                    ..get("a")
-                }
-                .op(),
-                "etcdserver: invalid sort option",
-            ),
-            (
-                RangeRequest {
-                    sort_target: 7,
-                    ..get("a")
-                }
-                .op(),
-                "etcdserver: invalid sort option",
-            ),
-            (RequestOp { request: None }, "etcdserver: key not found"),
+            (get("a").with_sort_order(7).op(), INVALID_SORT_OPTION),
+            (get("a").with_sort_target(7).op(), INVALID_SORT_OPTION),
+            (RequestOp { request: None }, KEY_NOT_FOUND),
         ] {
-            expect_rejected(t, txn([], [op.clone()], []), invalid, text).await?;
-            expect_rejected(t, txn([], [], [op.clone()]), invalid, text).await?;
-            expect_rejected(
-                t,
-                txn([], [put("a", "1").op(), nested([op])], []),
-                invalid,
-                text,
-            )
-            .await?;
+            expect_rejected(t, txn([], [op.clone()], []), error).await?;
+            expect_rejected(t, txn([], [], [op.clone()]), error).await?;
+            expect_rejected(t, txn([], [put("a", "1").op(), nested([op])], []), error).await?;
         }
         let empty = compare("", CompareResult::Equal, TargetUnion::Version(0));
-        expect_rejected(t, txn([empty.clone()], [], []), invalid, EMPTY).await?;
-        expect_rejected(t, txn([], [txn([empty], [], []).op()], []), invalid, EMPTY).await
+        expect_rejected(t, txn([empty.clone()], [], []), EMPTY_KEY).await?;
+        expect_rejected(t, txn([], [txn([empty], [], []).op()], []), EMPTY_KEY).await
     })
 }
 
 #[test]
 fn a_transaction_with_an_unknown_lease_writes_nothing() -> Result<()> {
     check(async |t| {
-        let text = "etcdserver: requested lease not found";
-        let leased = || {
-            PutRequest {
-                lease: 7,
-                ..put("b", "1")
-            }
-            .op()
-        };
+        let leased = || put("b", "1").with_lease(7).op();
         expect_rejected(
             t,
             txn([], [put("a", "1").op(), leased()], []),
-            Code::NotFound,
-            text,
+            LEASE_NOT_FOUND,
         )
         .await?;
         expect_rejected(
             t,
             txn([], [put("a", "1").op(), nested([leased()])], []),
-            Code::NotFound,
-            text,
+            LEASE_NOT_FOUND,
         )
         .await?;
         t.txn(txn([], [put("a", "1").op()], [leased()])).await?;
@@ -268,40 +214,14 @@ fn a_transaction_with_an_unknown_lease_writes_nothing() -> Result<()> {
 #[test]
 fn a_transaction_that_ignores_the_value_of_a_missing_key_writes_nothing() -> Result<()> {
     check(async |t| {
-        let text = "etcdserver: key not found";
-        let value = || {
-            PutRequest {
-                ignore_value: true,
-                ..put("b", "")
-            }
-            .op()
-        };
-        let lease = || {
-            PutRequest {
-                ignore_lease: true,
-                ..put("b", "1")
-            }
-            .op()
-        };
-        expect_rejected(
-            t,
-            txn([], [put("a", "1").op(), value()], []),
-            Code::InvalidArgument,
-            text,
-        )
-        .await?;
-        expect_rejected(
-            t,
-            txn([], [put("a", "1").op(), lease()], []),
-            Code::InvalidArgument,
-            text,
-        )
-        .await?;
+        let value = || put("b", "").with_ignore_value().op();
+        let lease = || put("b", "1").with_ignore_lease().op();
+        expect_rejected(t, txn([], [put("a", "1").op(), value()], []), KEY_NOT_FOUND).await?;
+        expect_rejected(t, txn([], [put("a", "1").op(), lease()], []), KEY_NOT_FOUND).await?;
         expect_rejected(
             t,
             txn([], [put("a", "1").op(), nested([lease()])], []),
-            Code::InvalidArgument,
-            text,
+            KEY_NOT_FOUND,
         )
         .await
     })
@@ -313,37 +233,20 @@ fn a_transaction_that_reads_a_compacted_or_future_revision_writes_nothing() -> R
         for number in 0..5 {
             t.put(put("a", number.to_string())).await?;
         }
-        t.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
-        let read_at = |revision| {
-            RangeRequest {
-                revision,
-                ..range("a", "b")
-            }
-            .op()
-        };
-        let compacted = "etcdserver: mvcc: required revision has been compacted";
-        let future = "etcdserver: mvcc: required revision is a future revision";
-        for (revision, text) in [
-            (3, compacted),
-            (1, compacted),
-            (7, future),
-            (8, future),
-            (i64::MAX, future),
+        t.compact(physical_compaction(4)).await?;
+        let read_at = |revision| range("a", "b").with_revision(revision).op();
+        for (revision, error) in [
+            (3, COMPACTED),
+            (1, COMPACTED),
+            (7, FUTURE_REVISION),
+            (8, FUTURE_REVISION),
+            (i64::MAX, FUTURE_REVISION),
         ] {
-            fails(
-                t.txn(txn([], [read_at(revision)], [])).await,
-                Code::OutOfRange,
-                text,
-            )?;
+            fails(t.txn(txn([], [read_at(revision)], [])).await, error)?;
             fails(
                 t.txn(txn([], [put("b", "1").op(), read_at(revision)], []))
                     .await,
-                Code::OutOfRange,
-                text,
+                error,
             )?;
             fails(
                 t.txn(txn(
@@ -352,18 +255,13 @@ fn a_transaction_that_reads_a_compacted_or_future_revision_writes_nothing() -> R
                     [],
                 ))
                 .await,
-                Code::OutOfRange,
-                text,
+                error,
             )?;
         }
         t.txn(txn([], [read_at(4), read_at(5), read_at(6)], []))
             .await?;
         let _ = t.txn(txn([], [read_at(-1)], [])).await;
-        expect(
-            "nothing was written",
-            t.range(all()).await?.header.unwrap_or_default().revision,
-            6,
-        )
+        expect("nothing was written", t.revision().await?, 6)
     })
 }
 
@@ -372,11 +270,7 @@ fn a_comparison_at_the_edge_of_a_compaction() -> Result<()> {
     check(async |t| {
         t.put(put("a", "1")).await?;
         t.put(put("a", "2")).await?;
-        t.compact(CompactionRequest {
-            revision: 3,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(3)).await?;
         let response = t
             .txn(txn(
                 [unchanged_since("a", 3)],

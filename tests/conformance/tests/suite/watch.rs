@@ -1,27 +1,16 @@
 //! Watch: creation, cancellation, filters, and the content of events.
 
 use anyhow::Result;
-use metastore_conformance::build::{IntoOp, delete, delete_range, put, txn, watch, watch_prefix};
-use metastore_conformance::{Setup, WatchStream, check, check_with, expect, labelled};
+use metastore_conformance::build::{
+    IntoOp, PutExt, WatchExt, delete, delete_range, put, txn, watch, watch_prefix,
+};
+use metastore_conformance::{Setup, check, check_with, expect, labelled};
+use metastore_proto::etcdserverpb::WatchCreateRequest;
 use metastore_proto::etcdserverpb::watch_create_request::FilterType;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{PutRequest, WatchCreateRequest};
 
 fn watch_all() -> WatchCreateRequest {
-    WatchCreateRequest {
-        key: "\0".into(),
-        range_end: "\0".into(),
-        ..Default::default()
-    }
-}
-
-async fn expect_events(stream: &mut WatchStream, expected: &[&str]) -> Result<()> {
-    let events = stream.events(expected.len()).await?;
-    expect(
-        "events",
-        labelled(&events),
-        expected.iter().map(|text| (*text).to_owned()).collect(),
-    )
+    watch("\0").with_range_end("\0")
 }
 
 #[test]
@@ -37,10 +26,10 @@ fn a_watch_receives_events_after_its_creation() -> Result<()> {
         expect("header", response.header.unwrap_or_default().revision, 3)?;
         t.put(put("b", "elsewhere")).await?;
         t.delete(delete("a")).await?;
-        expect_events(&mut stream, &["0:delete a@5"]).await?;
+        stream.expect_events(&["0:delete a@5"]).await?;
         t.delete(delete("a")).await?;
         t.put(put("a", "2")).await?;
-        expect_events(&mut stream, &["0:put a=2@6"]).await
+        stream.expect_events(&["0:put a=2@6"]).await
     })
 }
 
@@ -48,26 +37,18 @@ fn a_watch_receives_events_after_its_creation() -> Result<()> {
 fn a_watch_of_a_range_sees_its_keys_only() -> Result<()> {
     check(async |t| {
         let mut stream = t.watch();
-        stream
-            .created(WatchCreateRequest {
-                key: "b".into(),
-                range_end: "d".into(),
-                ..Default::default()
-            })
-            .await?;
+        stream.created(watch("b").with_range_end("d")).await?;
         for key in ["a", "b", "c", "d", "b\0", "bz"] {
             t.put(put(key, "1")).await?;
         }
-        expect_events(
-            &mut stream,
-            &[
+        stream
+            .expect_events(&[
                 "0:put b=1@3",
                 "0:put c=1@4",
                 "0:put b\\x00=1@6",
                 "0:put bz=1@7",
-            ],
-        )
-        .await
+            ])
+            .await
     })
 }
 
@@ -77,21 +58,16 @@ fn a_watch_of_a_prefix_and_one_without_an_end() -> Result<()> {
         let mut first = t.watch();
         first.created(watch_prefix("p/")).await?;
         let mut second = t.watch();
-        second
-            .created(WatchCreateRequest {
-                range_end: "\0".into(),
-                ..watch("p/2")
-            })
-            .await?;
+        second.created(watch("p/2").with_range_end("\0")).await?;
         for key in ["p/1", "o", "p/2", "p0", "z"] {
             t.put(put(key, "1")).await?;
         }
-        expect_events(&mut first, &["0:put p/1=1@2", "0:put p/2=1@4"]).await?;
-        expect_events(
-            &mut second,
-            &["0:put p/2=1@4", "0:put p0=1@5", "0:put z=1@6"],
-        )
-        .await
+        first
+            .expect_events(&["0:put p/1=1@2", "0:put p/2=1@4"])
+            .await?;
+        second
+            .expect_events(&["0:put p/2=1@4", "0:put p0=1@5", "0:put z=1@6"])
+            .await
     })
 }
 
@@ -109,8 +85,10 @@ fn a_watch_without_a_key_watches_the_zero_byte() -> Result<()> {
             .await?;
         t.put(put("a", "1")).await?;
         t.put(put("\0", "2")).await?;
-        expect_events(&mut zero_byte, &["0:put \\x00=2@3"]).await?;
-        expect_events(&mut all_keys, &["0:put a=1@2", "0:put \\x00=2@3"]).await
+        zero_byte.expect_events(&["0:put \\x00=2@3"]).await?;
+        all_keys
+            .expect_events(&["0:put a=1@2", "0:put \\x00=2@3"])
+            .await
     })
 }
 
@@ -119,21 +97,10 @@ fn an_empty_range_is_rejected_and_the_stream_continues() -> Result<()> {
     check(async |t| {
         let mut stream = t.watch();
         for (key, end) in [("b", "a"), ("b", "b"), ("\0\0", "\0")] {
-            let response = stream
-                .create(WatchCreateRequest {
-                    range_end: end.into(),
-                    ..watch(key)
-                })
-                .await?;
-            let _ = response;
+            stream.create(watch(key).with_range_end(end)).await?;
         }
         let mut second_stream = t.watch();
-        let response = second_stream
-            .create(WatchCreateRequest {
-                range_end: "a".into(),
-                ..watch("b")
-            })
-            .await?;
+        let response = second_stream.create(watch("b").with_range_end("a")).await?;
         expect(
             "created and canceled",
             (response.created, response.canceled, response.watch_id),
@@ -141,7 +108,7 @@ fn an_empty_range_is_rejected_and_the_stream_continues() -> Result<()> {
         )?;
         second_stream.created(watch("a")).await?;
         t.put(put("a", "1")).await?;
-        expect_events(&mut second_stream, &["0:put a=1@2"]).await
+        second_stream.expect_events(&["0:put a=1@2"]).await
     })
 }
 
@@ -210,18 +177,12 @@ fn a_canceled_watch_sends_no_more_events() -> Result<()> {
         expect("no reason", response.cancel_reason.as_str(), "")?;
         t.put(put("a", "1")).await?;
         t.put(put("b", "1")).await?;
-        expect_events(&mut stream, &["1:put b=1@3"]).await?;
+        stream.expect_events(&["1:put b=1@3"]).await?;
         // Requests with unknown or cancelled ids are ignored.
-        stream
-            .send(RequestUnion::CancelRequest(
-                metastore_proto::etcdserverpb::WatchCancelRequest { watch_id: 0 },
-            ))
-            .await?;
-        stream
-            .send(RequestUnion::CancelRequest(
-                metastore_proto::etcdserverpb::WatchCancelRequest { watch_id: 99 },
-            ))
-            .await?;
+        for watch_id in [0, 99] {
+            let cancel = metastore_proto::etcdserverpb::WatchCancelRequest { watch_id };
+            stream.send(RequestUnion::CancelRequest(cancel)).await?;
+        }
         expect("still there", stream.progress().await?, 3)
     })
 }
@@ -261,12 +222,7 @@ fn prev_kv_comes_with_puts_and_deletes_of_known_keys() -> Result<()> {
     check(async |t| {
         t.lease_grant(600, 7).await?;
         let mut stream = t.watch();
-        stream
-            .created(WatchCreateRequest {
-                prev_kv: true,
-                ..watch_prefix("a")
-            })
-            .await?;
+        stream.created(watch_prefix("a").with_prev_kv()).await?;
         stream.created(watch_prefix("a")).await?;
         t.put(put("a", "1")).await?;
         let events = stream.events(2).await?;
@@ -275,11 +231,7 @@ fn prev_kv_comes_with_puts_and_deletes_of_known_keys() -> Result<()> {
             events.iter().all(|(_, event)| event.prev_kv.is_none()),
             true,
         )?;
-        t.put(PutRequest {
-            lease: 7,
-            ..put("a", "2")
-        })
-        .await?;
+        t.put(put("a", "2").with_lease(7)).await?;
         let events = stream.events(2).await?;
         for (watch, event) in events {
             expect("prev_kv", event.prev_kv.is_some(), watch == 0)?;
@@ -338,12 +290,7 @@ fn the_events_of_a_transaction_are_ordered_and_have_one_revision() -> Result<()>
 fn a_negative_start_is_rejected_as_compacted() -> Result<()> {
     check(async |t| {
         let mut stream = t.watch();
-        let response = stream
-            .create(WatchCreateRequest {
-                start_revision: -1,
-                ..watch("a")
-            })
-            .await?;
+        let response = stream.create(watch("a").with_start_revision(-1)).await?;
         expect(
             "created and canceled",
             (response.created, response.canceled, response.watch_id),
@@ -365,9 +312,9 @@ fn a_stream_continues_after_the_client_half_closes_it() -> Result<()> {
         stream.created(watch("a")).await?;
         stream.close_sending();
         t.put(put("a", "1")).await?;
-        expect_events(&mut stream, &["0:put a=1@2"]).await?;
+        stream.expect_events(&["0:put a=1@2"]).await?;
         t.put(put("a", "2")).await?;
-        expect_events(&mut stream, &["0:put a=2@3"]).await
+        stream.expect_events(&["0:put a=2@3"]).await
     })
 }
 
@@ -379,7 +326,7 @@ fn empty_requests_on_a_watch_stream_are_ignored() -> Result<()> {
         expect("id", stream.created(watch("a")).await?, 0)?;
         stream.send_bytes(bytes::Bytes::new()).await?;
         t.put(put("a", "1")).await?;
-        expect_events(&mut stream, &["0:put a=1@2"]).await
+        stream.expect_events(&["0:put a=1@2"]).await
     })
 }
 

@@ -1,25 +1,15 @@
 //! Watch: past and future start revisions, compaction, progress, fragments and restarts.
 
 use anyhow::{Result, ensure};
-use metastore_conformance::build::{IntoOp, delete, put, txn, watch, watch_prefix};
-use metastore_conformance::{Session, Setup, WatchStream, check, check_with, expect, labelled};
+use metastore_conformance::build::{
+    IntoOp, WatchExt, delete, physical_compaction, put, txn, watch, watch_prefix,
+};
+use metastore_conformance::{Session, Setup, check, check_with, expect};
+use metastore_proto::etcdserverpb::WatchCreateRequest;
 use metastore_proto::etcdserverpb::watch_create_request::FilterType;
-use metastore_proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 
 fn from(key: &'static str, start_revision: i64) -> WatchCreateRequest {
-    WatchCreateRequest {
-        start_revision,
-        ..watch(key)
-    }
-}
-
-async fn expect_events(stream: &mut WatchStream, expected: &[&str]) -> Result<()> {
-    let events = stream.events(expected.len()).await?;
-    expect(
-        "events",
-        labelled(&events),
-        expected.iter().map(|text| (*text).to_owned()).collect(),
-    )
+    watch(key).with_start_revision(start_revision)
 }
 
 /// a: put 2, put 4, delete 5, put 6; b: put 3
@@ -38,23 +28,19 @@ fn a_watch_from_the_past_receives_past_and_new_events() -> Result<()> {
         history(t).await?;
         let mut stream = t.watch();
         stream.created(from("a", 1)).await?;
-        expect_events(
-            &mut stream,
-            &["0:put a=1@2", "0:put a=2@4", "0:delete a@5", "0:put a=3@6"],
-        )
-        .await?;
+        stream
+            .expect_events(&["0:put a=1@2", "0:put a=2@4", "0:delete a@5", "0:put a=3@6"])
+            .await?;
         t.put(put("a", "4")).await?;
-        expect_events(&mut stream, &["0:put a=4@7"]).await?;
+        stream.expect_events(&["0:put a=4@7"]).await?;
         let mut from_deletion = t.watch();
         from_deletion.created(from("a", 5)).await?;
-        expect_events(
-            &mut from_deletion,
-            &["0:delete a@5", "0:put a=3@6", "0:put a=4@7"],
-        )
-        .await?;
+        from_deletion
+            .expect_events(&["0:delete a@5", "0:put a=3@6", "0:put a=4@7"])
+            .await?;
         let mut from_current = t.watch();
         from_current.created(from("a", 7)).await?;
-        expect_events(&mut from_current, &["0:put a=4@7"]).await
+        from_current.expect_events(&["0:put a=4@7"]).await
     })
 }
 
@@ -68,11 +54,13 @@ fn a_watch_from_a_future_revision_skips_earlier_events() -> Result<()> {
         for value in ["7", "8", "9", "10"] {
             t.put(put("a", value)).await?;
         }
-        expect_events(&mut stream, &["0:put a=9@9", "0:put a=10@10"]).await?;
+        stream
+            .expect_events(&["0:put a=9@9", "0:put a=10@10"])
+            .await?;
         let mut from_next = t.watch();
         from_next.created(from("a", 11)).await?;
         t.put(put("a", "11")).await?;
-        expect_events(&mut from_next, &["0:put a=11@11"]).await
+        from_next.expect_events(&["0:put a=11@11"]).await
     })
 }
 
@@ -81,12 +69,7 @@ fn past_events_are_filtered_and_contain_their_prev_kv() -> Result<()> {
     check(async |t| {
         history(t).await?;
         let mut stream = t.watch();
-        stream
-            .created(WatchCreateRequest {
-                prev_kv: true,
-                ..from("a", 1)
-            })
-            .await?;
+        stream.created(from("a", 1).with_prev_kv()).await?;
         let events = stream.events(4).await?;
         let previous: Vec<bool> = events
             .iter()
@@ -100,15 +83,10 @@ fn past_events_are_filtered_and_contain_their_prev_kv() -> Result<()> {
                 ..from("a", 1)
             })
             .await?;
-        expect_events(&mut filtered, &["0:delete a@5"]).await?;
+        filtered.expect_events(&["0:delete a@5"]).await?;
         let mut ranged = t.watch();
-        ranged
-            .created(WatchCreateRequest {
-                range_end: "\0".into(),
-                ..from("b", 1)
-            })
-            .await?;
-        expect_events(&mut ranged, &["0:put b=1@3"]).await
+        ranged.created(from("b", 1).with_range_end("\0")).await?;
+        ranged.expect_events(&["0:put b=1@3"]).await
     })
 }
 
@@ -116,18 +94,9 @@ fn past_events_are_filtered_and_contain_their_prev_kv() -> Result<()> {
 fn a_compacted_prev_kv_is_omitted() -> Result<()> {
     check(async |t| {
         history(t).await?;
-        t.compact(CompactionRequest {
-            revision: 4,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(4)).await?;
         let mut stream = t.watch();
-        stream
-            .created(WatchCreateRequest {
-                prev_kv: true,
-                ..from("a", 4)
-            })
-            .await?;
+        stream.created(from("a", 4).with_prev_kv()).await?;
         let events = stream.events(3).await?;
         expect("of the put at 4", events[0].1.prev_kv.is_some(), false)?;
         expect("of the delete at 5", events[1].1.prev_kv.is_some(), true)
@@ -138,11 +107,7 @@ fn a_compacted_prev_kv_is_omitted() -> Result<()> {
 fn a_watch_from_a_compacted_revision_is_canceled_with_that_revision() -> Result<()> {
     check(async |t| {
         history(t).await?;
-        t.compact(CompactionRequest {
-            revision: 5,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(5)).await?;
         for start in [1, 2, 4] {
             let mut stream = t.watch();
             expect("created first", stream.created(from("a", start)).await?, 0)?;
@@ -155,7 +120,9 @@ fn a_watch_from_a_compacted_revision_is_canceled_with_that_revision() -> Result<
         }
         let mut at_compaction = t.watch();
         at_compaction.created(from("a", 5)).await?;
-        expect_events(&mut at_compaction, &["0:delete a@5", "0:put a=3@6"]).await
+        at_compaction
+            .expect_events(&["0:delete a@5", "0:put a=3@6"])
+            .await
     })
 }
 
@@ -167,20 +134,14 @@ fn a_compaction_does_not_cancel_watches_of_later_revisions() -> Result<()> {
         synced.created(watch("a")).await?;
         let mut future = t.watch();
         future.created(from("a", 8)).await?;
-        t.compact(CompactionRequest {
-            revision: 6,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(6)).await?;
         t.put(put("a", "4")).await?;
-        t.compact(CompactionRequest {
-            revision: 7,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(7)).await?;
         t.put(put("a", "5")).await?;
-        expect_events(&mut synced, &["0:put a=4@7", "0:put a=5@8"]).await?;
-        expect_events(&mut future, &["0:put a=5@8"]).await
+        synced
+            .expect_events(&["0:put a=4@7", "0:put a=5@8"])
+            .await?;
+        future.expect_events(&["0:put a=5@8"]).await
     })
 }
 
@@ -188,11 +149,7 @@ fn a_compaction_does_not_cancel_watches_of_later_revisions() -> Result<()> {
 fn a_canceled_watch_does_not_affect_others_of_its_stream() -> Result<()> {
     check(async |t| {
         history(t).await?;
-        t.compact(CompactionRequest {
-            revision: 5,
-            physical: true,
-        })
-        .await?;
+        t.compact(physical_compaction(5)).await?;
         let mut stream = t.watch();
         stream.created(watch("b")).await?;
         stream.created(from("a", 2)).await?;
@@ -203,7 +160,7 @@ fn a_canceled_watch_does_not_affect_others_of_its_stream() -> Result<()> {
             (1, true),
         )?;
         t.put(put("b", "2")).await?;
-        expect_events(&mut stream, &["0:put b=2@7"]).await
+        stream.expect_events(&["0:put b=2@7"]).await
     })
 }
 
@@ -255,7 +212,7 @@ fn progress_is_not_reported_before_a_future_start() -> Result<()> {
         t.put(put("a", "3")).await?;
         t.put(put("a", "4")).await?;
         // The first response after the creation is the event.
-        expect_events(&mut stream, &["0:put a=4@4"]).await?;
+        stream.expect_events(&["0:put a=4@4"]).await?;
         expect("revision", stream.progress().await?, 4)
     })
 }
@@ -268,10 +225,7 @@ fn progress_is_never_ahead_of_an_event() -> Result<()> {
         }
         let mut stream = t.watch();
         stream
-            .created(WatchCreateRequest {
-                start_revision: 1,
-                ..watch_prefix("k")
-            })
+            .created(watch_prefix("k").with_start_revision(1))
             .await?;
         stream.request_progress().await?;
         let mut last_revision = 0;
@@ -297,12 +251,7 @@ fn progress_is_notified_at_the_configured_interval() -> Result<()> {
     check_with(&Setup::default().flags(&flags), async |t| {
         t.put(put("a", "1")).await?;
         let mut stream = t.watch();
-        stream
-            .created(WatchCreateRequest {
-                progress_notify: true,
-                ..watch("a")
-            })
-            .await?;
+        stream.created(watch("a").with_progress_notify()).await?;
         let response = stream.next().await?;
         let header = response.header.unwrap_or_default();
         expect(
@@ -329,12 +278,10 @@ fn a_large_revision_is_fragmented_on_request() -> Result<()> {
         let puts = |byte: u8| keys.map(|key| put(key, vec![byte; 200_000]).op());
         t.txn(txn([], puts(b'x'), [])).await?;
         let mut fragmented = t.watch();
-        let request = WatchCreateRequest {
-            prev_kv: true,
-            fragment: true,
-            range_end: "\0".into(),
-            ..watch("\0")
-        };
+        let request = watch("\0")
+            .with_prev_kv()
+            .with_fragment()
+            .with_range_end("\0");
         fragmented.created(request.clone()).await?;
         let mut unfragmented = t.watch();
         unfragmented
@@ -363,12 +310,7 @@ fn a_large_revision_is_fragmented_on_request() -> Result<()> {
         )?;
         // The same from history.
         let mut from_past = t.watch();
-        from_past
-            .created(WatchCreateRequest {
-                start_revision: 3,
-                ..request
-            })
-            .await?;
+        from_past.created(request.with_start_revision(3)).await?;
         let mut events = 0;
         while events < 7 {
             let response = from_past.next_unrecorded().await?;
@@ -383,12 +325,7 @@ fn a_large_revision_is_fragmented_on_request() -> Result<()> {
 fn a_small_response_is_not_fragmented() -> Result<()> {
     check(async |t| {
         let mut stream = t.watch();
-        stream
-            .created(WatchCreateRequest {
-                fragment: true,
-                ..watch_prefix("")
-            })
-            .await?;
+        stream.created(watch_prefix("").with_fragment()).await?;
         t.txn(txn([], [put("a", "1").op(), put("b", "1").op()], []))
             .await?;
         let response = stream.next().await?;
@@ -439,20 +376,15 @@ fn a_watch_can_continue_after_a_restart() -> Result<()> {
         let mut stream = t.watch();
         stream.created(from("a", 5)).await?;
         stream.events(2).await?;
-        t.cluster().await.member(0).stop().await?;
-        t.cluster().await.member(0).start().await?;
-        let t = &t.reconnect().await?;
+        let t = &t.restart().await?;
         t.put(put("a", "4")).await?;
         let mut stream = t.watch();
         stream.created(from("a", 6)).await?;
-        expect_events(&mut stream, &["0:put a=3@6", "0:put a=4@7"]).await?;
-        let mut from_start = t.watch();
-        from_start
-            .created(WatchCreateRequest {
-                prev_kv: true,
-                ..from("a", 2)
-            })
+        stream
+            .expect_events(&["0:put a=3@6", "0:put a=4@7"])
             .await?;
+        let mut from_start = t.watch();
+        from_start.created(from("a", 2).with_prev_kv()).await?;
         from_start.events(5).await?;
         Ok(())
     })

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{put, watch, watch_prefix};
+use metastore_conformance::build::{WatchExt, put, watch, watch_prefix};
 use metastore_conformance::{Session, Setup, WatchStream, check, check_with, expect};
+use metastore_proto::etcdserverpb::WatchCancelRequest;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
-use metastore_proto::etcdserverpb::{WatchCancelRequest, WatchCreateRequest};
 
 const WATCHES: i64 = 5000;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -85,10 +85,7 @@ fn thousands_of_watches_that_start_in_the_past() -> Result<()> {
         }
         let mut stream = t.watch();
         for id in 0..2000 {
-            let request = WatchCreateRequest {
-                start_revision: 2 + id % 50,
-                ..watch("shared")
-            };
+            let request = watch("shared").with_start_revision(2 + id % 50);
             stream.send(RequestUnion::CreateRequest(request)).await?;
         }
         // Watch `id` receives the puts since its start revision: 50 - id % 50.
@@ -186,10 +183,7 @@ fn progress_is_never_ahead_of_an_event_under_load() -> Result<()> {
         let writer = tokio::spawn(write(unrecorded.clone(), stop.clone()));
         let mut stream = unrecorded.watch();
         stream
-            .created(WatchCreateRequest {
-                start_revision: 1,
-                ..watch_prefix("k")
-            })
+            .created(watch_prefix("k").with_start_revision(1))
             .await?;
         let (mut last_revision, mut progress_count) = (1, 0);
         let start = Instant::now();
@@ -223,10 +217,7 @@ fn progress_is_never_ahead_of_an_event_under_load() -> Result<()> {
 async fn watch_until(t: &Session, last: &mut i64, until: Option<i64>) -> Result<()> {
     let mut stream = t.watch();
     stream
-        .created(WatchCreateRequest {
-            start_revision: *last + 1,
-            ..watch_prefix("k")
-        })
+        .created(watch_prefix("k").with_start_revision(*last + 1))
         .await?;
     while until.is_none_or(|until| *last < until) {
         for event in stream.next_unrecorded().await?.events {

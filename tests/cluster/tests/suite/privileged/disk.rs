@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use metastore_cluster_tests::client::{lazy_clients, put, retry};
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::disk::SmallDisk;
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::revision_watcher::RevisionWatchers;
 use metastore_cluster_tests::verify::{urls, verify_writes};
+use metastore_harness::requests::{compaction, put};
 use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
-use metastore_proto::etcdserverpb::CompactionRequest;
 use tonic::Code;
 
 use crate::offline::{fill, run, save};
@@ -87,10 +87,7 @@ async fn writes_survive_a_full_disk(
     disk.fill(free_mebibytes)?;
     wait_for_rejection(&urls[0]).await?;
     // Requests that free space are accepted.
-    let request = CompactionRequest {
-        revision: load.acknowledgements().revision() - 10,
-        physical: false,
-    };
+    let request = compaction(load.acknowledgements().revision() - 10);
     retry("a compaction", WAIT, async || {
         lazy_clients(&urls[0])?.kv.compact(request).await?;
         Ok(())
@@ -107,10 +104,10 @@ async fn writes_survive_a_full_disk(
         writes.errors
     );
     ensure!(watchers.finish().await? > 0);
-    verify_writes(&urls, &writes, large_writes().value_bytes).await?;
+    verify_writes(&urls, &writes).await?;
     cluster.member(0).kill()?;
     cluster.member(0).start().await?;
-    verify_writes(&urls, &writes, large_writes().value_bytes).await?;
+    verify_writes(&urls, &writes).await?;
     cluster.member(0).kill()?;
     Ok(())
 }
@@ -166,7 +163,7 @@ async fn a_member_starts_on_a_full_disk_or_reports_the_reason() -> Result<()> {
     }
     disk.free_space()?;
     cluster.member(0).start().await?;
-    verify_writes(&urls, &writes, large_writes().value_bytes).await?;
+    verify_writes(&urls, &writes).await?;
     cluster.member(0).kill()?;
     Ok(())
 }
@@ -176,12 +173,7 @@ async fn one_full_disk_of_three_blocks_only_its_member() -> Result<()> {
     let disk = SmallDisk::new(MEBIBYTES)?;
     let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(Engine::RocksDb), 3))?;
     place_on_disk(&mut cluster, 2, SmallDiskContent::All, &disk.path());
-    for index in 0..3 {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..3 {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..3).await?;
     let endpoints = urls(&cluster);
     if leader(&cluster).await? == 2 {
         // Another member leads when this one has restarted.
@@ -198,17 +190,13 @@ async fn one_full_disk_of_three_blocks_only_its_member() -> Result<()> {
     let writes = load.finish().await?;
     ensure!(watchers.finish().await? > 0);
     disk.free_space()?;
-    let mut third = lazy_clients(&endpoints[2])?;
-    retry("the third takes writes again", WAIT, || {
-        let mut kv = third.kv.clone();
-        async move {
-            kv.put(put("probe", "v")).await?;
-            Ok(())
-        }
+    let mut third = lazy_clients(&endpoints[2])?.kv;
+    retry("the third member accepts writes again", WAIT, async || {
+        Ok(third.clone().put(put("probe", "v")).await?)
     })
     .await?;
-    third.kv.put(put("probe", "w")).await?;
-    verify_writes(&endpoints, &writes, large_writes().value_bytes).await?;
+    third.put(put("probe", "w")).await?;
+    verify_writes(&endpoints, &writes).await?;
     cluster.member(2).kill()?;
     Ok(())
 }
@@ -222,11 +210,8 @@ async fn a_leader_with_a_full_disk_transfers_leadership() -> Result<()> {
     let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(Engine::RocksDb), 3))?;
     for (index, disk) in disks.iter().enumerate() {
         place_on_disk(&mut cluster, index, SmallDiskContent::All, &disk.path());
-        cluster.member(index).launch()?;
     }
-    for index in 0..3 {
-        cluster.member(index).ready().await?;
-    }
+    cluster.start_members(0..3).await?;
     let endpoints = urls(&cluster);
     let old_leader = leader(&cluster).await?;
     let other_urls = [
@@ -252,7 +237,7 @@ async fn a_leader_with_a_full_disk_transfers_leadership() -> Result<()> {
     let writes = load.finish().await?;
     ensure!(watchers.finish().await? > 0);
     disks[old_leader].free_space()?;
-    verify_writes(&endpoints, &writes, options.value_bytes).await?;
+    verify_writes(&endpoints, &writes).await?;
     for index in 0..3 {
         ensure!(cluster.member(index).process()?.is_running());
         cluster.member(index).kill()?;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::memory_limit::MemoryLimit;
+use metastore_harness::requests::{RangeExt, delete_range, range};
 use metastore_harness::{Clients, Cluster, connect};
-use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
 
 use crate::memory::{Memory, fill, start_single, wait_until_stored};
 
@@ -34,23 +34,10 @@ async fn filled(limit: &MemoryLimit) -> Result<(Cluster, Clients)> {
     Ok((cluster, clients))
 }
 
-fn delete_all() -> DeleteRangeRequest {
-    DeleteRangeRequest {
-        key: FROM.into(),
-        range_end: TO.into(),
-        prev_kv: false,
-    }
-}
-
 /// Returns the number of keys and the revision.
 async fn count(cluster: &Cluster) -> Result<(i64, i64)> {
     let mut clients = Clients::new(connect(cluster.members()[0].client_url()).await?);
-    let request = RangeRequest {
-        key: FROM.into(),
-        range_end: TO.into(),
-        count_only: true,
-        ..Default::default()
-    };
+    let request = range(FROM, TO).with_count_only();
     let response = clients.kv.range(request).await?.into_inner();
     let revision = response.header.context("a header")?.revision;
     Ok((response.count, revision))
@@ -62,7 +49,7 @@ async fn a_member_survives_the_deletion_of_all_keys() -> Result<()> {
     let (mut cluster, mut clients) = filled(&limit).await?;
     let memory = Memory::of(&mut cluster, 0)?;
     let filled = memory.peak()?;
-    let deleted = clients.kv.delete_range(delete_all()).await;
+    let deleted = clients.kv.delete_range(delete_range(FROM, TO)).await;
     let deleted = deleted
         .with_context(|| format!("with {filled} bytes before"))?
         .into_inner();
@@ -96,7 +83,8 @@ async fn a_member_killed_during_the_deletion_of_all_keys_continues_it() -> Resul
     let format = cluster.members()[0]
         .data_dir()
         .join("member/state/1/FORMAT");
-    let deletion = tokio::spawn(async move { clients.kv.delete_range(delete_all()).await });
+    let deletion =
+        tokio::spawn(async move { clients.kv.delete_range(delete_range(FROM, TO)).await });
     let deadline = Instant::now() + WAIT;
     while fs::read_to_string(&format)? != "metastore-engine rocksdb 2\n" {
         ensure!(Instant::now() < deadline, "the deletion has not begun");

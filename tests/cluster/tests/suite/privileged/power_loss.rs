@@ -10,18 +10,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::{lazy_clients, put};
+use metastore_cluster_tests::client::lazy_clients;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::power::{Disk, Loss, Recorder, Recording};
-use metastore_cluster_tests::verify::wait_caught_up;
+use metastore_cluster_tests::verify::{verify_writes, wait_caught_up};
 use metastore_cluster_tests::{seeded_random, soak};
-use metastore_harness::{Clients, Cluster, Engine, Spec, Target, seed};
-use metastore_proto::etcdserverpb::{
-    CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashKvRequest, RequestOp, TxnRequest,
-    request_op,
-};
+use metastore_harness::requests::{IntoOp, delete, put, txn};
+use metastore_harness::{Clients, Cluster, Engine, Exit, Spec, Target, seed};
+use metastore_proto::etcdserverpb::{CompactionRequest, DefragmentRequest, HashKvRequest};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use tempfile::TempDir;
 
 const WAIT: Duration = Duration::from_secs(60);
 /// Restarts are quick, because there are no other members to wait for.
@@ -36,7 +35,7 @@ fn member_on(directory: &Path, engine: Engine) -> Result<Cluster> {
     let spec = Spec::new(Target::MetaStore(engine), 1).with_flags(FLAGS);
     let mut cluster = Cluster::prepare(&spec)?;
     let data = format!("--data-dir={}", directory.join("data").display());
-    cluster.member(0).flags_mut().push(data.into());
+    cluster.member(0).add_flag(data);
     Ok(cluster)
 }
 
@@ -120,23 +119,12 @@ impl Driver {
             self.record_response(response.header.unwrap_or_default().revision)
                 .await?;
         }
-        let request = DeleteRangeRequest {
-            key: format!("key{}", round % 7).into(),
-            ..Default::default()
-        };
+        let request = delete(format!("key{}", round % 7));
         let response = self.clients.kv.delete_range(request).await?.into_inner();
         self.record_response(response.header.unwrap_or_default().revision)
             .await?;
-        let puts = ["a", "b"].map(|key| RequestOp {
-            request: Some(request_op::Request::RequestPut(put(
-                key,
-                format!("{round}"),
-            ))),
-        });
-        let request = TxnRequest {
-            success: puts.into(),
-            ..Default::default()
-        };
+        let puts = ["a", "b"].map(|key| put(key, round.to_string()).op());
+        let request = txn([], puts, []);
         let response = self.clients.kv.txn(request).await?.into_inner();
         let revision = response.header.unwrap_or_default().revision;
         self.record_response(revision).await?;
@@ -185,9 +173,7 @@ async fn hash(clients: &mut Clients, revision: i64) -> Result<((i64, i64), u32)>
 
 /// Starts a member on a disk and verifies its data.
 async fn verify_restart(disk: &Disk, engine: Engine, acknowledged: i64, run: &Run) -> Result<()> {
-    let directory = tempfile::Builder::new()
-        .prefix("metastore-power-")
-        .tempdir()?;
+    let directory = TempDir::with_prefix("metastore-power-")?;
     disk.lay_out(directory.path())?;
     let mut cluster = member_on(directory.path(), engine)?;
     cluster.member(0).start().await?;
@@ -250,9 +236,7 @@ fn some_cuts(run: &Run, cuts: usize, random: &mut StdRng) -> Vec<(usize, Loss)> 
 }
 
 async fn record_run(engine: Engine, disk: Disk, rounds: usize) -> Result<Arc<Run>> {
-    let directory = tempfile::Builder::new()
-        .prefix("metastore-power-")
-        .tempdir()?;
+    let directory = TempDir::with_prefix("metastore-power-")?;
     let recorder = Recorder::mount(&directory.path().join("mounted"), disk)?;
     Ok(Arc::new(record(&recorder, engine, rounds).await?))
 }
@@ -326,9 +310,7 @@ async fn soak_cuts_the_power_again_and_again() -> Result<()> {
 
 /// After a failed sync, the member must not continue as if the data were on the disk.
 async fn stops_after_disk_failure(engine: Engine, fail: impl Fn(&Recorder, bool)) -> Result<()> {
-    let directory = tempfile::Builder::new()
-        .prefix("metastore-power-")
-        .tempdir()?;
+    let directory = TempDir::with_prefix("metastore-power-")?;
     let recorder = Recorder::mount(&directory.path().join("mounted"), Disk::default())?;
     let mut cluster = member_on(recorder.path(), engine)?;
     cluster.member(0).start().await?;
@@ -338,10 +320,7 @@ async fn stops_after_disk_failure(engine: Engine, fail: impl Fn(&Recorder, bool)
     load.progress(100, WAIT).await?;
     fail(&recorder, true);
     let exit = cluster.member(0).process()?.wait(WAIT).await?;
-    ensure!(
-        exit == metastore_harness::Exit::Code(1),
-        "it ended with {exit:?}"
-    );
+    ensure!(exit == Exit::Code(1), "it ended with {exit:?}");
     ensure!(recorder.faults().failed() > 0, "nothing has failed");
     let acknowledged = load.acknowledgements().revision();
     fail(&recorder, false);
@@ -364,17 +343,13 @@ async fn stops_after_disk_failure(engine: Engine, fail: impl Fn(&Recorder, bool)
         .context("a disk")?;
     drop((cluster, recorder));
     for loss in Loss::ALL {
-        let restored = tempfile::Builder::new()
-            .prefix("metastore-power-")
-            .tempdir()?;
+        let restored = TempDir::with_prefix("metastore-power-")?;
         disk.cut(loss, &mut seeded_random())
             .lay_out(restored.path())?;
         let mut cluster = member_on(restored.path(), engine)?;
         cluster.member(0).start().await?;
         let url = cluster.members()[0].client_url().to_owned();
-        let verified =
-            metastore_cluster_tests::verify::verify_writes(&[url], &writes, options.value_bytes)
-                .await;
+        let verified = verify_writes(&[url], &writes).await;
         ensure!(verified? >= keys, "{loss:?}");
     }
     Ok(())
@@ -398,14 +373,12 @@ async fn a_failed_log_write_stops_the_member_and_loses_nothing() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_sync_of_the_engine_stops_the_member_and_loses_nothing() -> Result<()> {
-    let directory = tempfile::Builder::new()
-        .prefix("metastore-power-")
-        .tempdir()?;
+    let directory = TempDir::with_prefix("metastore-power-")?;
     let recorder = Recorder::mount(&directory.path().join("mounted"), Disk::default())?;
     let mut cluster = member_on(recorder.path(), Engine::RocksDb)?;
     // The log is on another disk, which does not fail.
     let log = format!("--wal-dir={}", directory.path().join("log").display());
-    cluster.member(0).flags_mut().push(log.into());
+    cluster.member(0).add_flag(log);
     cluster.member(0).start().await?;
     let url = cluster.members()[0].client_url().to_owned();
     let options = LoadOptions {
@@ -416,16 +389,11 @@ async fn a_failed_sync_of_the_engine_stops_the_member_and_loses_nothing() -> Res
     load.progress(200, WAIT).await?;
     recorder.faults().fail_syncs(true);
     let exit = cluster.member(0).process()?.wait(WAIT).await?;
-    ensure!(
-        exit == metastore_harness::Exit::Code(1),
-        "it ended with {exit:?}"
-    );
+    ensure!(exit == Exit::Code(1), "it ended with {exit:?}");
     recorder.faults().fail_syncs(false);
     let writes = load.finish().await?;
     cluster.member(0).start().await?;
-    let verified =
-        metastore_cluster_tests::verify::verify_writes(&[url], &writes, options.value_bytes)
-            .await?;
+    let verified = verify_writes(&[url], &writes).await?;
     ensure!(verified >= writes.acknowledged.len());
     cluster.member(0).kill()?;
     Ok(())

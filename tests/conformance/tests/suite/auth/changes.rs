@@ -29,7 +29,7 @@ fn a_read_fails_if_permissions_change_before_its_end() -> Result<()> {
         role_add("another").execute(&root).await?;
         let last_reply = loop {
             stream.next().await?;
-            let response = ann.transcript().entries.pop().context("an answer")?;
+            let response = ann.transcript().entries.pop().context("a response")?;
             if !response.reply.contains("kvs") {
                 break response.reply;
             }

@@ -40,7 +40,7 @@ fn the_common_name_of_a_certificate_is_ignored() -> Result<()> {
     check_with(&setup, async |t| {
         let request_range = async |description: &str| -> Result<u16> {
             let cluster = t.cluster().await;
-            let ca = cluster.ca().context("made for this cluster")?;
+            let ca = cluster.ca().context("the cluster has a CA")?;
             let identity = ca.issue("root", &["root"])?;
             let options = TlsClientOptions::new(ca, Some(&identity));
             let response = get_over_http2(t.url(), "/v3/kv/range", options).await?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use metastore_conformance::build::{get, put};
+use metastore_conformance::errors::DENIED;
 use metastore_conformance::{Session, fails, runtime, start_cluster, targets};
 use metastore_harness::{Spec, Target};
 use metastore_proto::etcdserverpb as pb;
@@ -60,8 +61,7 @@ fn a_signed_token_is_valid_on_every_member_with_its_key() -> Result<()> {
                 ann.put(put("a/1", "1"))
                     .await
                     .with_context(|| method.to_owned())?;
-                let denied = "etcdserver: permission denied";
-                fails(ann.range(get("b")).await, Code::PermissionDenied, denied)?;
+                fails(ann.range(get("b")).await, DENIED)?;
             }
             // A change of users or roles invalidates older tokens.
             for t in [&etcd, &metastore] {
@@ -72,8 +72,7 @@ fn a_signed_token_is_valid_on_every_member_with_its_key() -> Result<()> {
                 let old_revision = "etcdserver: revision of auth store is old";
                 fails(
                     ann.range(get("a/1")).await,
-                    Code::InvalidArgument,
-                    old_revision,
+                    (Code::InvalidArgument, old_revision),
                 )?;
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use metastore_conformance::build::{IntoOp, get, put, txn, watch};
+use metastore_conformance::build::{IntoOp, PutExt, RangeExt, get, put, txn, watch};
 use metastore_conformance::{Session, Setup, check_with, expect, methods};
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::etcdserverpb as pb;
@@ -112,11 +112,7 @@ fn kv_or_lease_request(row: &str) -> Option<Vec<u8>> {
     let key = || Bytes::from_static(b"key");
     Some(match row {
         "KV/Range" => get("key").encode_to_vec(),
-        "KV/Range@counted" => pb::RangeRequest {
-            count_only: true,
-            ..get("key")
-        }
-        .encode_to_vec(),
+        "KV/Range@counted" => get("key").with_count_only().encode_to_vec(),
         "KV/RangeStream" => get("key").encode_to_vec(),
         "KV/Put" => put("key", "1").encode_to_vec(),
         "KV/DeleteRange" => pb::DeleteRangeRequest {
@@ -315,12 +311,7 @@ async fn prepare(root: &Session, row: &str) {
     let root = root.unrecorded();
     if row.starts_with("Lease/") && row != "Lease/LeaseGrant" {
         let _ = root.lease_grant(600, 1).await;
-        let _ = root
-            .put(pb::PutRequest {
-                lease: 1,
-                ..put("key", "1")
-            })
-            .await;
+        let _ = root.put(put("key", "1").with_lease(1)).await;
     }
 }
 
@@ -401,7 +392,7 @@ fn the_common_name_of_a_certificate_is_the_user() -> Result<()> {
         let mut sessions = Vec::new();
         for name in ["stranger", "client", "root"] {
             let cluster = t.cluster().await;
-            let ca = cluster.ca().expect("made for this cluster");
+            let ca = cluster.ca().expect("the cluster has a CA");
             let identity = ca.issue(name, &[name])?;
             let url = cluster.members()[0].client_url();
             let channel = metastore_harness::connect_tls(url, ca, Some(&identity)).await?;

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 /// Returns the path of an example, which cargo builds beside the directory of this test.
 fn example(name: &str) -> Result<PathBuf> {
     let test = std::env::current_exe()?;
-    let profile = test.ancestors().nth(2).context("the target folder")?;
+    let profile = test.ancestors().nth(2).context("the target directory")?;
     let path = profile.join("examples").join(name);
     ensure!(
         path.is_file(),

@@ -136,7 +136,7 @@ fn the_holder_of_a_lock_is_notified_of_a_lost_lease_immediately() -> Result<()> 
         let mut leases = client(t).await?.lease_client();
         leases.revoke(session.lease()).await?;
         let notification = timeout(TIMEOUT, session.lost()).await;
-        notification.context("the loss is told")?;
+        notification.context("the loss is reported")?;
         ensure!(!is_held(&guard).await?);
         Ok(())
     })

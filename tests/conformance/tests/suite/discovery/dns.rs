@@ -26,16 +26,6 @@ fn check_all_targets(case: impl AsyncFn(Target) -> Result<()>) -> Result<()> {
     })
 }
 
-async fn start(cluster: &mut Cluster) -> Result<()> {
-    for index in 0..cluster.members().len() {
-        cluster.member(index).launch()?;
-    }
-    for index in 0..cluster.members().len() {
-        cluster.member(index).ready().await?;
-    }
-    Ok(())
-}
-
 fn port_of(url: &str) -> Result<u16> {
     let port = url.rsplit(':').next().unwrap_or_default();
     port.parse().with_context(|| format!("the port of {url}"))
@@ -81,7 +71,7 @@ fn members_discover_each_other_by_srv_records() -> Result<()> {
         let spec = spec.with_flags(["--initial-cluster-token=found"]);
         let mut cluster = prepare_members(&spec)?;
         let (_server, ports) = serve_records(&mut cluster, "_etcd-server-blue")?;
-        start(&mut cluster).await?;
+        cluster.start_members(0..3).await?;
         let urls = HOSTS.iter().zip(&ports);
         let urls: Vec<_> = urls
             .map(|(host, port)| format!("http://{host}:{port}"))
@@ -121,7 +111,7 @@ fn without_a_ca_certificates_must_contain_the_discovery_domain() -> Result<()> {
             ];
             member.flags_mut().extend(files.map(Into::into));
         }
-        start(&mut cluster).await?;
+        cluster.start_members(0..3).await?;
         let urls = HOSTS.iter().zip(&ports);
         let urls: Vec<_> = urls
             .map(|(host, port)| format!("https://{host}:{port}"))

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::build::{prefix, put};
 use metastore_conformance::{expect, runtime, start_cluster, time_limit};
-use metastore_harness::{Cluster, Engine, Exit, Spec, Target};
+use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target, eventually};
 use metastore_proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
 };
@@ -75,12 +75,7 @@ fn members_discover_each_other_in_a_registry_up_to_its_size() -> Result<()> {
             write_size(&registry, "t", "3").await?;
             let flags = registry_flags(&registry, "t");
             let mut cluster = prepare_members(&Spec::new(target, 4).with_flags(&flags))?;
-            for index in 0..3 {
-                cluster.member(index).launch()?;
-            }
-            for index in 0..3 {
-                cluster.member(index).ready().await?;
-            }
+            cluster.start_members(0..3).await?;
             let members = &cluster.members()[..3];
             let urls: Vec<_> = members
                 .iter()
@@ -149,9 +144,7 @@ fn a_member_that_waits_for_others_can_be_stopped() -> Result<()> {
             let mut cluster = prepare_members(&Spec::new(target, 1).with_flags(&flags))?;
             cluster.member(0).launch()?;
             let process = cluster.member(0).process()?;
-            process
-                .wait_for_line(|line| line.contains(WAITING), TIMEOUT)
-                .await?;
+            process.wait_for_text(WAITING, TIMEOUT).await?;
             let started = Instant::now();
             expect("ending", cluster.member(0).stop().await?, Exit::Signal(15))?;
             ensure!(
@@ -189,14 +182,11 @@ fn a_registry_with_tls_uses_the_certificates_of_the_flags() -> Result<()> {
         let tls = Spec::new(Target::Etcd, 1).with_client_tls().with_flags(tls);
         let tls = start_cluster(&tls).await?;
         let file = |cluster: &Cluster| -> Result<String> {
-            let ca = cluster.ca().context("an authority")?;
+            let ca = cluster.ca().context("a CA")?;
             Ok(ca.file().display().to_string())
         };
         let (mtls_ca, tls_ca) = (file(&mtls)?, file(&tls)?);
-        let client = mtls
-            .ca()
-            .context("an authority")?
-            .issue("client", &["client"])?;
+        let client = mtls.ca().context("a CA")?.issue("client", &["client"])?;
         let cacert = |file: &str| format!("--discovery-cacert={file}");
         let cert = format!("--discovery-cert={}", client.certificate_file.display());
         let key = format!("--discovery-key={}", client.key_file.display());
@@ -206,7 +196,7 @@ fn a_registry_with_tls_uses_the_certificates_of_the_flags() -> Result<()> {
             let variables = [("SSL_CERT_FILE", file), ("SSL_CERT_DIR", directory)];
             variables.map(|(name, value)| (name.to_owned(), value.to_owned()))
         };
-        let dir = Path::new(&tls_ca).parent().context("a folder")?;
+        let dir = Path::new(&tls_ca).parent().context("a directory")?;
         let file = &system_cas(&tls_ca, "");
         let directory = &system_cas("/nope", &dir.display().to_string());
         let no_cas = &system_cas("/nope", "/nope");
@@ -332,9 +322,7 @@ fn an_unresponsive_registry_is_retried_after_the_configured_timeouts() -> Result
             let mut long_dial_timeout =
                 start(&[&user[..], &["--discovery-dial-timeout=1h"]].concat())?;
             let process = short_request_timeout.member(0).process()?;
-            process
-                .wait_for_line(|line| line.contains(IN_VAIN), TIMEOUT)
-                .await?;
+            process.wait_for_text(IN_VAIN, TIMEOUT).await?;
             let (exit, errors) = exit_and_errors(short_dial_timeout.member(0).process()?).await?;
             expect("ending", exit, Exit::Code(1))?;
             let text = "failed to join discovery cluster (context deadline exceeded)";
@@ -358,7 +346,7 @@ fn an_unresponsive_registry_is_retried_after_the_configured_timeouts() -> Result
     })
 }
 
-/// Forwards connections to `address`. Existing connections stay open when `silence` changes, but no data are forwarded.
+/// Forwards connections to `address`. Existing connections stay open when `silence` changes, but no data is forwarded.
 async fn relay(listener: TcpListener, address: String, silence: watch::Receiver<()>) -> Result<()> {
     loop {
         let (mut client, _) = listener.accept().await?;
@@ -376,16 +364,12 @@ async fn relay(listener: TcpListener, address: String, silence: watch::Receiver<
 
 /// Waits until members watch the registry, which happens shortly after they have logged that they wait.
 async fn wait_for_watches(registry: &Cluster, count: usize) -> Result<()> {
-    let (url, started) = (registry.members()[0].client_url(), Instant::now());
-    let watchers = format!("etcd_debugging_mvcc_watcher_total {count}");
-    loop {
-        let metrics = metastore_harness::get(url, "/metrics").await?;
-        if metrics.body.contains(&watchers) {
-            return Ok(());
-        }
-        ensure!(started.elapsed() < TIMEOUT, "they do not all watch");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let url = registry.members()[0].client_url();
+    eventually("all members should watch the registry", async || {
+        let metrics = Metrics::scrape(url).await?;
+        Ok(metrics.sum("etcd_debugging_mvcc_watcher_total", &[]) as usize == count)
+    })
+    .await
 }
 
 #[test]
@@ -421,9 +405,7 @@ fn a_lost_registry_connection_is_detected_after_the_configured_keepalive() -> Re
         }
         for (_, _, cluster, _) in &mut waiting {
             let process = cluster.member(0).process()?;
-            process
-                .wait_for_line(|line| line.contains(WAITING), TIMEOUT)
-                .await?;
+            process.wait_for_text(WAITING, TIMEOUT).await?;
         }
         wait_for_watches(&registry, waiting.len()).await?;
         silence_sender.send(())?;
@@ -434,9 +416,7 @@ fn a_lost_registry_connection_is_detected_after_the_configured_keepalive() -> Re
         }
         for (_, _, cluster, _) in waiting.iter_mut().filter(|(.., is_detected)| *is_detected) {
             let process = cluster.member(0).process()?;
-            process
-                .wait_for_line(|line| line.contains(COMPLETE), TIMEOUT)
-                .await?;
+            process.wait_for_text(COMPLETE, TIMEOUT).await?;
         }
         for (target, flags, cluster, _) in
             waiting.iter_mut().filter(|(.., is_detected)| !is_detected)

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use metastore_conformance::build::{put, watch};
+use metastore_conformance::errors::NO_LEADER;
 use metastore_conformance::{Session, Setup, check_with, expect, fails};
 use metastore_harness::Target;
-use tonic::Code;
 
 use super::{NO_FLAGS, Proxy};
-
-const NO_LEADER: &str = "etcdserver: no leader";
 
 /// Repeats an attempt until it succeeds. Each has a timeout, as the requests of real clients do.
 async fn retry<T, E>(what: &str, attempt: impl AsyncFn() -> Result<T, E>) -> Result<T> {
@@ -92,7 +90,7 @@ fn only_streams_that_require_a_leader_end_without_a_quorum() -> Result<()> {
             requires_leader.watch().wait_ended().await?,
         ];
         for status in ended {
-            fails::<()>(Err(status), Code::Unavailable, NO_LEADER)?;
+            fails::<()>(Err(status), NO_LEADER)?;
         }
         let mut created_meanwhile = p.watch();
         created_meanwhile.created(watch("k")).await?;

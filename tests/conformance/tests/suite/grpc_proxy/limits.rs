@@ -4,7 +4,7 @@ use anyhow::Result;
 use futures::future::try_join_all;
 use metastore_conformance::build::{get, put, watch};
 use metastore_conformance::{Setup, check_with, expect};
-use metastore_harness::{Target, get as read_page};
+use metastore_harness::get as read_page;
 use metastore_proto::etcdserverpb::RangeRequest;
 use metastore_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
@@ -35,7 +35,7 @@ fn watches_of_many_ranges_share_a_stream() -> Result<()> {
         let name = "etcd_debugging_mvcc_watch_stream_total ";
         let count = page.lines().find_map(|line| line.strip_prefix(name));
         // etcd's proxy has a stream of its own to follow the leader.
-        if !matches!(t.cluster().await.target(), Target::Etcd) {
+        if !t.is_etcd().await {
             expect("the member's watch streams", count, Some("1"))?;
         }
         Ok(())
@@ -46,7 +46,7 @@ fn watches_of_many_ranges_share_a_stream() -> Result<()> {
 fn clients_that_wait_for_a_lock_do_not_block_its_release() -> Result<()> {
     check_with(&Setup::single().flags(&[MAX_STREAMS]), async |t| {
         // etcd's proxy has one connection to the member, which the waiting clients fill.
-        if matches!(t.cluster().await.target(), Target::Etcd) {
+        if t.is_etcd().await {
             return Ok(());
         }
         let proxy = Proxy::start(t, NO_FLAGS).await?;

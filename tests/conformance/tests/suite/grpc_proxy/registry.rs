@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use metastore_conformance::build::prefix;
 use metastore_conformance::{Session, Setup, check_with, expect};
-use metastore_harness::Signal;
+use metastore_harness::{Signal, eventually};
 use metastore_proto::etcdserverpb::MemberListRequest;
 
 use super::Proxy;
@@ -14,23 +14,16 @@ const FLAGS: [&str; 2] = ["--resolver-prefix=proxies", "--resolver-ttl=10"];
 
 /// Waits until a proxy lists `count` proxies. Returns their addresses.
 async fn wait_for_proxies(p: &Session, count: usize) -> Result<Vec<String>> {
-    let registration = async {
-        loop {
-            let request = MemberListRequest { linearizable: true };
-            let members = p.member_list(request).await?.members;
-            let mut urls: Vec<_> = members
-                .into_iter()
-                .flat_map(|member| member.client_urls)
-                .collect();
-            if urls.len() == count {
-                urls.sort();
-                return Ok(urls);
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    let result = tokio::time::timeout(Duration::from_secs(60), registration).await;
-    result.with_context(|| format!("there are never {count} proxies"))?
+    let mut urls = Vec::new();
+    eventually(&format!("there are never {count} proxies"), async || {
+        let request = MemberListRequest { linearizable: true };
+        let members = p.member_list(request).await?.members.into_iter();
+        urls = members.flat_map(|member| member.client_urls).collect();
+        Ok(urls.len() == count)
+    })
+    .await?;
+    urls.sort();
+    Ok(urls)
 }
 
 #[test]

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use metastore_conformance::build::{delete, put, watch, watch_prefix};
+use metastore_conformance::build::{
+    WatchExt, delete, physical_compaction, put, watch, watch_prefix,
+};
 use metastore_conformance::{Setup, WatchStream, check_with, expect, labelled, runtime, targets};
-use metastore_harness::{Cluster, Spec, Target};
+use metastore_harness::{Cluster, Spec, Target, retry};
+use metastore_proto::etcdserverpb::WatchCreateRequest;
 use metastore_proto::etcdserverpb::watch_create_request::FilterType;
-use metastore_proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 
 use super::{NO_FLAGS, Proxy};
 
@@ -41,10 +43,7 @@ fn watches_of_the_same_keys_have_their_own_options() -> Result<()> {
         t.record("deletions", labelled(&events).join(" "));
         expect("the previous value", previous.as_ref(), b"1")?;
 
-        let from_start = WatchCreateRequest {
-            start_revision: 2,
-            ..watch_prefix("k")
-        };
+        let from_start = watch_prefix("k").with_start_revision(2);
         from_past.created(from_start).await?;
         t.record("all events since the start", next(&mut from_past, 4).await?);
         t.put(put("k3", "1")).await?;
@@ -58,15 +57,8 @@ fn watches_of_the_same_keys_have_their_own_options() -> Result<()> {
         t.put(put("k3", "2")).await?;
         t.record("after a cancellation", next(&mut unfiltered, 1).await?);
 
-        t.compact(CompactionRequest {
-            revision: 5,
-            physical: true,
-        })
-        .await?;
-        let compacted = WatchCreateRequest {
-            start_revision: 2,
-            ..watch("k1")
-        };
+        t.compact(physical_compaction(5)).await?;
+        let compacted = watch("k1").with_start_revision(2);
         let mut stream = unrecorded.watch();
         stream.create(compacted).await?;
         let canceled = stream.next().await?;
@@ -86,12 +78,8 @@ fn a_watch_continues_when_its_member_fails() -> Result<()> {
             t.cluster().await.member(index).kill()?;
             let other_member = t.at((index + 1) % 3).await?.unrecorded();
             // The write may have to wait for a new leader.
-            let write = async {
-                while other_member.put(put("k", index.to_string())).await.is_err() {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            };
-            tokio::time::timeout(Duration::from_secs(60), write).await?;
+            let write = async || Ok(other_member.put(put("k", index.to_string())).await?);
+            retry(Duration::from_secs(60), write).await?;
             let events = stream.events(1).await?;
             let value = events[0].1.kv.clone().unwrap_or_default().value;
             expect("the value", value.as_ref(), index.to_string().as_bytes())?;

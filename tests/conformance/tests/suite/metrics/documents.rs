@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use metastore_conformance::{Session, runtime, targets};
-use metastore_harness::{Cluster, Spec, Target};
+use metastore_harness::{Cluster, Spec, Target, eventually};
 use tokio::sync::Mutex;
 
 use super::ABSENT;
-use super::load::{self, eventually};
+use super::load;
 use super::page::{Family, Page};
 
 const DOCUMENTS: [(&str, &str); 2] = [
@@ -52,7 +52,7 @@ fn rows(document: &str) -> Result<BTreeMap<&str, Row>> {
             metric_type: metric_type.to_owned(),
             labels: labels.replace(['`', ','], ""),
         };
-        ensure!(rows.insert(name, row).is_none(), "{name} stands twice");
+        ensure!(rows.insert(name, row).is_none(), "{name} is listed twice");
     }
     Ok(rows)
 }

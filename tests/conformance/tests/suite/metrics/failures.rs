@@ -3,10 +3,9 @@
 use anyhow::{Result, ensure};
 use metastore_conformance::build::{get, put, watch_prefix};
 use metastore_conformance::{Session, Setup, check_with};
+use metastore_harness::eventually;
 
-use super::load::eventually;
 use super::page::Page;
-use crate::flags::restart_with;
 
 /// Metrics that increase when the quorum is lost.
 const WITHOUT_QUORUM: [&str; 3] = [
@@ -125,7 +124,7 @@ fn slow_applies_are_counted() -> Result<()> {
             ("--warning-apply-duration=1h", false),
             ("--warning-apply-duration=1ns", true),
         ] {
-            let t = restart_with(t, &[flag.to_owned()]).await?;
+            let t = t.restart_with(&[flag]).await?;
             let unrecorded = t.unrecorded();
             unrecorded.put(put("a", "1")).await?;
             unrecorded.range(get("a")).await?;

@@ -1,29 +1,13 @@
 //! A load that changes the metrics of one member, with every type of request.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, Result, ensure};
-use metastore_conformance::build::{IntoOp, all, compare, delete, get, put, txn, watch};
-use metastore_conformance::{Session, WatchStream};
-use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
-use metastore_proto::etcdserverpb::{
-    AlarmRequest, AlarmType, CompactionRequest, HashKvRequest, LeaseRevokeRequest, PutRequest,
-    RangeRequest,
+use metastore_conformance::build::{
+    IntoOp, PutExt, RangeExt, all, compare, delete, get, physical_compaction, put, txn, watch,
 };
-
-/// Waits until `condition` returns true, also on a busy machine.
-pub(crate) async fn eventually(
-    message: &str,
-    mut condition: impl AsyncFnMut() -> Result<bool>,
-) -> Result<()> {
-    let start = Instant::now();
-    while !condition().await? {
-        ensure!(start.elapsed() < Duration::from_secs(60), "{message}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    Ok(())
-}
+use metastore_conformance::{Session, WatchStream};
+use metastore_harness::eventually;
+use metastore_proto::etcdserverpb::AlarmType;
+use metastore_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
 
 /// Sends the load. Returns an open watch, whose metrics would decrease when it is dropped.
 pub(super) async fn run(t: &Session) -> Result<WatchStream> {
@@ -43,15 +27,9 @@ async fn keys(t: &Session) -> Result<()> {
         t.put(put(format!("k{number}"), vec![b'x'; 2000])).await?;
     }
     t.range(all()).await?;
-    let serializable = RangeRequest {
-        serializable: true,
-        ..get("k1")
-    };
+    let serializable = get("k1").with_serializable();
     t.range(serializable).await?;
-    let future = RangeRequest {
-        revision: 1_000_000,
-        ..get("k1")
-    };
+    let future = get("k1").with_revision(1_000_000);
     ensure!(t.range(future).await.is_err(), "a revision of the future");
     t.delete(delete("k1")).await?;
     t.txn(txn([], [], [])).await?;
@@ -62,10 +40,7 @@ async fn keys(t: &Session) -> Result<()> {
     t.txn(txn([], operations, [])).await?;
     let operations = [get("k3").op(), get("k4").op()];
     t.txn(txn([], operations, [])).await?;
-    let prev_kv = PutRequest {
-        prev_kv: true,
-        ..put("k5", "5")
-    };
+    let prev_kv = put("k5", "5").with_prev_kv();
     t.put(prev_kv).await?;
     Ok(())
 }
@@ -83,7 +58,7 @@ async fn leases(t: &Session) -> Result<()> {
     t.lease_grant(600, 1).await?;
     t.lease_grant(600, 2).await?;
     t.keep_alive().renew(1).await?;
-    t.lease_revoke(LeaseRevokeRequest { id: 2 }).await?;
+    t.lease_revoke(2).await?;
     t.lease_grant(1, 3).await?;
     eventually("a lease should run out", async || {
         let leases = t.leases().await?.leases;
@@ -93,7 +68,7 @@ async fn leases(t: &Session) -> Result<()> {
 }
 
 async fn maintenance(t: &Session) -> Result<()> {
-    t.hash_kv(HashKvRequest { revision: 0 }).await?;
+    t.hash_kv(0).await?;
     t.hash().await?;
     let revision = t
         .range(get("k2"))
@@ -101,27 +76,11 @@ async fn maintenance(t: &Session) -> Result<()> {
         .header
         .context("a header")?
         .revision;
-    t.compact(CompactionRequest {
-        revision,
-        physical: true,
-    })
-    .await?;
+    t.compact(physical_compaction(revision)).await?;
     t.defragment().await?;
     t.status().await?;
-    for action in [AlarmAction::Activate, AlarmAction::Deactivate] {
-        no_space(t, action).await?;
-    }
-    Ok(())
-}
-
-/// Raises or disarms the alarm NOSPACE of the member.
-pub(super) async fn no_space(t: &Session, action: AlarmAction) -> Result<()> {
-    t.alarm(AlarmRequest {
-        action: action.into(),
-        member_id: t.member_id(),
-        alarm: AlarmType::Nospace.into(),
-    })
-    .await?;
+    t.raise_alarm(AlarmType::Nospace).await?;
+    t.disarm_alarm(AlarmType::Nospace).await?;
     Ok(())
 }
 

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use metastore_conformance::{Setup, check_with};
-use metastore_harness::reference_binary;
+use metastore_harness::{eventually, reference_binary};
 
-use super::load::{self, eventually};
+use super::load;
 use super::page::Page;
 
 /// A metric of Prometheus itself: whether the member was reachable.

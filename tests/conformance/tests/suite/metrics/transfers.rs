@@ -6,10 +6,9 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use metastore_conformance::build::put;
 use metastore_conformance::{Session, repeat_if_etcd, runtime, targets};
-use metastore_harness::{Cluster, Spec, Target};
+use metastore_harness::{Cluster, Spec, Target, eventually};
 use tokio::sync::Mutex;
 
-use super::load::eventually;
 use super::page::Page;
 
 /// Number of further writes between checks whether the log was purged.
@@ -107,7 +106,7 @@ async fn transfer_snapshot(target: Target) -> Result<BTreeSet<String>> {
             families_of_page.filter(|(name, _)| name.starts_with("etcd_network_snapshot_"));
         families.extend(transfer_families.map(|(name, family)| format!("{name} {family}")));
     }
-    // Both programs retry a failed transfer.
+    // Both binaries retry a failed transfer.
     families.retain(|family| !family.contains("_failures "));
     Ok(families)
 }

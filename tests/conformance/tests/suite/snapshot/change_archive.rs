@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use metastore_conformance::build::{delete_range, put};
+use metastore_conformance::build::{delete_range, physical_compaction, put};
 use metastore_conformance::{expect, runtime, start_cluster, targets};
 use metastore_harness::{Cluster, Exit, Process, Signal, Spec, Target, metastore_binary};
-use metastore_proto::etcdserverpb::CompactionRequest;
 
 use super::{Content, content, restored, save, write_history};
 
@@ -66,11 +65,12 @@ async fn content_after_compaction(cluster: &Cluster, expected: &Content) -> Resu
     if actual.compact_revision >= expected.compact_revision {
         return Ok(actual);
     }
-    let compaction = CompactionRequest {
-        revision: expected.compact_revision,
-        physical: true,
-    };
-    cluster.clients(0).await?.kv.compact(compaction).await?;
+    cluster
+        .clients(0)
+        .await?
+        .kv
+        .compact(physical_compaction(expected.compact_revision))
+        .await?;
     content(cluster, 0).await
 }
 

@@ -1,4 +1,4 @@
-//! Compares MetaStore's program under the name `etcdutl` with that of etcd: exit codes, output and documented flags.
+//! Compares MetaStore's binary under the name `etcdutl` with that of etcd: exit codes, output and documented flags.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,12 +12,12 @@ use metastore_conformance::{expect, runtime, start_cluster, targets};
 use metastore_harness::{Cluster, Spec, Target, metastore_binary, reference_binary};
 use tokio::process::Command;
 
-use super::{content, engine_flag, identity_flags, save, write_history};
+use super::{content, engine_flag, etcd_with_snapshot, identity_flags, save};
 
 /// Length of the checksum at the end of a snapshot.
 const CHECKSUM_BYTES: u64 = 32;
 
-/// The output and the exit code of a program.
+/// The output and the exit code of a binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Run {
     code: Option<i32>,
@@ -25,15 +25,15 @@ struct Run {
     stderr: String,
 }
 
-/// Creates a link with the name `etcdutl` to MetaStore's program.
+/// Creates a link with the name `etcdutl` to MetaStore's binary.
 fn link(directory: &Path) -> Result<PathBuf> {
     let link = directory.join("etcdutl");
     symlink(metastore_binary()?, &link)?;
     Ok(link)
 }
 
-async fn run(program: &Path, directory: &Path, arguments: &[&str]) -> Result<Run> {
-    let mut command = Command::new(program);
+async fn run(binary: &Path, directory: &Path, arguments: &[&str]) -> Result<Run> {
+    let mut command = Command::new(binary);
     command
         .args(arguments)
         .current_dir(directory)
@@ -126,7 +126,7 @@ const SAME_OUTPUT: &[&[&str]] = &[
     &["version", "-w"],
 ];
 
-/// Command lines whose output differs between the programs.
+/// Command lines whose output differs between the binaries.
 const OWN_TEXT: &[&[&str]] = &[
     &[],
     &["help"],
@@ -148,23 +148,20 @@ const OWN_TEXT: &[&[&str]] = &[
 #[test]
 fn command_lines_of_etcdutl_have_the_same_output_and_exit_codes() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
-        let file = etcd.directory().join("one.db");
-        save(&etcd, &file).await?;
+        let (etcd, file) = etcd_with_snapshot().await?;
         let directories = ["theirs", "ours"].map(|name| etcd.directory().join(name));
         for directory in &directories {
             fs::create_dir_all(directory.join("filled/member"))?;
         }
         let [etcd_directory, metastore_directory] = &directories;
-        let (program, link) = (reference_binary("etcdutl")?, link(etcd.directory())?);
+        let (binary, link) = (reference_binary("etcdutl")?, link(etcd.directory())?);
         let mut differences = Vec::new();
         for arguments in SAME_OUTPUT {
             // etcdutl writes to the file that it reads.
             for directory in &directories {
                 fs::copy(&file, directory.join("one.db"))?;
             }
-            let expected = run(&program, etcd_directory, arguments).await?;
+            let expected = run(&binary, etcd_directory, arguments).await?;
             let actual = run(&link, metastore_directory, arguments).await?;
             // etcd's usage follows after an error, on the same stream.
             if (expected.code, &expected.stdout) != (actual.code, &actual.stdout) {
@@ -177,10 +174,10 @@ fn command_lines_of_etcdutl_have_the_same_output_and_exit_codes() -> Result<()> 
             }
         }
         for arguments in OWN_TEXT {
-            for (program, directory) in [(&program, etcd_directory), (&link, metastore_directory)] {
-                let run = run(program, directory, arguments).await?;
+            for (binary, directory) in [(&binary, etcd_directory), (&link, metastore_directory)] {
+                let run = run(binary, directory, arguments).await?;
                 if run.code != Some(0) || run.stdout.is_empty() || !run.stderr.is_empty() {
-                    differences.push(format!("{arguments:?}: {program:?} {run:?}"));
+                    differences.push(format!("{arguments:?}: {binary:?} {run:?}"));
                 }
             }
         }
@@ -220,7 +217,7 @@ fn every_flag_of_etcdutl_is_documented() -> Result<()> {
     runtime()?.block_on(async {
         let cluster = Cluster::prepare(&Spec::new(Target::Etcd, 1))?;
         let directory = cluster.directory();
-        let (program, link) = (reference_binary("etcdutl")?, link(directory)?);
+        let (binary, link) = (reference_binary("etcdutl")?, link(directory)?);
         let flags = |run: &Run| -> BTreeSet<String> {
             let words = run.stdout.split_whitespace();
             let flags = words.filter_map(|word| word.strip_prefix("--"));
@@ -238,7 +235,7 @@ fn every_flag_of_etcdutl_is_documented() -> Result<()> {
             &["version"],
         ] {
             let arguments = [command, &["--help"]].concat();
-            let expected = flags(&run(&program, directory, &arguments).await?);
+            let expected = flags(&run(&binary, directory, &arguments).await?);
             ensure!(expected.contains("timeout"), "{command:?}: {expected:?}");
             let actual = flags(&run(&link, directory, &arguments).await?);
             let missing: Vec<_> = expected.difference(&actual).collect();
@@ -251,15 +248,12 @@ fn every_flag_of_etcdutl_is_documented() -> Result<()> {
 #[test]
 fn a_runbook_with_etcdutl_works_on_a_member() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
-        let file = etcd.directory().join("one.db");
-        save(&etcd, &file).await?;
+        let (etcd, file) = etcd_with_snapshot().await?;
         let expected = content(&etcd, 0).await?;
         for target in targets()? {
             let mut cluster = Cluster::prepare(&Spec::new(target, 1))?;
             let directory = cluster.directory().to_owned();
-            let program = match target {
+            let binary = match target {
                 Target::Etcd => reference_binary("etcdutl")?,
                 Target::MetaStore(_) => link(&directory)?,
             };
@@ -268,16 +262,16 @@ fn a_runbook_with_etcdutl_works_on_a_member() -> Result<()> {
             restore.extend(identity_flags(&mut cluster, 0));
             restore.extend(engine_flag(target));
             let restore: Vec<&str> = restore.iter().map(String::as_str).collect();
-            let restored = run(&program, &directory, &restore).await?;
+            let restored = run(&binary, &directory, &restore).await?;
             expect("restore", restored.code, Some(0))?;
             cluster.member(0).start().await?;
             let data_dir = format!("--data-dir={}", cluster.members()[0].data_dir().display());
             let defrag = ["defrag", &data_dir, "--timeout=100ms"];
-            let while_running = run(&program, &directory, &defrag).await?;
+            let while_running = run(&binary, &directory, &defrag).await?;
             ensure!(while_running.code != Some(0), "{target}: {while_running:?}");
             cluster.member(0).stop().await?;
             for arguments in [&defrag[..], &["migrate", &data_dir, "--target-version=3.7"]] {
-                let result = run(&program, &directory, arguments).await?;
+                let result = run(&binary, &directory, arguments).await?;
                 ensure!(result.code == Some(0), "{target} {arguments:?}: {result:?}");
                 expect("output", result.stdout.as_str(), "")?;
             }

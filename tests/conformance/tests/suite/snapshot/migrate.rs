@@ -4,13 +4,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use metastore_conformance::build::put;
+use metastore_conformance::build::{physical_compaction, put};
 use metastore_conformance::{Session, expect, runtime, start_cluster, targets};
 use metastore_harness::{Cluster, Exit, Port, Process, Signal, Spec, Target, metastore_binary};
-use metastore_proto::etcdserverpb::{CompactionRequest, HashKvRequest};
 
 use super::users::{Shared, rights, shared};
-use super::{engine_flag, identity_flags, output, to_strings, write_history};
+use super::{engine_flag, etcd_with_history, identity_flags, output, to_strings, write_history};
 use crate::auth::enable_auth;
 use crate::auth::steps::{change_password, disable, enable, grant_role, user_add};
 
@@ -38,7 +37,7 @@ async fn write(root: &Session, prefix: &str) -> Result<i64> {
 async fn content(cluster: &Shared, index: usize) -> Result<(i64, u32, i64)> {
     let t = Session::open(cluster.clone(), index).await?;
     let root = t.authenticated("root", "root").await?;
-    let hash = root.hash_kv(HashKvRequest::default()).await?;
+    let hash = root.hash_kv(0).await?;
     Ok((hash.hash_revision, hash.hash, hash.compact_revision))
 }
 
@@ -80,8 +79,7 @@ async fn finish(mut migration: Process) -> Result<()> {
 #[test]
 fn an_aborted_migration_can_be_restarted() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
+        let etcd = etcd_with_history().await?;
         let url = etcd.members()[0].client_url();
         for target in targets()? {
             let mut cluster = Cluster::prepare(&Spec::new(target, 1))?;
@@ -125,7 +123,7 @@ async fn migrate_during_failures(target: Target) -> Result<()> {
     write_history(&mut etcd.clients(2).await?, 77).await?;
     // No process listens on this port.
     let unused_port = Port::reserve()?;
-    let mut endpoints = vec![format!("http://127.0.0.1:{}", unused_port.number())];
+    let mut endpoints = vec![unused_port.url()];
     endpoints.extend(
         etcd.members()
             .iter()
@@ -140,11 +138,8 @@ async fn migrate_during_failures(target: Target) -> Result<()> {
     let migration = start_migration(&mut cluster, &endpoints.join(",")).await?;
 
     let middle_revision = write(&root, "before").await?;
-    let compaction = CompactionRequest {
-        revision: middle_revision - 10,
-        physical: true,
-    };
-    root.compact(compaction).await?;
+    root.compact(physical_compaction(middle_revision - 10))
+        .await?;
     // The migration reads from this member.
     etcd.lock().await.member(0).kill()?;
     write(&root, "after").await?;
@@ -197,7 +192,7 @@ fn authentication_that_is_enabled_during_a_migration_is_migrated() -> Result<()>
     })
 }
 
-/// The program reads the progress from the output, and cannot send signals.
+/// The caller reads the progress from the output, and cannot send signals.
 #[test]
 fn a_file_finishes_a_migration_which_can_disable_authentication() -> Result<()> {
     runtime()?.block_on(async {
@@ -230,8 +225,7 @@ fn a_file_finishes_a_migration_which_can_disable_authentication() -> Result<()> 
 #[test]
 fn three_members_start_with_the_data_of_one_migration() -> Result<()> {
     runtime()?.block_on(async {
-        let etcd = start_cluster(&Spec::new(Target::Etcd, 1)).await?;
-        write_history(&mut etcd.clients(0).await?, 77).await?;
+        let etcd = etcd_with_history().await?;
         let expected = super::content(&etcd, 0).await?;
         for target in targets()? {
             let mut cluster = Cluster::prepare(&Spec::new(target, 3))?;

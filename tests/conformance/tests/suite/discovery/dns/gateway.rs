@@ -31,7 +31,7 @@ async fn gateway(
         .directory()
         .join(format!("gateway-{}.log", port.number()));
     let mut process = Process::spawn(&format!("gateway of {target}"), &mut command, &log)?;
-    let ready = process.wait_for_line(|line| line.contains(READY), Duration::from_secs(60));
+    let ready = process.wait_for_text(READY, Duration::from_secs(60));
     ready.await?;
     Ok((port, process))
 }
@@ -76,7 +76,7 @@ fn the_gateway_discovers_members_by_srv_records() -> Result<()> {
         for target in [Target::Etcd, Target::MetaStore(Engine::Memory)] {
             for flags in &cases {
                 let (port, _process) = gateway(target, &cluster, &server, flags).await?;
-                let url = format!("http://127.0.0.1:{}", port.number());
+                let url = port.url();
                 let mut kv = Clients::new(connect(&url).await?).kv;
                 kv.put(put("a", target.to_string())).await?;
                 let page = kv.range(get("a")).await?.into_inner();

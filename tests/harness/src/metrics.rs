@@ -1,14 +1,26 @@
 //! Metrics in Prometheus' text format.
 
+use anyhow::{Result, ensure};
+
 #[derive(Clone, Debug)]
 pub struct Metrics {
     text: String,
 }
 
 impl Metrics {
-    /// Creates the metrics from the text of a scrape.
     pub fn new(text: String) -> Self {
         Self { text }
+    }
+
+    /// Requests `/metrics` of a member.
+    pub async fn scrape(url: &str) -> Result<Self> {
+        Ok(Self::new(crate::http::get(url, "/metrics").await?.body))
+    }
+
+    /// Returns the sum of the samples of `name`, or an error if there are none.
+    pub fn value(&self, name: &str) -> Result<f64> {
+        ensure!(self.has(name), "there is no metric {name}");
+        Ok(self.sum(name, &[]))
     }
 
     /// Returns the sum of the samples of `name` with all these labels, or 0 if there are none.
