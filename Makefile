@@ -164,7 +164,7 @@ cluster:
 	@tests/cluster/run.sh
 
 FAULTS ?= --faults
-## simulate: run the optimised simulation with ten seeds; SEEDS="--seed 7 --story" replays one and prints its trace
+## simulate: run the optimised simulation with ten seeds; SEEDS="--seed 7 --trace" replays one and prints its trace
 simulate:
 	@$(CARGO) run --quiet --profile simulation --package metastore-simulation --locked -- $(FAULTS) $(SEEDS)
 
