@@ -1,10 +1,10 @@
-//! Turns the folder's `.proto` files into Rust, without an installed protoc.
+//! Generates Rust code from the `.proto` files, without an installed protoc.
 
 #[path = "build/describe.rs"]
 mod describe;
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use protox::prost_reflect::DescriptorPool;
 
@@ -12,7 +12,6 @@ const FOLDER: &str = "proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={FOLDER}");
-    println!("cargo::rustc-check-cfg=cfg(peer_protocol)");
 
     let mut files = Vec::new();
     for entry in std::fs::read_dir(FOLDER)? {
@@ -26,12 +25,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     files.sort();
-    if files.contains(&PathBuf::from(FOLDER).join("peer.proto")) {
-        println!("cargo::rustc-cfg=peer_protocol");
-    }
 
     let described = protox::compile(&files, [FOLDER])?;
-    let output = std::env::var_os("OUT_DIR").ok_or("cargo names the folder")?;
+    let output = std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?;
     let pool = DescriptorPool::from_file_descriptor_set(described.clone())?;
     std::fs::write(
         Path::new(&output).join("descriptors.bin"),

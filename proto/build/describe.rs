@@ -17,7 +17,7 @@ const HEALTH_REQUEST: &str = "grpc.health.v1.HealthCheckRequest";
 /// Fields from this number on do not exist in etcd. They are not described, so that JSON is the same as that of etcd.
 const FIRST_OWN_FIELD: u32 = 1000;
 
-/// Rust code: `METHODS`, and a static for each message and enumeration that they need.
+/// Generates `METHODS`, and a static for each message and enumeration that they need.
 pub(crate) fn services(pool: &DescriptorPool) -> String {
     let known = |service: &ServiceDescriptor| PACKAGES.contains(&service.package_name());
     let mut needed = Needed::default();
@@ -54,7 +54,7 @@ enum Type {
     Enum(EnumDescriptor),
 }
 
-/// What has been written, and what has been named and not written yet.
+/// The types that are already generated, and those that are referenced but not generated yet.
 #[derive(Default)]
 struct Needed {
     code: String,
@@ -69,7 +69,7 @@ impl Needed {
             .expect("a String takes everything");
     }
 
-    /// The static of a message.
+    /// Generates the static of a message.
     fn message(&mut self, message: &MessageDescriptor) -> String {
         let name = identifier(message.full_name());
         if self.named.insert(name.clone()) {
@@ -105,7 +105,7 @@ impl Needed {
         self.add(format_args!(
             "static {name}: Message = Message {{ fields: &[\n{fields}] }};\n"
         ));
-        // Messages that are declared within others are no request or answer by themselves.
+        // Nested message types are never requests or responses.
         if message.parent_message().is_none() {
             let path = rust_path(message);
             self.add(format_args!(

@@ -1,46 +1,37 @@
-//! What the messages of the client's services consist of: names, numbers and types, as `proto/*.proto` has them.
+//! Descriptors of the messages in the client API: names, numbers and types from `proto/*.proto`.
 //!
 //! Used to convert messages without code for each of them.
 
-/// A method of a service.
 #[derive(Debug)]
 pub struct Method {
     /// The service's full name, such as `etcdserverpb.KV`.
     pub service: &'static str,
     /// The method's name, such as `Range`.
     pub name: &'static str,
-    /// What it is asked with.
     pub request: &'static Message,
-    /// What it answers with.
     pub response: &'static Message,
 }
 
 /// The fields of a message, in the order of their declaration.
 pub struct Message {
-    /// All of them.
     pub fields: &'static [Field],
 }
 
-/// A message whose fields are known.
+/// A message type that has a descriptor.
 pub trait Described {
-    /// They.
     const DESCRIPTION: &'static Message;
 }
 
-/// One field.
 #[derive(Debug)]
 pub struct Field {
-    /// Its number on the wire.
     pub number: u32,
     /// Its name in etcd's own declaration.
     pub name: &'static str,
-    /// Its name in JSON, unless the original names are asked for.
+    /// Its name in JSON, unless the original names are requested.
     pub json_name: &'static str,
-    /// The type of a value.
     pub kind: Kind,
-    /// Whether it may have any number of values.
     pub repeated: bool,
-    /// The full name of the group of fields of which only one has a value.
+    /// The full name of the `oneof` that contains the field.
     pub oneof: Option<&'static str>,
 }
 
@@ -58,7 +49,6 @@ pub enum Kind {
     Message(&'static Message),
 }
 
-/// Names for numbers.
 #[derive(Debug)]
 pub struct Enumeration {
     /// Each name with its number, in the order of their declaration.
@@ -66,7 +56,7 @@ pub struct Enumeration {
 }
 
 impl std::fmt::Debug for Message {
-    /// Only the fields' names: a message may contain itself.
+    /// Shows only the field names, because a message may contain itself.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list()
             .entries(self.fields.iter().map(|field| field.name))
@@ -75,7 +65,6 @@ impl std::fmt::Debug for Message {
 }
 
 impl Method {
-    /// The method of this name.
     pub fn find(service: &str, name: &str) -> Option<&'static Self> {
         METHODS
             .iter()

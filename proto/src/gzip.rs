@@ -12,11 +12,8 @@ const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 /// Why a message cannot be decompressed, with the texts of grpc-go.
 #[derive(Debug)]
 pub enum Error {
-    /// The message is not gzip data.
     InvalidHeader,
-    /// The data is corrupt.
     Corrupt(io::Error),
-    /// The content is longer than the limit.
     TooLarge(usize),
 }
 
@@ -40,9 +37,6 @@ impl fmt::Display for Error {
 impl error::Error for Error {}
 
 /// Appends the content of a message to `content`. Stops at the limit, so that a short message cannot exhaust the memory.
-///
-/// # Errors
-/// The message is invalid, or its content is longer than `limit`.
 pub fn decompress(message: &[u8], limit: usize, content: &mut Vec<u8>) -> Result<(), Error> {
     if !message.starts_with(&MAGIC) {
         return Err(Error::InvalidHeader);

@@ -1,19 +1,21 @@
-//! What goes over the wire and into the log: etcd 3.7's messages and services, the envelope of the raft
-//! log and the members' own protocol; and what is kept of changes.
+//! The messages and services of etcd 3.7, the commands in the raft log, the protocol between members, and the format of
+//! change archives.
 //!
-//! Promises names, numbers and types as in `proto/*.proto`; every `bytes` field is a
-//! [`bytes::Bytes`], so that a decoded request shares the buffer it came in. With the feature `services`
-//! each service has a tonic client and server. Knows no behaviour.
+//! Guarantees: names, numbers and types are those of `proto/*.proto`. Every `bytes` field is a [`bytes::Bytes`], so a
+//! decoded request shares the buffer in which it arrived. The feature `services` adds tonic's clients and servers.
 
-// Generated code carries the comments of its .proto file and nothing else, and routes all methods in one function.
+// Generated code routes all methods of a service in one function.
 #![allow(clippy::too_many_lines)]
 
 pub mod description;
 #[cfg(feature = "gzip")]
 pub mod gzip;
+mod key_range;
 pub mod nesting;
 pub mod requests;
 mod status;
+
+pub use key_range::{KeyRange, RangeEnd};
 
 /// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
@@ -23,48 +25,42 @@ pub mod mvccpb {
     include!(concat!(env!("OUT_DIR"), "/mvccpb.rs"));
 }
 
-/// The client's protocol.
+/// etcd's client API.
 pub mod etcdserverpb {
     include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
 }
 
-/// Users, roles, permissions.
 pub mod authpb {
     include!(concat!(env!("OUT_DIR"), "/authpb.rs"));
 }
 
-/// Members as etcd's log and snapshot hold them.
+/// Members as stored in etcd's log and snapshots.
 pub mod membershippb {
     include!(concat!(env!("OUT_DIR"), "/membershippb.rs"));
 }
 
-/// The lock service.
 pub mod v3lockpb {
     include!(concat!(env!("OUT_DIR"), "/v3lockpb.rs"));
 }
 
-/// The election service.
 pub mod v3electionpb {
     include!(concat!(env!("OUT_DIR"), "/v3electionpb.rs"));
 }
 
-/// gRPC's health service.
 pub mod healthpb {
     include!(concat!(env!("OUT_DIR"), "/grpc.health.v1.rs"));
 }
 
-/// The envelope of the raft log.
+/// The entries and commands of the raft log.
 pub mod commandpb {
     include!(concat!(env!("OUT_DIR"), "/commandpb.rs"));
 }
 
-/// The files of changes that are kept behind a snapshot.
+/// The files of a change archive.
 pub mod changespb {
     include!(concat!(env!("OUT_DIR"), "/changespb.rs"));
 }
 
-/// Messages between members.
-#[cfg(peer_protocol)]
 pub mod peerpb {
     include!(concat!(env!("OUT_DIR"), "/peerpb.rs"));
 }

@@ -1,7 +1,7 @@
-//! A limit to how deep a message may be nested.
+//! Limits the nesting depth of messages.
 //!
 //! Decoding takes a stack frame for each level, so that a small message of many levels would overflow a thread's stack. prost
-//! has such a limit too, but any crate of a program can switch it off for all of them.
+//! has such a limit too, but any crate in a binary can disable it for all others.
 
 use prost::bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint};
@@ -24,21 +24,14 @@ impl std::fmt::Display for TooDeep {
 
 impl std::error::Error for TooDeep {}
 
-/// Looks how deep an encoded `T` is nested, as far as it is well formed: the decoder finds what is wrong with it and gets no
-/// further.
-///
-/// # Errors
-/// It is nested too deep.
+/// Checks the depth of an encoded `T` up to the first malformed field, where the decoder stops too.
 pub fn check<T: Described>(message: &[u8]) -> Result<(), TooDeep> {
     check_described(message, T::DESCRIPTION)
 }
 
 /// Does the same as [`check`] for a message whose type is known only by its description.
-///
-/// # Errors
-/// It is nested too deep.
 pub fn check_described(message: &[u8], description: &Message) -> Result<(), TooDeep> {
-    // Each level takes a byte at least.
+    // Each level takes at least one byte.
     if message.len() <= DEPTH_MAX {
         return Ok(());
     }
@@ -58,8 +51,8 @@ pub fn count_described(message: &[u8], description: &Message) -> usize {
     count
 }
 
-/// Goes through the fields of a message that may have `left` levels below it, and adds the messages in them to `count`. Ends
-/// with `None` where it is malformed.
+/// Walks the fields of a message that may have `left` levels below it, and adds the messages in them to `count`.
+/// Returns `None` if it is malformed.
 fn walk(
     mut bytes: &[u8],
     message: &Message,
@@ -109,7 +102,7 @@ fn walk(
     Ok(Some(()))
 }
 
-/// The message that a field holds, if it holds one.
+/// Returns the type of a field if it is a message.
 fn within(
     message: &Message,
     number: u32,
@@ -131,20 +124,14 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::commandpb::{Command, Entry, command};
-    use crate::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request};
+    use crate::commandpb::{Entry, command::Request};
+    use crate::etcdserverpb::{PutRequest, TxnRequest};
+    use crate::requests::{IntoOp, command, put, txn};
 
-    /// Transactions within each other; two levels each.
+    /// Encodes nested transactions. Each adds two levels.
     fn nested(times: usize) -> Vec<u8> {
-        let mut txn = TxnRequest::default();
-        for _ in 0..times {
-            let request = Some(Request::RequestTxn(txn));
-            txn = TxnRequest {
-                failure: vec![RequestOp { request }],
-                ..TxnRequest::default()
-            };
-        }
-        txn.encode_to_vec()
+        let wrap = |inner: TxnRequest, _| txn([], [], [inner.op()]);
+        (0..times).fold(TxnRequest::default(), wrap).encode_to_vec()
     }
 
     #[test]
@@ -160,10 +147,7 @@ mod tests {
     fn the_deepest_transaction_can_be_decoded_within_an_entry_of_the_log() {
         let txn = TxnRequest::decode(&nested(DEPTH_MAX / 2)[..]).expect("a transaction");
         let entry = Entry {
-            commands: vec![Command {
-                request: Some(command::Request::Txn(txn)),
-                ..Command::default()
-            }],
+            commands: vec![command(Request::Txn(txn))],
             ..Entry::default()
         };
         let decoded = Entry::decode(&entry.encode_to_vec()[..]);
@@ -199,10 +183,7 @@ mod tests {
 
     #[test]
     fn nesting_in_stored_values_does_not_count() {
-        let put = PutRequest {
-            value: nested(DEPTH_MAX).into(),
-            ..PutRequest::default()
-        };
+        let put = put("", nested(DEPTH_MAX));
         assert_eq!(check::<PutRequest>(&put.encode_to_vec()), Ok(()));
     }
 }

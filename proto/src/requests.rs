@@ -37,7 +37,6 @@ pub fn prefix(prefix: &str) -> RangeRequest {
     range(prefix.to_owned(), prefix_end(prefix))
 }
 
-/// Returns a read of every key.
 pub fn all() -> RangeRequest {
     range("\0", "\0")
 }
@@ -144,5 +143,20 @@ pub fn command(request: command::Request) -> Command {
     Command {
         caller: None,
         request: Some(request),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn prefix_end_is_after_all_keys_with_the_prefix() {
+        for (prefix, end) in [
+            (&b"a/"[..], &b"a0"[..]),
+            (b"a\xff", b"b"),
+            (b"\xff\xff", b"\0"),
+            (b"", b"\0"),
+        ] {
+            assert_eq!(super::prefix_end(prefix), end, "{prefix:?}");
+        }
     }
 }

@@ -8,7 +8,8 @@ use flate2::write::GzEncoder;
 use metastore_fuzzing::Decoder;
 use metastore_grpc::{Encoding, decode, for_each_message};
 use metastore_proto::description::METHODS;
-use metastore_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use metastore_proto::etcdserverpb::TxnRequest;
+use metastore_proto::requests::{IntoOp, put, txn};
 use prost::Message;
 
 use crate::error::RpcError;
@@ -71,23 +72,8 @@ fn check_txn(message: Bytes) -> Result<(), RpcError> {
 
 /// Creates a plain message and a compressed one.
 fn body() -> Vec<u8> {
-    let put = PutRequest {
-        key: "key".into(),
-        value: vec![7; 30].into(),
-        ..PutRequest::default()
-    };
-    let operation = |request| RequestOp {
-        request: Some(request),
-    };
-    let nested = TxnRequest {
-        success: vec![operation(request_op::Request::RequestPut(put))],
-        ..TxnRequest::default()
-    };
-    let txn = TxnRequest {
-        failure: vec![operation(request_op::Request::RequestTxn(nested))],
-        ..TxnRequest::default()
-    };
-    let message = txn.encode_to_vec();
+    let nested = txn([], [put("key", vec![7; 30]).op()], []);
+    let message = txn([], [], [nested.op()]).encode_to_vec();
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(&message).expect("written");
     let compressed = encoder.finish().expect("compressed");

@@ -50,7 +50,6 @@ impl Header {
     }
 }
 
-/// The content of a meta page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) page_bytes: u32,

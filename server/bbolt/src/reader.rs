@@ -15,7 +15,6 @@ const PAGE_BYTES: std::ops::RangeInclusive<usize> = 512..=1 << 20;
 /// No valid tree is deeper, because each page of bbolt has at least two keys.
 const MAX_TREE_DEPTH: usize = 64;
 
-/// An open bbolt file.
 #[derive(Debug)]
 pub struct Database {
     file: File,
@@ -25,14 +24,12 @@ pub struct Database {
     root: u64,
 }
 
-/// A bucket of an open file.
 #[derive(Debug)]
 pub struct Bucket<'d> {
     database: &'d Database,
     root: BucketRoot,
 }
 
-/// The location of a bucket's root page.
 #[derive(Debug, Clone)]
 enum BucketRoot {
     Page(u64),
@@ -53,16 +50,13 @@ struct Element<'p> {
     value: &'p [u8],
 }
 
-/// Called with each element of a leaf.
 type ElementVisitor<'v> = dyn FnMut(&Element<'_>) -> ControlFlow<()> + 'v;
 
 /// Called with the name of each bucket, and then with the name and each key and value.
 type BucketVisitor<'v> = dyn FnMut(&[u8], Option<(&[u8], &[u8])>) -> ControlFlow<()> + 'v;
 
-/// Called with each key and value of a bucket.
 type EntryVisitor<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 
-/// The state of a walk over a tree.
 struct Walk<'v> {
     visit: &'v mut ElementVisitor<'v>,
     /// The previous key. All following keys must be greater.
@@ -101,9 +95,6 @@ impl Database {
     }
 
     /// Returns the bucket with this name, if it exists.
-    ///
-    /// # Errors
-    /// Fails if a page cannot be read or is corrupt.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_>>, Error> {
         let (mut value, mut remaining_pages) = (None, self.pages);
         self.root().walk(&mut remaining_pages, &mut |element| {
@@ -161,7 +152,7 @@ impl Database {
                 BucketRoot::Inline(page.to_vec())
             }
             (Some(page), Some(_)) if page != 0 => BucketRoot::Page(page),
-            _ => return Err(corrupt(self.root, "a bucket begins nowhere")),
+            _ => return Err(corrupt(self.root, "a bucket has no root page")),
         };
         Ok(Bucket {
             database: self,
@@ -179,11 +170,11 @@ impl Database {
         self.file.read_exact_at(&mut bytes, offset)?;
         let header = Header::decode(&bytes).ok_or(corrupt(id, "it has no header"))?;
         if header.id != id {
-            return Err(corrupt(id, "it says that it is another one"));
+            return Err(corrupt(id, "its header has the id of another page"));
         }
         let overflow = u64::from(header.overflow);
         if overflow >= self.pages - id {
-            return Err(corrupt(id, "it goes on behind the last page"));
+            return Err(corrupt(id, "it extends beyond the last page"));
         }
         *remaining_pages = remaining_pages
             .checked_sub(1 + overflow)
@@ -220,9 +211,6 @@ impl Bucket<'_> {
     }
 
     /// Returns the value of a key.
-    ///
-    /// # Errors
-    /// Fails like [`Bucket::for_each`].
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let mut result = None;
         self.for_each(&mut |at, value| {
@@ -250,11 +238,11 @@ impl Bucket<'_> {
                 let header = Header::decode(bytes);
                 let page = Page {
                     id: 0,
-                    header: header.ok_or(corrupt(0, "an inner page without a header"))?,
+                    header: header.ok_or(corrupt(0, "an inline page has no header"))?,
                     bytes: bytes.clone(),
                 };
                 if page.header.kind != kind::LEAF {
-                    return Err(corrupt(0, "an inner page that is no leaf"));
+                    return Err(corrupt(0, "an inline page is not a leaf"));
                 }
                 walk.leaf(&page).map(drop)
             }
@@ -270,7 +258,7 @@ impl Walk<'_> {
         depth: usize,
     ) -> Result<ControlFlow<()>, Error> {
         if depth > MAX_TREE_DEPTH {
-            return Err(corrupt(id, "pages lead in a circle"));
+            return Err(corrupt(id, "pages form a cycle"));
         }
         let page = database.page(id, self.remaining_pages)?;
         match page.header.kind {
@@ -316,29 +304,27 @@ impl Page {
         usize::from(self.header.count)
     }
 
-    /// Returns the page number in an element of a branch.
     fn child(&self, at: usize) -> Result<u64, Error> {
         let child = u64_at(&self.bytes, HEADER_BYTES + at * ELEMENT_BYTES + 8);
-        child.ok_or(corrupt(self.id, "it has more elements than room"))
+        child.ok_or(corrupt(self.id, "its elements exceed its size"))
     }
 
-    /// Returns an element of a leaf.
     fn element(&self, at: usize) -> Result<Element<'_>, Error> {
         let start = HEADER_BYTES + at * ELEMENT_BYTES;
         let number = |at: usize| {
             let number = u32_at(&self.bytes, start + at);
-            number.ok_or(corrupt(self.id, "it has more elements than room"))
+            number.ok_or(corrupt(self.id, "its elements exceed its size"))
         };
         let (flags, position) = (number(0)?, number(4)? as usize);
         let (key, value) = (number(8)? as usize, number(12)? as usize);
         let data = self.bytes.get(start + position..);
         let data = data.and_then(|data| data.split_at_checked(key));
-        let (key, rest) = data.ok_or(corrupt(self.id, "a key reaches beyond it"))?;
+        let (key, rest) = data.ok_or(corrupt(self.id, "a key extends beyond it"))?;
         let value = rest.get(..value);
         Ok(Element {
             flags,
             key,
-            value: value.ok_or(corrupt(self.id, "a value reaches beyond it"))?,
+            value: value.ok_or(corrupt(self.id, "a value extends beyond it"))?,
         })
     }
 }
@@ -374,5 +360,5 @@ fn newest_meta(file: &File, length: u64) -> Result<Meta, Error> {
         }
     };
     let newest = first.into_iter().chain(second).max_by_key(|meta| meta.txid);
-    newest.ok_or_else(|| Error::NotBbolt("it has no whole meta page".to_owned()))
+    newest.ok_or_else(|| Error::NotBbolt("it has no valid meta page".to_owned()))
 }

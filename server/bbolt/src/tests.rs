@@ -174,7 +174,6 @@ fn header(id: u64, kind: u16, count: u16, overflow: u32) -> Header {
     }
 }
 
-/// Encodes the elements of a branch or a leaf.
 fn elements(elements: &[[u32; 4]]) -> Vec<u8> {
     let numbers = elements.iter().flatten();
     numbers.flat_map(|number| number.to_le_bytes()).collect()

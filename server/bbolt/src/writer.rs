@@ -25,7 +25,6 @@ pub struct FileHeader {
     meta: Meta,
 }
 
-/// Writes the entries of one bucket.
 pub struct BucketWriter<'w, W> {
     pages: &'w mut PageWriter<W>,
     leaf: Leaf,
@@ -33,11 +32,9 @@ pub struct BucketWriter<'w, W> {
     last: Option<Vec<u8>>,
 }
 
-/// Writes pages to the output.
 struct PageWriter<W> {
     out: W,
     next: u64,
-    /// The content of the current page.
     page: Vec<u8>,
 }
 
@@ -47,7 +44,6 @@ struct Leaf {
     flags: u32,
     /// The lengths of each element's key and value.
     elements: Vec<(u32, u32)>,
-    /// The concatenated keys and values.
     data: Vec<u8>,
 }
 
@@ -89,9 +85,6 @@ impl FileHeader {
 
 impl<W: Write> Writer<W> {
     /// Creates a writer. `out` receives the file from its third page on.
-    ///
-    /// # Errors
-    /// Fails if a write fails.
     pub fn new(out: W) -> io::Result<Self> {
         let mut pages = PageWriter {
             out,
@@ -107,9 +100,6 @@ impl<W: Write> Writer<W> {
     }
 
     /// Adds a bucket with the entries that `fill` writes. Each name can be used only once.
-    ///
-    /// # Errors
-    /// Fails if `fill` or a write fails.
     pub fn bucket<E: From<io::Error>>(
         &mut self,
         name: &[u8],

@@ -23,15 +23,15 @@ pub struct Batch {
 /// One change of a batch, borrowed from its buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation<'a> {
-    /// Sets a row.
     Put {
         space: Keyspace,
         key: &'a [u8],
-        /// The new value of the row.
         value: &'a [u8],
     },
-    /// Deletes a row, if it exists.
-    Delete { space: Keyspace, key: &'a [u8] },
+    Delete {
+        space: Keyspace,
+        key: &'a [u8],
+    },
     /// Deletes the rows with `from <= key < to`.
     DeleteRange {
         space: Keyspace,
@@ -48,7 +48,6 @@ impl Batch {
         Self::default()
     }
 
-    /// Creates an empty batch with a buffer of `bytes`.
     pub fn with_capacity(bytes: usize) -> Self {
         Self {
             buffer: Vec::with_capacity(bytes),
@@ -83,7 +82,6 @@ impl Batch {
         self.buffer.len()
     }
 
-    /// Returns whether the batch has no operations.
     pub fn is_empty(&self) -> bool {
         self.operations == 0
     }
@@ -116,7 +114,6 @@ impl Batch {
     }
 }
 
-/// Iterator over the operations of a [`Batch`].
 #[derive(Clone, Debug)]
 pub struct Operations<'a> {
     rest: &'a [u8],

@@ -14,12 +14,12 @@ const FORMAT_TEMPORARY: &str = "FORMAT.tmp";
 const LOCK: &str = "LOCK";
 
 /// The first word of the FORMAT file. The engine kind and the format version follow.
-const PROGRAM: &str = "metastore-engine";
+const MAGIC: &str = "metastore-engine";
 
 /// The format version that this build writes, for both engine kinds.
 const VERSION: u32 = 1;
 
-/// The format version of a directory whose files may contain a part of a transaction. A program that supports only
+/// The format version of a directory whose files may contain a part of a transaction. A binary that supports only
 /// version 1 would treat that part as a complete transaction.
 #[cfg(feature = "rocksdb")]
 const PARTIAL_VERSION: u32 = 2;
@@ -149,9 +149,9 @@ fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
         Err(error) => return Err(Error::io("read", &file)(error)),
     };
     let words: Vec<&str> = text.split_whitespace().collect();
-    let [PROGRAM, found_kind, version] = words[..] else {
+    let [MAGIC, found_kind, version] = words[..] else {
         let found = format!("an unknown format {:?}", text.trim());
-        return Err(unexpected(found, words.first() == Some(&PROGRAM)));
+        return Err(unexpected(found, words.first() == Some(&MAGIC)));
     };
     let is_supported = version
         .parse::<u32>()
@@ -201,7 +201,7 @@ fn newest_version(kind: Kind) -> u32 {
 }
 
 fn format_text(kind: Kind, version: u32) -> String {
-    format!("{PROGRAM} {} {version}\n", kind.name())
+    format!("{MAGIC} {} {version}\n", kind.name())
 }
 
 fn write_format(path: &Path, kind: Kind, version: u32) -> Result<(), Error> {

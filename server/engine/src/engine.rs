@@ -66,7 +66,6 @@ pub type RowVisitor<'a> = &'a mut (dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 
 
 /// Reads rows from the current state of an engine, or from an [`EngineSnapshot`].
 pub trait ReadRows {
-    /// Returns the value of `key`.
     fn get(&self, space: Keyspace, key: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
     /// Returns the values of `keys`, in their order, all from the same point in time. `keys` must be in ascending
@@ -88,7 +87,6 @@ pub trait ReadRows {
 /// drop it soon.
 pub trait EngineSnapshot: ReadRows + Send {}
 
-/// The progress of [`Engine::reclaim_space`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReclaimProgress {
     /// Number of key ranges that are complete.
@@ -123,7 +121,6 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// to flush, because the memory engine writes its whole state each time.
     fn estimated_flush_bytes(&self) -> u64;
 
-    /// Returns a snapshot of the current state.
     fn snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error>;
 
     /// Returns a snapshot of the current state without transactions whose last part is missing.

@@ -10,48 +10,35 @@ pub enum Error {
     /// The directory belongs to another engine kind, to a newer format version or to another program.
     #[error("{} holds {found}, expected {expected}", path.display())]
     NotAnEngineDirectory {
-        /// The engine's directory.
         path: PathBuf,
-        /// A description of what the directory contains.
         found: String,
-        /// A description of what this engine can open.
         expected: String,
         /// Whether the directory belongs to an engine: of another kind, or of a newer format version.
         is_engine: bool,
     },
     /// Another process, or another engine of this process, has the directory open.
     #[error("{} is in use by another process", path.display())]
-    Locked {
-        /// The engine's directory.
-        path: PathBuf,
-    },
+    Locked { path: PathBuf },
     /// The content of a file is invalid. The engine does not try to repair it.
     #[error("{} is damaged: {what}", path.display())]
     Corrupt {
         /// The corrupt file, or the directory if the file is unknown.
         path: PathBuf,
-        /// What is invalid.
         what: String,
     },
-    /// This build does not include the engine.
     #[error("this build has no rocksdb engine")]
     NotCompiledIn,
-    /// A file operation failed.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
         /// The operation, as a verb.
         action: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The operating system's error.
         source: io::Error,
     },
-    /// A RocksDB operation failed.
     #[error("rocksdb cannot {action}: {source}")]
     Storage {
         /// The operation, as a verb.
         action: &'static str,
-        /// The error that RocksDB returned.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
@@ -100,7 +87,6 @@ impl Error {
         }
     }
 
-    /// Creates the error for a file with invalid content.
     pub(crate) fn corrupt(path: &Path, what: impl Into<String>) -> Error {
         Error::Corrupt {
             path: path.to_owned(),

@@ -82,16 +82,19 @@ impl Keyspaces {
         &self.trees[space as usize]
     }
 
-    fn apply(&mut self, operation: Operation<'_>) {
-        match operation {
-            Operation::Put { space, key, value } => {
-                self.trees[space as usize].insert(key, value);
-            }
-            Operation::Delete { space, key } => self.trees[space as usize].remove(key),
-            Operation::DeleteRange { space, from, to } => {
-                self.trees[space as usize].remove_range(from, to);
+    fn apply(&mut self, batch: &Batch) {
+        for operation in batch.operations() {
+            match operation {
+                Operation::Put { space, key, value } => {
+                    self.trees[space as usize].insert(key, value)
+                }
+                Operation::Delete { space, key } => self.trees[space as usize].remove(key),
+                Operation::DeleteRange { space, from, to } => {
+                    self.trees[space as usize].remove_range(from, to)
+                }
             }
         }
+        self.batches += 1;
     }
 }
 
@@ -145,11 +148,7 @@ impl ReadRows for MemoryEngine {
 
 impl Engine for MemoryEngine {
     fn write(&self, batch: &Batch) -> Result<(), Error> {
-        let mut spaces = self.spaces.write();
-        for operation in batch.operations() {
-            spaces.apply(operation);
-        }
-        spaces.batches += 1;
+        self.spaces.write().apply(batch);
         Ok(())
     }
 
@@ -159,10 +158,7 @@ impl Engine for MemoryEngine {
         if committed.is_none() {
             *committed = Some(spaces.clone());
         }
-        for operation in batch.operations() {
-            spaces.apply(operation);
-        }
-        spaces.batches += 1;
+        spaces.apply(batch);
         if is_last {
             *committed = None;
         }

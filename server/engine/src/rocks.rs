@@ -34,7 +34,6 @@ use parts::Parts;
 use read::{RocksReader, RocksSnapshot};
 use sst_merger::SstMerger;
 
-/// The subdirectory of RocksDB's files in the engine's directory.
 const DB_SUBDIRECTORY: &str = "rocksdb";
 
 /// Maximum number of bytes that RocksDB adds to an operation: kind, column family and two lengths.
@@ -247,7 +246,7 @@ impl Engine for RocksEngine {
             .map_err(|error| storage_error("write", self.db().path(), error))?;
         if is_last {
             self.parts.commit();
-            // After this flush, older programs can read the files again. The part is written even if the flush fails;
+            // After this flush, older binaries can read the files again. The part is written even if the flush fails;
             // the next flush tries again.
             let _ = self.flush();
         }

@@ -12,6 +12,7 @@ use metastore_proto::commandpb::{
 };
 use metastore_proto::etcdserverpb::{AuthUserAddRequest, AuthUserChangePasswordRequest};
 use metastore_proto::membershippb::{ClusterMemberAttrSetRequest, DowngradeInfoSetRequest};
+use metastore_proto::requests::command;
 use prost::Message;
 
 use crate::message::{
@@ -21,18 +22,12 @@ use crate::{Error, member_change};
 
 /// Returns the command of an entry, or none if the entry changes nothing. `min_lease_ttl` is the minimum TTL in seconds,
 /// which etcd enforces when it applies a grant.
-///
-/// # Errors
-/// The entry is not supported.
 pub fn to_command(entry: &RaftEntry, min_lease_ttl: i64) -> Result<Option<Command>, Error> {
     let command = match entry.kind {
         entry_kind::NORMAL => request_command(&entry.data, min_lease_ttl),
-        entry_kind::CONFIGURATION_CHANGE => member_change::to_request(&entry.data).map(|request| {
-            Some(Command {
-                caller: None,
-                request: Some(request),
-            })
-        }),
+        entry_kind::CONFIGURATION_CHANGE => {
+            member_change::to_request(&entry.data).map(|request| Some(command(request)))
+        }
         _ => None,
     };
     command.ok_or(Error::UnknownRequest(entry.index))
@@ -196,10 +191,8 @@ mod tests {
     #[test]
     fn put_keeps_its_caller() {
         let put = PutRequest {
-            key: "a".into(),
-            value: "b".into(),
             lease: 7,
-            ..PutRequest::default()
+            ..metastore_proto::requests::put("a", "b")
         };
         let command = to_command(&request(Request::Put(put.clone())), 2).expect("converted");
         let command = command.expect("a command");
@@ -269,21 +262,15 @@ mod tests {
             kind: 2,
             ..entry("")
         };
-        assert!(matches!(
-            to_command(&change, 2),
-            Err(Error::UnknownRequest(9))
-        ));
         // Field 9901 is not known.
         let newer = entry(vec![0xea, 0xea, 0x04, 0]);
-        assert!(matches!(
-            to_command(&newer, 2),
-            Err(Error::UnknownRequest(9))
-        ));
         let v2 = V2Request {
             method: "PUT".to_owned(),
             path: "/1/key".to_owned(),
         };
-        let v2 = entry(v2.encode_to_vec());
-        assert!(matches!(to_command(&v2, 2), Err(Error::UnknownRequest(9))));
+        for entry in [change, newer, entry(v2.encode_to_vec())] {
+            let result = to_command(&entry, 2);
+            assert!(matches!(result, Err(Error::UnknownRequest(9))), "{entry:?}");
+        }
     }
 }

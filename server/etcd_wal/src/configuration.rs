@@ -12,9 +12,7 @@ use crate::message::{ConfChange, RaftEntry, SnapshotRecord, change, entry_kind};
 /// another member has. The database never contains them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Configuration {
-    /// The ids of the members with a vote.
     pub voters: BTreeSet<u64>,
-    /// The ids of the members without a vote.
     pub learners: BTreeSet<u64>,
 }
 
@@ -50,7 +48,6 @@ impl Configuration {
     }
 }
 
-/// The configuration changes in a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ConfigurationLog {
     /// The index of the first entry that was read; 0 if there is none.

@@ -3,18 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The reason why the log cannot be read or continued.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file cannot be read.
     #[error("{}: {error}", .path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's error.
-        error: io::Error,
-    },
-    /// There is no segment.
+    Io { path: PathBuf, error: io::Error },
     #[error("{} holds no log of etcd", .0.display())]
     Missing(PathBuf),
     /// A segment has invalid data.
@@ -23,13 +15,11 @@ pub enum Error {
         path: PathBuf,
         /// The end of its last valid record.
         offset: u64,
-        /// What is invalid.
         reason: String,
     },
     /// The log does not reach back to the database.
     #[error("{} lacks entries: the database includes the log up to index {applied}, and the next entry is missing", .path.display())]
     Gap {
-        /// The log's directory.
         path: PathBuf,
         /// The last entry that the database includes.
         applied: u64,
@@ -40,7 +30,6 @@ pub enum Error {
         .path.display()
     )]
     Short {
-        /// The last segment.
         path: PathBuf,
         /// The end of its last valid record.
         offset: u64,
@@ -53,13 +42,10 @@ pub enum Error {
         .path.display()
     )]
     OtherLog {
-        /// The log's directory.
         path: PathBuf,
         /// The last entry that the database includes.
         index: u64,
-        /// The entry's term in the log.
         found: u64,
-        /// The entry's term in the database.
         expected: u64,
     },
     /// The database lacks several changes of the members, so the quorums of two members may not overlap.

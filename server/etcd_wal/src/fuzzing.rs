@@ -4,11 +4,10 @@ use std::fs;
 
 use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 use metastore_proto::authpb::Permission;
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{
-    AuthRoleGrantPermissionRequest, AuthUserAddRequest, LeaseGrantRequest, PutRequest, RequestOp,
-    TxnRequest,
+    AuthRoleGrantPermissionRequest, AuthUserAddRequest, LeaseGrantRequest, PutRequest,
 };
+use metastore_proto::requests::{IntoOp, put, txn};
 use prost::Message;
 
 use crate::member_change::ChangeContext;
@@ -152,25 +151,14 @@ fn add_learner(index: u64) -> RaftEntry {
 
 fn requests() -> [Request; 5] {
     let put = PutRequest {
-        key: "key".into(),
-        value: vec![7; 40].into(),
         lease: 3,
-        ..PutRequest::default()
+        ..put("key", vec![7; 40])
     };
-    let operation = |request| RequestOp {
-        request: Some(request),
-    };
-    let nested = TxnRequest {
-        success: vec![operation(Operation::RequestPut(put.clone()))],
-        ..TxnRequest::default()
-    };
+    let nested = txn([], [put.clone().op()], []);
     [
         Request::LeaseGrant(LeaseGrantRequest { id: 3, ttl: 60 }),
         Request::Put(put),
-        Request::Txn(TxnRequest {
-            failure: vec![operation(Operation::RequestTxn(nested))],
-            ..TxnRequest::default()
-        }),
+        Request::Txn(txn([], [], [nested.op()])),
         Request::UserAdd(AuthUserAddRequest {
             name: "bob".to_owned(),
             hashed_password: "JDJh".to_owned(),

@@ -18,16 +18,13 @@ pub struct Position {
     pub index: u64,
 }
 
-/// The end of a log's valid records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
-    /// The name of the last segment.
     pub segment: String,
     /// The end of its last valid record.
     pub offset: u64,
 }
 
-/// A log from some entry on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RaftLog {
     pub cluster_id: u64,

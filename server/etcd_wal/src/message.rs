@@ -56,7 +56,6 @@ pub(crate) struct ConfState {
 /// The state of raft that a member must not forget.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct HardState {
-    /// The newest term that the member knows.
     #[prost(uint64, tag = "1")]
     pub term: u64,
     /// The member that got this one's vote in the term; 0 if none did.
@@ -67,7 +66,6 @@ pub struct HardState {
     pub commit: u64,
 }
 
-/// An entry of the raft log.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RaftEntry {
     #[prost(int32, tag = "1")]
@@ -82,7 +80,6 @@ pub struct RaftEntry {
 }
 
 pub(crate) mod entry_kind {
-    /// An entry with a request.
     pub(crate) const NORMAL: i32 = 0;
     /// An entry with a [`ConfChange`](super::ConfChange).
     pub(crate) const CONFIGURATION_CHANGE: i32 = 1;
@@ -117,7 +114,6 @@ pub(crate) struct InternalRaftRequest {
     pub(crate) request: Option<Request>,
 }
 
-/// The client that sent the request.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct RequestHeader {
     #[prost(string, tag = "2")]

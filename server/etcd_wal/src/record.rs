@@ -18,7 +18,6 @@ const LENGTH_BYTES: u64 = 8;
 /// The unit in which a disk writes.
 const SECTOR_BYTES: u64 = 512;
 
-/// The type of a record.
 pub(crate) mod kind {
     pub(crate) const METADATA: i64 = 1;
     pub(crate) const ENTRY: i64 = 2;
@@ -27,7 +26,6 @@ pub(crate) mod kind {
     pub(crate) const SNAPSHOT: i64 = 5;
 }
 
-/// Reads a segment from its start.
 pub(crate) struct SegmentReader {
     path: PathBuf,
     file: BufReader<File>,
@@ -53,7 +51,6 @@ impl SegmentReader {
         })
     }
 
-    /// Returns the end of the last valid record.
     pub(crate) fn offset(&self) -> u64 {
         self.offset
     }

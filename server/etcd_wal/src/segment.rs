@@ -32,9 +32,6 @@ impl Segment {
 }
 
 /// Returns the name of the last segment; none if there is no log of etcd.
-///
-/// # Errors
-/// The directory exists and cannot be read.
 pub fn last_segment(directory: &Path) -> Result<Option<String>, Error> {
     if !directory.is_dir() {
         return Ok(None);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use metastore_proto::etcdserverpb::PutRequest;
+use metastore_proto::requests::put;
 use prost::Message;
 
 use crate::log::Position;
@@ -36,23 +36,17 @@ impl TestLog<'_> {
         };
         writer.message(kind::METADATA, &metadata);
         if let Some(Position { term, index }) = self.snapshot {
-            writer.message(
-                kind::SNAPSHOT,
-                &SnapshotRecord {
-                    index,
-                    term,
-                    conf_state: None,
-                },
-            );
+            let snapshot = SnapshotRecord {
+                index,
+                term,
+                conf_state: None,
+            };
+            writer.message(kind::SNAPSHOT, &snapshot);
         }
         for (term, index, key) in self.entries {
-            let put = PutRequest {
-                key: key.as_bytes().to_vec().into(),
-                ..PutRequest::default()
-            };
             let request = InternalRaftRequest {
                 header: None,
-                request: Some(Request::Put(put)),
+                request: Some(Request::Put(put(key.to_string(), ""))),
             };
             let entry = RaftEntry {
                 term: *term,
@@ -69,7 +63,6 @@ impl TestLog<'_> {
     }
 }
 
-/// Writes the records of one segment.
 pub struct SegmentWriter {
     bytes: Vec<u8>,
     crc: u32,
@@ -91,7 +84,6 @@ impl SegmentWriter {
         segment
     }
 
-    /// Adds a record of this type.
     pub fn record(&mut self, kind: i64, data: &[u8]) {
         self.crc = crc32c::crc32c_append(self.crc, data);
         self.append(&Record {
@@ -101,12 +93,10 @@ impl SegmentWriter {
         });
     }
 
-    /// Adds a record with an encoded message.
     pub fn message(&mut self, kind: i64, message: &impl Message) {
         self.record(kind, &message.encode_to_vec());
     }
 
-    /// Returns the content of the file.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes

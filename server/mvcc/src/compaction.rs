@@ -31,7 +31,6 @@ const VERSIONS_PER_LOCK: usize = 64;
 /// Delay before a failed step is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the compaction thread.
 pub(crate) fn run(shared: &StoreInner) {
     while let Some((finished, scheduled, checkpoint)) = shared.compaction.next() {
         if !shared.persister.wait_for_checkpoint(checkpoint) {
@@ -43,8 +42,8 @@ pub(crate) fn run(shared: &StoreInner) {
             .pins
             .wait_until_unpinned(scheduled, shared.options.pin_timeout, stopped);
         match compact(shared, finished, scheduled) {
-            Ok(CompactionOutcome::Done(hash)) => shared.compaction.finish(scheduled, hash),
-            Ok(CompactionOutcome::Stopped) => return,
+            Ok(Some(hash)) => shared.compaction.finish(scheduled, hash),
+            Ok(None) => return,
             Err(error) => {
                 tracing::error!(%error, "compaction failed; retrying");
                 shared.compaction.record_interruption(error);
@@ -71,14 +70,8 @@ fn finish_last_hash(shared: &StoreInner) {
     shared.compaction.finish_hash(hash);
 }
 
-enum CompactionOutcome {
-    Done(CompactionHash),
-    /// The store stops.
-    Stopped,
-}
-
-/// Compacts the store at `to`. The previous compaction finished at `from`.
-fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome, Error> {
+/// Compacts the store at `to`. The previous compaction finished at `from`. Returns `None` if the store stops.
+fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionHash>, Error> {
     tracing::info!(revision = to, "compact tree index");
     let removed_before = shared.compaction.removed();
     let mut changes = ChangeScan::new(from, to, shared.options.compaction_rows);
@@ -93,11 +86,11 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome,
         // Revisions that are not hashed yet must not be removed.
         let below = changes.next.unwrap_or(Revision::start_of(to + 1));
         if !remove_kept_deletions(shared, &changes.kept_deletions) {
-            return Ok(CompactionOutcome::Stopped);
+            return Ok(None);
         }
         for keys in changes.keys.chunks(KEYS_PER_LOCK) {
             if !remove_garbage(shared, keys, (to, below), &mut locked) {
-                return Ok(CompactionOutcome::Stopped);
+                return Ok(None);
             }
         }
         durations.compaction_step.observe_millis(started.elapsed());
@@ -105,14 +98,14 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome,
             .compaction
             .sleep_unless_stopped(shared.options.compaction_pause)
         {
-            return Ok(CompactionOutcome::Stopped);
+            return Ok(None);
         }
         started = Instant::now();
     }
     let mut batch = Batch::new();
     batch.put(Keyspace::System, FINISHED_REVISION_KEY, &to.to_be_bytes());
     if !write_with_retries(shared, &batch) {
-        return Ok(CompactionOutcome::Stopped);
+        return Ok(None);
     }
     durations.index_pause.observe_millis(locked);
     durations.compaction.observe_millis(since.elapsed());
@@ -129,7 +122,7 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<CompactionOutcome,
         current_db_size_in_use = human_size(bytes),
         "finished scheduled compaction"
     );
-    Ok(CompactionOutcome::Done(CompactionHash {
+    Ok(Some(CompactionHash {
         revision: to,
         previous: from,
         part: hash.map_or(

@@ -9,16 +9,13 @@ use std::collections::VecDeque;
 /// The same number as in etcd (hashStorageMaxSize).
 const MAX_HASHES: usize = 10;
 
-/// The hash that one compaction computed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompactionHash {
     pub(crate) revision: i64,
-    /// The revision of the previous compaction.
     pub(crate) previous: i64,
     pub(crate) part: HashCompleteness,
 }
 
-/// Whether the hash covers all revisions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HashCompleteness {
     Complete(u32),
@@ -48,7 +45,6 @@ impl CompactionHashes {
             .copied()
     }
 
-    /// Returns the last hash if it is incomplete.
     pub(crate) fn last_incomplete(&self) -> Option<CompactionHash> {
         let last = self.hashes.back().copied();
         last.filter(|last| matches!(last.part, HashCompleteness::MissingPrefix(..)))

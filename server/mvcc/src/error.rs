@@ -5,7 +5,6 @@ use std::sync::Arc;
 /// An error of the store. The `api` crate translates it to etcd's messages and codes.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// The requested revision is below the compaction revision.
     #[error("required revision has been compacted (compaction revision {compact_revision})")]
     Compacted {
         /// The compaction revision at the time of the request.
@@ -23,7 +22,6 @@ pub enum Error {
     /// The data in the engine is inconsistent.
     #[error("stored data is corrupt: {0}")]
     Corrupt(String),
-    /// A thread of the store could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(String),
     /// The writer was dropped, and the store's threads have stopped.

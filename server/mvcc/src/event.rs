@@ -7,7 +7,6 @@ use crate::revision::Revision;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
-    /// The key was written.
     Put,
     Delete,
 }
@@ -25,7 +24,6 @@ pub enum PrevKv {
     Unknown,
 }
 
-/// A change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     pub kind: EventKind,
@@ -33,7 +31,6 @@ pub struct Event {
     /// The encoded `mvccpb.KeyValue`, as watchers receive it. For a deletion it contains only the key and the mod
     /// revision.
     pub kv: Arc<[u8]>,
-    /// The position of the key in `kv`.
     pub(crate) key: Range<u32>,
     /// The key-value before the whole transaction.
     pub prev: PrevKv,

@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use metastore_engine::{EngineSnapshot, Keyspace};
+use metastore_proto::KeyRange;
 
 use crate::Error;
 use crate::compaction_hashes::{CompactionHash, HashCompleteness};
 use crate::event::Event;
-use crate::key_range::KeyRange;
 use crate::query::Direction;
 use crate::read::scan::{Scan, ScanControl};
 use crate::recent_events::RecentChanges;
@@ -40,7 +40,6 @@ pub struct HashKv {
     pub current_revision: i64,
 }
 
-/// The state of a hash computation.
 struct Hasher<'s> {
     shared: &'s StoreInner,
     hash: u32,
@@ -348,13 +347,8 @@ impl<'s> Hasher<'s> {
     }
 
     fn add_record(&mut self, revision: Revision, row: &[u8]) -> Result<(), Error> {
-        if revision.main > self.compact_revision {
-            self.flush_pending_records()?;
-            self.add(revision, row);
-            return Ok(());
-        }
-        // This record has no key and is never removed.
-        if row.is_empty() {
+        // An empty record has no key and is never removed.
+        if revision.main > self.compact_revision || row.is_empty() {
             self.flush_pending_records()?;
             self.add(revision, row);
             return Ok(());

@@ -18,7 +18,6 @@ use crate::system_rows::{
 };
 use crate::{Error, Revision, Snapshot, Store};
 
-/// The compaction revisions of a store; -1 if it was never compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompactionState {
     /// Revisions below this one cannot be read.
@@ -27,7 +26,6 @@ pub struct CompactionState {
     pub finished: i64,
 }
 
-/// Reads rows of the keyspace `System`.
 pub trait ReadSystemRows {
     fn read_system(&self, name: &[u8]) -> Result<Option<Vec<u8>>, Error>;
 
@@ -82,9 +80,6 @@ impl Snapshot {
     }
 
     /// Returns the compaction revisions of the store.
-    ///
-    /// # Errors
-    /// Fails if the engine fails or the rows are corrupt.
     pub fn compactions(&self) -> Result<CompactionState, Error> {
         Ok(CompactionState {
             scheduled: system_revision(&*self.view, SCHEDULED_REVISION_KEY)?,
@@ -98,7 +93,7 @@ impl Snapshot {
 /// # Errors
 /// Fails if the record or its revision is invalid.
 pub fn put_record(batch: &mut Batch, revision: Revision, record: &[u8]) -> Result<(), Error> {
-    let unreadable = || Error::Corrupt(format!("the record of revision {revision:?} is none"));
+    let unreadable = || Error::Corrupt(format!("the record of revision {revision:?} is invalid"));
     let key = revision.to_key();
     if Revision::from_key(&key).is_none() {
         return Err(unreadable());
@@ -127,7 +122,6 @@ pub fn put_record(batch: &mut Batch, revision: Revision, record: &[u8]) -> Resul
     Ok(())
 }
 
-/// Adds the compaction revisions to a batch for an engine.
 pub fn put_compaction_state(batch: &mut Batch, compactions: CompactionState) {
     for (name, revision) in [
         (SCHEDULED_REVISION_KEY, compactions.scheduled),
@@ -139,7 +133,6 @@ pub fn put_compaction_state(batch: &mut Batch, compactions: CompactionState) {
     }
 }
 
-/// Adds the applied value of the imported state to a batch for an engine.
 pub fn put_applied(batch: &mut Batch, applied: &[u8]) {
     batch.put(Keyspace::System, APPLIED_KEY, applied);
 }

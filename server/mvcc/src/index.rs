@@ -16,10 +16,10 @@ mod write;
 
 use std::ops::ControlFlow;
 
-use crate::key_range::KeyRange;
 use crate::revision::Revision;
 use crate::size::{EMPTY_STORE_BYTES, revision_bytes};
 use crate::{Event, IndexSize};
+use metastore_proto::KeyRange;
 use value_cache::Cache;
 
 pub(crate) use entry::{KeyVersions, Version};
@@ -48,7 +48,6 @@ pub(crate) struct Index {
 /// What a series of deletions changes in the sums of the index.
 #[derive(Debug, Default)]
 pub(crate) struct DeletedSizes {
-    /// Number of deletions.
     pub(crate) count: u64,
     /// Total size of the deletions as revisions.
     pub(crate) added: u64,
@@ -90,13 +89,11 @@ impl Index {
         EMPTY_STORE_BYTES + self.in_use
     }
 
-    /// Counts a key that was added.
     pub(crate) fn count_key(&mut self, key: &[u8]) {
         self.size.keys += 1;
         self.size.key_bytes += key.len() as u64;
     }
 
-    /// Removes a key whose versions are all removed.
     pub(crate) fn remove_key(&mut self, key: &[u8]) {
         if self.tree.remove(key).is_some() {
             self.size.keys -= 1;

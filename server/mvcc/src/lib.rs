@@ -14,7 +14,6 @@ mod hash;
 mod human_size;
 mod import_export;
 mod index;
-mod key_range;
 mod load;
 mod meta_row;
 mod metrics;
@@ -41,13 +40,13 @@ pub use import_export::{
     CompactionState, ReadSystemRows, put_applied, put_compaction_state, put_record,
 };
 pub use index::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
-pub use key_range::{KeyRange, RangeEnd, prefix_range_end};
+pub use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 pub use metrics::DurationHistograms;
 pub use options::{Counters, Health, IndexSize, Options};
-pub use query::{Query, RangeResult, SortOrder, SortTarget};
+pub use query::{Query, RangeResult};
 pub use read::range_cursor::RangeCursor;
 pub use record::{KeyValue, is_deletion};
-pub use revision::{REVISION_KEY_BYTES, Revision};
+pub use revision::Revision;
 pub use revision_pins::Pin;
 pub use store::{Snapshot, Store};
 pub use write::{DeleteResult, Txn, VisitedKey, Writer};

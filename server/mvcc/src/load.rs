@@ -21,7 +21,6 @@ const MIN_BATCH_BYTES: usize = 10 << 20;
 const BATCH_SHARE: usize = 32;
 const MAX_BATCH_BYTES: usize = 256 << 20;
 
-/// The content of the engine, loaded into memory.
 pub(crate) struct LoadedStore {
     pub(crate) index: Index,
     pub(crate) revision: i64,
@@ -75,7 +74,6 @@ struct IndexLoader {
     min_batch_bytes: usize,
     /// Size of all earlier batches.
     loaded_bytes: usize,
-    /// The main revision of the last row.
     newest: i64,
 }
 
@@ -83,17 +81,12 @@ impl IndexLoader {
     fn read(&mut self, engine: &dyn Engine) -> Result<(), Error> {
         let mut corrupt = None;
         engine.scan(Keyspace::Meta, &[], None, &mut |key, row| {
-            let read = Revision::from_key(key).zip(MetaRow::decode(row));
-            match read {
-                Some((revision, row)) => {
-                    self.push(revision, &row);
-                    ControlFlow::Continue(())
-                }
-                None => {
-                    corrupt = Some(key.to_vec());
-                    ControlFlow::Break(())
-                }
-            }
+            let Some((revision, row)) = Revision::from_key(key).zip(MetaRow::decode(row)) else {
+                corrupt = Some(key.to_vec());
+                return ControlFlow::Break(());
+            };
+            self.push(revision, &row);
+            ControlFlow::Continue(())
         })?;
         if let Some(key) = corrupt {
             return Err(Error::Corrupt(format!(

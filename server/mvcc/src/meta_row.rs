@@ -24,7 +24,6 @@ pub(crate) struct MetaRow<'a> {
 }
 
 impl<'a> MetaRow<'a> {
-    /// Appends the row's value to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.reserve(self.key.len() + 40);
         if self.version == 0 {

@@ -17,18 +17,15 @@ use crate::revision_pins::Pins;
 use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
 use crate::shared::{Listeners, StoreInner};
-use crate::store::{Store, StoreSlot};
+use crate::store::Store;
 use crate::{Error, Options, Writer};
 
 impl Store {
     /// Opens the store over an engine. Reads the index rows, but no values.
     pub fn open(engine: Arc<dyn Engine>, options: Options) -> Result<(Self, Writer), Error> {
         let (shared, threads) = start(engine, options, CarriedState::default())?;
-        let slot = StoreSlot {
-            shared: ArcSwap::new(Arc::clone(&shared)),
-        };
         let store = Self {
-            slot: Arc::new(slot),
+            slot: Arc::new(ArcSwap::new(Arc::clone(&shared))),
         };
         let writer = Writer::new(store.clone(), shared, threads);
         Ok((store, writer))
@@ -47,7 +44,7 @@ impl Store {
             (old.options.clone(), carried)
         };
         let (shared, threads) = start(engine, options, carried)?;
-        let old = self.slot.shared.swap(Arc::clone(&shared));
+        let old = self.slot.swap(Arc::clone(&shared));
         old.stop();
         shared.notify_commit(shared.revision());
         let writer = Writer::new(self.clone(), shared, threads);
@@ -55,7 +52,6 @@ impl Store {
     }
 }
 
-/// The state that is kept when the content is replaced.
 #[derive(Default)]
 struct CarriedState {
     listeners: Arc<Listeners>,

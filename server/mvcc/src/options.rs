@@ -48,9 +48,9 @@ impl Default for Options {
 }
 
 /// Whether committed transactions can be written to the engine.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Health {
-    /// The engine accepts writes.
+    #[default]
     Healthy,
     /// The engine's disk is full. The store retries until disk space is available.
     NoSpace(String),
@@ -60,7 +60,6 @@ pub enum Health {
     Corrupt(String),
 }
 
-/// The numbers that determine the memory of the key index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct IndexSize {
     /// Number of keys, including deleted ones that are not compacted.

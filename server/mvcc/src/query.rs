@@ -1,45 +1,18 @@
 //! Range requests and their results.
 
 use bytes::Bytes;
+use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 
 /// The order in which a scan visits the keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
-    /// Smallest first.
     Ascending,
-    /// Greatest first.
     Descending,
-}
-
-/// The sort criterion of a range request (etcd's `SortTarget`, same numbers).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum SortTarget {
-    /// The key, in byte order.
-    #[default]
-    Key,
-    /// The number of writes since the key was created.
-    Version,
-    /// The revision that created the key.
-    Create,
-    /// The revision that last changed the key.
-    Mod,
-    Value,
-}
-
-/// The sort order of a range request (etcd's `SortOrder`, same numbers).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum SortOrder {
-    /// Not specified. If the criterion is not the key, etcd first applies the limit and then sorts in ascending order.
-    #[default]
-    None,
-    Ascend,
-    Descend,
 }
 
 /// A range request with the semantics of etcd's fields.
 #[derive(Debug, Clone, Default)]
 pub struct Query {
-    /// The first key.
     pub key: Bytes,
     /// Empty for only `key`, `"\0"` for all keys from `key` on, otherwise the first key after the range.
     pub end: Bytes,
@@ -47,11 +20,11 @@ pub struct Query {
     pub limit: i64,
     /// The revision to read; 0 or less for the newest.
     pub revision: i64,
+    /// Without an order, etcd first applies the limit and then sorts in ascending order.
     pub order: SortOrder,
     pub target: SortTarget,
     /// Do not return values. Unless the keys are sorted by value, leases are not returned either, as in etcd 3.7.
     pub keys_only: bool,
-    /// Return only the count.
     pub count_only: bool,
     /// Exclude keys that were last changed before this revision; 0 for no bound. The four bounds do not affect
     /// `RangeResult::count`.
@@ -67,10 +40,7 @@ pub struct Query {
 impl Query {
     /// Creates a request for one key at the newest revision.
     pub fn for_key(key: impl Into<Bytes>) -> Self {
-        Self {
-            key: key.into(),
-            ..Self::default()
-        }
+        Self::range(key, Bytes::new())
     }
 
     /// Creates a request for the keys in `[key, end)` at the newest revision.
@@ -90,7 +60,6 @@ impl Query {
         }
     }
 
-    /// Returns whether there is a bound on the create or mod revision.
     pub(crate) fn has_revision_filters(&self) -> bool {
         self.min_mod_revision != 0
             || self.max_mod_revision != 0
@@ -98,7 +67,6 @@ impl Query {
             || self.max_create_revision != 0
     }
 
-    /// Returns whether a key with these revisions is within the bounds.
     pub(crate) fn matches_revision_filters(&self, create: i64, modified: i64) -> bool {
         (self.max_mod_revision == 0 || modified <= self.max_mod_revision)
             && (self.min_mod_revision == 0 || modified >= self.min_mod_revision)
@@ -107,12 +75,10 @@ impl Query {
     }
 }
 
-/// The result of a [`Query`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RangeResult {
     /// The key-values, encoded as field 2 of `RangeResponse`: the tag 0x12, the length and the `KeyValue` for each.
     pub kvs: Vec<u8>,
-    /// Number of key-values in `kvs`.
     pub kv_count: usize,
     /// Whether there are more keys than the limit.
     pub more: bool,

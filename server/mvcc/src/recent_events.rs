@@ -91,14 +91,12 @@ impl Chunk {
         }
     }
 
-    /// Frees the memory that is reserved for further events.
     fn shrink(&mut self) {
         if let ChunkContent::Events(events) = &mut self.content {
             events.shrink_to_fit();
         }
     }
 
-    /// Returns the sequence number after the last event.
     fn end(&self) -> u64 {
         let events = match &self.content {
             ChunkContent::Events(events) => events.len() as u64,
@@ -107,7 +105,6 @@ impl Chunk {
         self.first + events
     }
 
-    /// Returns the revision after the last event.
     fn end_revision(&self) -> Revision {
         match &self.content {
             ChunkContent::Events(events) => {

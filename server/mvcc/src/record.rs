@@ -11,7 +11,7 @@ use prost::encoding::encoded_len_varint;
 
 const TAG_KEY: u8 = 0x0a;
 const TAG_CREATE_REVISION: u8 = 0x10;
-pub(crate) const TAG_MOD_REVISION: u8 = 0x18;
+const TAG_MOD_REVISION: u8 = 0x18;
 const TAG_VERSION: u8 = 0x20;
 const TAG_VALUE: u8 = 0x2a;
 const TAG_LEASE: u8 = 0x30;
@@ -51,7 +51,6 @@ impl<'a> KeyValue<'a> {
         Some(kv)
     }
 
-    /// Appends the encoded key-value to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.reserve(self.key.len() + self.value.len() + 64);
         put_bytes(out, TAG_KEY, self.key);
@@ -123,7 +122,7 @@ pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
 }
 
 /// Reads a length and that number of bytes, and advances `rest`.
-pub(crate) fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_varint(rest)?).ok()?;
     let (bytes, after) = rest.split_at_checked(length)?;
     *rest = after;
@@ -138,7 +137,7 @@ fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     }
 }
 
-pub(crate) fn put_number(out: &mut Vec<u8>, tag: u8, value: i64) {
+fn put_number(out: &mut Vec<u8>, tag: u8, value: i64) {
     if value != 0 {
         out.push(tag);
         put_varint(out, value as u64);

@@ -12,7 +12,7 @@ pub struct Revision {
 }
 
 /// Length of an encoded revision.
-pub const REVISION_KEY_BYTES: usize = 12;
+pub(crate) const REVISION_KEY_BYTES: usize = 12;
 
 impl Revision {
     /// Returns the first revision of transaction `main`.

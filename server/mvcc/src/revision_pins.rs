@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
-/// All pins of a store.
 #[derive(Debug)]
 pub(crate) struct Pins {
     /// The number of pins of each kind at each revision.
@@ -21,7 +20,6 @@ pub(crate) struct Pins {
     revoked_below: AtomicI64,
 }
 
-/// What a pin is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PinKind {
     /// A read at the revision.
@@ -104,7 +102,6 @@ impl Pins {
 }
 
 impl Pin {
-    /// Returns whether the pinned revision is still readable.
     pub(crate) fn is_valid(&self) -> bool {
         self.at.0 >= self.pins.complete_from()
     }

@@ -13,18 +13,14 @@ use metastore_engine::Engine;
 use parking_lot::RwLock;
 
 use crate::index::Index;
-use crate::index::deletion_run::{DeletionRun, deletion_event};
 use crate::metrics::StoreMetrics;
 use crate::recent_events::RecentEvents;
-use crate::revision::Revision;
 use crate::revision_pins::Pins;
 use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
-use crate::{Error, Event, Health, Options};
+use crate::{Error, Health, Options};
 
-/// Called with each new revision.
 type OnCommit = Arc<dyn Fn(i64) + Send + Sync>;
-/// Called when the store's health changes.
 type OnHealth = Arc<dyn Fn(&Health) + Send + Sync>;
 
 /// Registered callbacks. They are kept when the store's content is replaced.
@@ -34,7 +30,6 @@ pub(crate) struct Listeners {
     pub(crate) health: RwLock<Vec<OnHealth>>,
 }
 
-/// The shared state of one store.
 pub(crate) struct StoreInner {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) options: Options,
@@ -87,21 +82,5 @@ impl StoreInner {
         for callback in self.listeners.health.read().iter() {
             callback(&health);
         }
-    }
-
-    /// Appends the events of a run from revision `from` on. Returns false if some are missing, because a compaction has
-    /// removed the deletions from the index.
-    pub(crate) fn append_run_events(
-        &self,
-        run: &DeletionRun,
-        from: Revision,
-        events: &mut Vec<Event>,
-    ) -> bool {
-        let mut scratch = Vec::new();
-        let index = self.index.read();
-        index.visit_run(run, from, &mut |key, revision, entry| {
-            let prev = entry.prev_for_transaction(revision.main);
-            events.push(deletion_event(key, revision, prev, &mut scratch));
-        })
     }
 }

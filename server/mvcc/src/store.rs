@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use arc_swap::{ArcSwap, Guard};
 use metastore_engine::{Engine, EngineSnapshot, Keyspace, RowVisitor};
+use metastore_proto::{KeyRange, RangeEnd};
 
-use crate::key_range::{KeyRange, RangeEnd};
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 use crate::system_rows::{APPLIED_KEY, scan_prefix};
@@ -24,26 +24,20 @@ const KEY_BYTES_PER_LOCK: usize = 1 << 20;
 
 /// The whole store at one point in time: all revisions that are not compacted, and all system rows.
 pub struct Snapshot {
-    /// A snapshot of the engine's rows.
     pub view: Box<dyn EngineSnapshot>,
-    /// The applied value of the snapshot.
     pub applied: Option<Vec<u8>>,
 }
 
 /// A cheap, cloneable handle for reads from any thread. Reads can block on the engine's disk, but on nothing else.
 #[derive(Clone)]
 pub struct Store {
-    pub(crate) slot: Arc<StoreSlot>,
-}
-
-/// The content of a store, shared by its clones. It can be replaced as a whole.
-pub(crate) struct StoreSlot {
-    pub(crate) shared: ArcSwap<StoreInner>,
+    /// The content, shared by all clones. It can be replaced as a whole.
+    pub(crate) slot: Arc<ArcSwap<StoreInner>>,
 }
 
 impl Store {
     pub(crate) fn shared(&self) -> Guard<Arc<StoreInner>> {
-        self.slot.shared.load()
+        self.slot.load()
     }
 
     /// Returns the newest committed revision; 1 if nothing was written.
@@ -61,7 +55,6 @@ impl Store {
         self.shared().opened_applied.clone()
     }
 
-    /// Executes a range request.
     pub fn range(&self, query: &Query) -> Result<RangeResult, Error> {
         let shared = self.shared();
         shared.metrics.ranges.fetch_add(1, Ordering::Relaxed);
@@ -70,7 +63,7 @@ impl Store {
 
     /// Executes a range request and returns its result in parts, all at one revision.
     pub fn range_cursor(&self, query: Query) -> Result<RangeCursor, Error> {
-        let shared = self.slot.shared.load_full();
+        let shared = self.slot.load_full();
         shared.metrics.ranges.fetch_add(1, Ordering::Relaxed);
         RangeCursor::new(shared, query)
     }
@@ -115,7 +108,7 @@ impl Store {
     /// Returns etcd's hash of all data up to `revision`. 0 stands for the newest revision; a negative revision includes
     /// no data.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
-        let (shared, since) = (self.slot.shared.load_full(), Instant::now());
+        let (shared, since) = (self.slot.load_full(), Instant::now());
         let hash = shared.hash_kv(revision)?;
         shared
             .metrics
@@ -140,12 +133,10 @@ impl Store {
         self.shared().index.read().in_use_bytes()
     }
 
-    /// Returns the numbers that determine the memory of the key index.
     pub fn index_size(&self) -> IndexSize {
         self.shared().index.read().size()
     }
 
-    /// Returns the number of existing keys.
     pub fn key_count(&self) -> i64 {
         self.shared().index.read().tree.live() as i64
     }
@@ -198,7 +189,7 @@ impl Store {
 
     /// Makes everything up to the last `set_applied` durable and returns its applied value.
     pub fn flush(&self) -> Result<Option<Vec<u8>>, Error> {
-        let shared = self.slot.shared.load_full();
+        let shared = self.slot.load_full();
         let applied = shared.persister.wait_until_persisted()?;
         let since = Instant::now();
         shared.engine.flush()?;
@@ -212,7 +203,7 @@ impl Store {
 
     /// Returns a snapshot that contains everything that was applied before the call.
     pub fn snapshot(&self) -> Result<Snapshot, Error> {
-        let shared = self.slot.shared.load_full();
+        let shared = self.slot.load_full();
         shared.persister.wait_until_persisted()?;
         drop(shared);
         self.persisted_snapshot()
@@ -257,7 +248,6 @@ impl Store {
             .has_pending(shared.options.pending_bytes / 2)
     }
 
-    /// Returns whether committed transactions can be written to the engine.
     pub fn health(&self) -> Health {
         self.shared().persister.health()
     }

@@ -6,7 +6,6 @@ use metastore_engine::{Keyspace, ReadRows, RowVisitor};
 
 use crate::Error;
 
-/// The key of the applied value in `System`.
 pub(crate) const APPLIED_KEY: &[u8] = b"mvcc/applied";
 /// The key of the compaction revision in `System`. The value has 8 bytes, big-endian.
 pub(crate) const SCHEDULED_REVISION_KEY: &[u8] = b"mvcc/compaction/scheduled";
@@ -26,7 +25,6 @@ pub(crate) fn system_revision(rows: &(impl ReadRows + ?Sized), name: &[u8]) -> R
     revision.ok_or_else(|| Error::Corrupt("a compaction revision is unreadable".to_owned()))
 }
 
-/// Visits the system rows whose name starts with `prefix`.
 pub(crate) fn scan_prefix(
     rows: &(impl ReadRows + ?Sized),
     prefix: &[u8],

@@ -12,10 +12,10 @@ use std::sync::atomic::Ordering;
 
 use metastore_blocking::JoinHandle;
 use metastore_engine::{Batch, Keyspace};
+use metastore_proto::KeyRange;
 
 use crate::index::deletion_run::DeletionRun;
 use crate::index::{Index, KeyMeta, LeasedKeys, PutResult, ReplacedKv};
-use crate::key_range::KeyRange;
 use crate::metrics::OperationCounts;
 use crate::query::Direction;
 use crate::read::scan::{Scan, ScanControl};
@@ -28,7 +28,6 @@ use crate::{Error, PrevKv, Query, RangeResult, Revision, Store, system_rows};
 /// Number of changes for which the next transaction keeps memory allocated.
 const OPEN_KEPT: usize = 1024;
 
-/// The result of a range deletion.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeleteResult {
     pub count: i64,
@@ -39,7 +38,6 @@ pub struct DeleteResult {
     pub leased: LeasedKeys,
 }
 
-/// A key that [`Txn::visit`] visits.
 pub struct VisitedKey<'a> {
     pub key: &'a [u8],
     pub meta: KeyMeta,
@@ -88,7 +86,6 @@ impl Writer {
         }
     }
 
-    /// Starts a transaction.
     pub fn begin(&mut self) -> Txn<'_> {
         let main = self.shared.revision() + 1;
         Txn {
@@ -148,7 +145,6 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns the handle for reads.
     pub fn store(&self) -> &Store {
         &self.store
     }
@@ -236,7 +232,6 @@ impl Txn<'_> {
         self.writer.shared.metrics.count_transaction(&counts);
     }
 
-    /// Returns the metadata of a key; `None` if it does not exist.
     pub fn meta(&self, key: &[u8]) -> Option<KeyMeta> {
         let index = self.writer.shared.index.read();
         let entry = index.tree.get(key)?;
@@ -314,7 +309,6 @@ impl Txn<'_> {
         self.writer.system.put(Keyspace::System, name, value);
     }
 
-    /// Deletes a row of the keyspace `System` in this transaction.
     pub fn delete_system(&mut self, name: &[u8]) {
         self.writer.system.delete(Keyspace::System, name);
     }

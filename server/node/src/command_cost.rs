@@ -32,53 +32,20 @@ fn is_slow_op(op: &RequestOp) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+    use metastore_proto::requests::{IntoOp, command, delete_range, put, txn};
 
     use super::*;
 
-    fn delete(range_end: &'static str) -> DeleteRangeRequest {
-        DeleteRangeRequest {
-            key: "a".into(),
-            range_end: range_end.into(),
-            prev_kv: false,
-        }
-    }
-
-    fn command(request: Request) -> Command {
-        Command {
-            caller: None,
-            request: Some(request),
-        }
-    }
-
-    fn txn(request: request_op::Request) -> TxnRequest {
-        let op = RequestOp {
-            request: Some(request),
-        };
-        TxnRequest {
-            compare: Vec::new(),
-            success: Vec::new(),
-            failure: vec![op],
-        }
-    }
-
     #[test]
     fn only_range_deletions_are_slow_commands() {
-        let put = Request::Put(PutRequest::default());
-        assert!(!is_slow_command(&command(put)));
+        let is_slow = |request| is_slow_command(&command(request));
+        assert!(!is_slow(Request::Put(put("a", ""))));
         for (end, expected) in [("", false), ("b", true)] {
-            let deletion = delete(end);
-            assert_eq!(
-                is_slow_command(&command(Request::DeleteRange(deletion.clone()))),
-                expected
-            );
-            let inner = txn(request_op::Request::RequestDeleteRange(deletion));
-            assert_eq!(
-                is_slow_command(&command(Request::Txn(inner.clone()))),
-                expected
-            );
-            let outer = txn(request_op::Request::RequestTxn(inner));
-            assert_eq!(is_slow_command(&command(Request::Txn(outer))), expected);
+            let deletion = delete_range("a", end);
+            assert_eq!(is_slow(Request::DeleteRange(deletion.clone())), expected);
+            let inner = txn([], [], [deletion.op()]);
+            assert_eq!(is_slow(Request::Txn(inner.clone())), expected);
+            assert_eq!(is_slow(Request::Txn(txn([], [], [inner.op()]))), expected);
         }
     }
 }

@@ -80,7 +80,7 @@ impl Node {
             key_bytes: index.key_bytes,
             old_revisions: index.versions.saturating_sub(index.keys),
             leases: self.view().lease_table_size(),
-            watches: u64::try_from(self.hub().counts().watchers).unwrap_or(0),
+            watches: u64::try_from(self.watchable().counts().watchers).unwrap_or(0),
             connections,
         }
     }

@@ -11,7 +11,7 @@ use metastore_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest, Res
 use metastore_raft::{Counters, Failure, PeerQuery, ProposeError, RaftHandle, ReadError, Routes};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
-use metastore_watch::Hub;
+use metastore_watch::WatchableStore;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
@@ -30,7 +30,7 @@ pub(crate) struct NodeInner {
     pub(crate) raft: RaftHandle,
     pub(crate) store: Store,
     pub(crate) view: StateView,
-    pub(crate) hub: Hub,
+    pub(crate) watchable: WatchableStore,
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) metrics: Arc<NodeMetrics>,
     pub(crate) tokens: Arc<SimpleTokens>,
@@ -138,9 +138,8 @@ impl Node {
         self.inner.raft.wait_applied(index).await;
     }
 
-    /// Returns the hub, which creates watches.
-    pub fn hub(&self) -> &Hub {
-        &self.inner.hub
+    pub fn watchable(&self) -> &WatchableStore {
+        &self.inner.watchable
     }
 
     /// Returns the current status of this member.

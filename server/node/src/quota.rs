@@ -92,26 +92,14 @@ fn txn_cost(txn: &TxnRequest) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use metastore_proto::requests::{self, IntoOp};
 
-    fn put(bytes: usize) -> PutRequest {
-        PutRequest {
-            key: "k".into(),
-            value: vec![0; bytes].into(),
-            ..Default::default()
-        }
-    }
+    use super::*;
 
     #[test]
     fn a_transaction_costs_its_more_expensive_branch() {
-        let op = |bytes| RequestOp {
-            request: Some(request_op::Request::RequestPut(put(bytes))),
-        };
-        let txn = TxnRequest {
-            success: vec![op(1)],
-            failure: vec![op(10), op(10)],
-            ..Default::default()
-        };
+        let put = |bytes| requests::put("k", vec![0; bytes]);
+        let txn = requests::txn([], [put(1).op()], [put(10).op(), put(10).op()]);
         assert_eq!(txn_cost(&txn), 2 * (256 + 1 + 10));
         assert_eq!(put_cost(&put(1)), 258);
     }

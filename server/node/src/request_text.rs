@@ -227,19 +227,13 @@ impl<'a, 'f> Fields<'a, 'f> {
 #[cfg(test)]
 mod tests {
     use metastore_proto::commandpb::{Caller, UserAdd};
+    use metastore_proto::requests;
 
     use super::*;
 
     #[test]
     fn keys_are_escaped_and_shortened() {
-        let text = |key: Vec<u8>| {
-            let request = PutRequest {
-                key: key.into(),
-                value: "secret".into(),
-                ..Default::default()
-            };
-            put(&request).to_string()
-        };
+        let text = |key: Vec<u8>| put(&requests::put(key, "secret")).to_string();
         assert_eq!(
             text(b"a\n\"\xff".to_vec()),
             r#"key:"a\n\"\xff" value_size:6 "#

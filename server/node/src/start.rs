@@ -12,7 +12,7 @@ use metastore_raft::{
     Leadership, LocalMemberInfo, PeerQuery, RaftHandle, StateDirectory, types::PeerNode,
 };
 use metastore_state_machine::{ApplyEvents, StateMachine, StateView};
-use metastore_watch::Hub;
+use metastore_watch::WatchableStore;
 use tokio::sync::{Notify, watch};
 
 use crate::background;
@@ -119,7 +119,7 @@ impl Node {
         }));
         let peer_query = peer_query(&options);
         initial_consistency_check(&options, &store, &view, &peer_query).await?;
-        let hub = Hub::new(store.clone());
+        let watchable = WatchableStore::new(store.clone());
         let lessor = Arc::new(Lessor::default());
         // One thread is enough: the tasks wake each other with every message, which is cheapest on the same thread.
         let runtime = TaskThread::start("raft")?;
@@ -146,7 +146,7 @@ impl Node {
                 raft,
                 store,
                 view,
-                hub,
+                watchable,
                 lessor,
                 metrics,
                 tokens,

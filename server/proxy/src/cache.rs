@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use metastore_proto::mvccpb::KeyValue;
 use parking_lot::Mutex;
@@ -16,7 +17,6 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 
 /// The number of entries in etcd's proxy. Each write compares its keys with all of them.
 const MAX_ENTRIES: usize = 2048;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::kv_server::Kv;
 use metastore_proto::etcdserverpb::{
@@ -17,7 +18,6 @@ use tonic::{Request, Response, Status};
 
 use crate::cache::{Cache, CacheKey};
 use crate::caller::{Caller, forwarded};
-use crate::key_range::KeyRange;
 use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;
 use crate::namespace::{Namespace, ranges_of_txn};

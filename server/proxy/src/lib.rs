@@ -9,7 +9,6 @@ mod call_metrics;
 mod caller;
 mod cluster;
 mod forward;
-mod key_range;
 mod kv;
 mod leader;
 mod lease;

@@ -3,15 +3,15 @@
 //! Guarantees: a request reaches only keys with the prefix.
 
 use bytes::{Bytes, BytesMut};
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::requests::prefix_end;
 use tonic::Status;
-
-use crate::key_range::KeyRange;
 
 /// The prefix; empty if there is no namespace.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,7 @@ impl Namespace {
             return Ok(());
         }
         *end = match end.as_ref() {
-            b"\0" => self.end(),
+            b"\0" => prefix_end(&self.0),
             _ => self.prefixed(end),
         };
         Ok(())
@@ -55,9 +55,9 @@ impl Namespace {
 
     /// Returns the range of a watch at the members.
     pub(crate) fn range(&self, range: &KeyRange) -> Result<KeyRange, Status> {
-        let mut range = range.clone();
-        self.add_to_range(&mut range.key, &mut range.end)?;
-        Ok(range)
+        let (mut key, mut end) = (range.from.clone(), range.range_end());
+        self.add_to_range(&mut key, &mut end)?;
+        Ok(KeyRange::new(&key, &end))
     }
 
     /// Adds the prefix to all keys of a transaction.
@@ -137,19 +137,6 @@ impl Namespace {
     fn without_prefix(&self, key: &Bytes) -> Bytes {
         key.slice(self.0.len().min(key.len())..)
     }
-
-    /// Returns the first key after the namespace.
-    fn end(&self) -> Bytes {
-        let mut end = self.0.to_vec();
-        while let Some(last) = end.last_mut() {
-            if *last < u8::MAX {
-                *last += 1;
-                return end.into();
-            }
-            end.pop();
-        }
-        Bytes::from_static(b"\0")
-    }
 }
 
 /// Adds all ranges that a transaction reads for its comparisons, or may write, to `ranges`.
@@ -195,13 +182,6 @@ mod tests {
                 (expected.0.as_bytes(), expected.1.as_bytes())
             );
         }
-    }
-
-    #[test]
-    fn a_namespace_without_a_successor_ends_with_the_key_space() {
-        let end = |prefix: &'static [u8]| Namespace(Bytes::from_static(prefix)).end();
-        assert_eq!(end(b"a\xff"), Bytes::from_static(b"b"));
-        assert_eq!(end(b"\xff\xff"), Bytes::from_static(b"\0"));
     }
 
     #[test]

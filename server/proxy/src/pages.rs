@@ -13,6 +13,7 @@ use http::header::{ALLOW, CONTENT_TYPE, HOST, X_CONTENT_TYPE_OPTIONS};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::RangeRequest;
 use metastore_transport::stream::Stream;
 use tokio::time::timeout;
@@ -21,7 +22,6 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 use crate::kv::KvProxy;
 use crate::member_channel::MemberChannel;
 use crate::metrics::Metrics;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseRevokeRequest, Member, PutRequest, RangeRequest,
@@ -23,7 +24,6 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 use crate::kv::KvProxy;
 use crate::member_channel::MemberChannel;
 use crate::renewals::Renewals;

@@ -14,6 +14,7 @@ mod shared;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::watch_server::Watch;
 use metastore_proto::etcdserverpb::{RangeRequest, ResponseHeader, WatchRequest};
@@ -22,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 use crate::kv::plain;
 use crate::leader::LeaderState;
 use crate::member_channel::MemberChannel;
@@ -121,10 +121,10 @@ impl Watches {
         range: &KeyRange,
         caller: &Caller,
     ) -> Result<ResponseHeader, Status> {
-        let KeyRange { key, end } = self.0.namespace.range(range)?;
+        let range = self.0.namespace.range(range)?;
         let request = RangeRequest {
-            key,
-            range_end: end,
+            range_end: range.range_end(),
+            key: range.from,
             serializable: true,
             count_only: true,
             limit: 1,

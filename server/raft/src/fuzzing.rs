@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_fuzzing::{Decoder, join_parts, split_parts};
-use metastore_proto::commandpb::{self, Command, command::Request};
-use metastore_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use metastore_proto::commandpb::{self, command::Request};
 use metastore_proto::peerpb::{self, ProposeRequest, SnapshotHeader};
+use metastore_proto::requests::{IntoOp, command, put, txn};
 use openraft::EntryPayload;
 use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
 use prost::Message;
@@ -93,21 +93,8 @@ fn is_readable(entry: &Entry) -> bool {
 
 /// Creates an entry of each kind.
 fn entries() -> [Entry; 3] {
-    let put = PutRequest {
-        key: "key".into(),
-        value: vec![7; 30].into(),
-        ..PutRequest::default()
-    };
-    let nested = TxnRequest {
-        success: vec![RequestOp {
-            request: Some(request_op::Request::RequestPut(put.clone())),
-        }],
-        ..TxnRequest::default()
-    };
-    let command = |request| Command {
-        caller: None,
-        request: Some(request),
-    };
+    let put = put("key", vec![7; 30]);
+    let nested = txn([], [put.clone().op()], []);
     let batch = commandpb::Entry {
         format: 1,
         origin: 7,

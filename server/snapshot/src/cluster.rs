@@ -11,7 +11,6 @@ use crate::{Error, SnapshotFile};
 pub struct EtcdCluster {
     /// The members by ascending id.
     pub members: Vec<Member>,
-    /// The ids of removed members.
     pub removed: Vec<u64>,
     /// The version that all members supported, as `major.minor.patch`.
     pub cluster_version: Option<String>,
@@ -48,9 +47,6 @@ struct DowngradeRow {
 
 impl EtcdCluster {
     /// Reads the cluster.
-    ///
-    /// # Errors
-    /// Fails if the file is corrupt.
     pub fn read_from(source: &SnapshotFile) -> Result<Self, Error> {
         let mut cluster = Self::default();
         source.for_each(bucket::MEMBERS, &mut |key, row| {

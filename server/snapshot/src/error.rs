@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-/// The reason why a snapshot cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file has no checksum (the first part is etcd's message).
@@ -14,12 +13,7 @@ pub enum Error {
     #[error(
         "expected sha256 {expected}, got {found}: the file is damaged, or a program has written into it, as `etcdutl hashkv` does"
     )]
-    Checksum {
-        /// The checksum in the file.
-        expected: String,
-        /// The checksum of the content.
-        found: String,
-    },
+    Checksum { expected: String, found: String },
     #[error("the file is compressed: unpack it with `{tool} -dc {} > snapshot.db`", .path.display())]
     Compressed {
         /// The program that unpacks it.
@@ -45,19 +39,14 @@ pub enum Error {
     /// The requested revision does not exist yet (etcd's message).
     #[error("mvcc: required revision is a future revision")]
     FutureRevision,
-    /// The file cannot be read as a database.
     #[error(transparent)]
     Database(#[from] metastore_bbolt::Error),
-    /// The state cannot be read.
     #[error(transparent)]
     State(#[from] metastore_state_machine::FatalError),
-    /// The store cannot be read.
     #[error(transparent)]
     Store(#[from] metastore_mvcc::Error),
-    /// The engine cannot store the data.
     #[error(transparent)]
     Engine(#[from] metastore_engine::Error),
-    /// A file could not be read or written.
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }

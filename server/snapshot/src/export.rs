@@ -16,7 +16,6 @@ use sha2::{Digest, Sha256};
 use crate::schema::{self, bucket};
 use crate::{Error, STORAGE_VERSION};
 
-/// A snapshot that can be written to a file.
 pub struct Export {
     snapshot: Snapshot,
     head: FileHeader,
@@ -50,9 +49,6 @@ impl Export {
     }
 
     /// Writes the file and returns the checksum that the caller must append. Can block on the disk.
-    ///
-    /// # Errors
-    /// Fails if the data cannot be read or written.
     pub fn write(&self, out: impl Write) -> Result<[u8; 32], Error> {
         let mut out = HashingWriter {
             out,
@@ -70,9 +66,6 @@ impl Export {
 
 /// Returns the hash that etcd computes for the same file (`Hash` in `server/storage/backend/backend.go`). It includes
 /// all buckets except the position in the log. Can block on the disk.
-///
-/// # Errors
-/// Fails if the data cannot be read.
 pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
     let ignored = [
         schema::CONSISTENT_INDEX,
@@ -189,7 +182,6 @@ fn continue_if(result: &io::Result<()>) -> ControlFlow<()> {
     }
 }
 
-/// A key and its value.
 type Row = (Vec<u8>, Vec<u8>);
 
 fn meta_rows(snapshot: &Snapshot, cluster: &ClusterState) -> Result<Vec<Row>, Error> {
@@ -243,7 +235,6 @@ impl Write for NullWriter<'_> {
     }
 }
 
-/// Computes the checksum of all written data.
 struct HashingWriter<W> {
     out: W,
     sum: Sha256,

@@ -44,18 +44,16 @@ fn read_snapshot(input: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
 /// The entries of a bucket in ascending order.
 type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// Writes a file with entries in all buckets.
 fn write_snapshot() -> Vec<u8> {
     let mut writer = Writer::new(Vec::new()).expect("written");
+    let removed = vec![(b"9".to_vec(), schema::REMOVED.to_vec())];
+    let members = vec![(schema::member_key(8), schema::member_row(&member()))];
     let buckets = [
         (bucket::KEY, records()),
         (bucket::META, meta()),
         (bucket::CLUSTER, cluster()),
-        (bucket::MEMBERS, members()),
-        (
-            bucket::MEMBERS_REMOVED,
-            vec![(b"9".to_vec(), schema::REMOVED.to_vec())],
-        ),
+        (bucket::MEMBERS, members),
+        (bucket::MEMBERS_REMOVED, removed),
         (bucket::LEASE, leases()),
         (bucket::ALARM, alarms()),
         (bucket::AUTH, auth()),
@@ -129,10 +127,6 @@ fn member() -> Member {
         peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
         ..Member::default()
     }
-}
-
-fn members() -> Entries {
-    vec![(schema::member_key(8), schema::member_row(&member()))]
 }
 
 fn leases() -> Entries {

@@ -42,7 +42,7 @@ pub fn hash_kv(
     for_each_record(source, progress, &mut |at, deletion, _, record_key, _| {
         current = current.max(at.main);
         if at.main > max_revision {
-            return Ok(());
+            return;
         }
         if at.main > last {
             last = at.main;
@@ -52,7 +52,6 @@ pub fn hash_kv(
         if deletion {
             deleted.insert(record_key.into());
         }
-        Ok(())
     })?;
     if revision > 0 && revision < compact_revision {
         return Err(Error::Compacted);
@@ -70,7 +69,6 @@ pub fn hash_kv(
             if at.main <= compact_revision {
                 newest.add(at, deletion, record_key);
             }
-            Ok(())
         })?;
     }
     let mut hash = crc32c::crc32c(bucket::KEY.as_bytes());
@@ -85,7 +83,6 @@ pub fn hash_kv(
                 hash = crc32c::crc32c_append(hash, key);
                 hash = crc32c::crc32c_append(hash, value);
             }
-            Ok(())
         },
     )?;
     Ok(HashKv {
@@ -95,7 +92,6 @@ pub fn hash_kv(
     })
 }
 
-/// The newest version of each key that is not deleted.
 #[derive(Default)]
 struct NewestVersions(HashMap<Box<[u8]>, Revision>);
 
@@ -114,7 +110,7 @@ impl NewestVersions {
 
 /// Called with the revision of each record, whether it is a deletion, its key in the bucket, the key in the store, and
 /// the value.
-type Visit<'v> = dyn FnMut(Revision, bool, &[u8], &[u8], &[u8]) -> Result<(), Error> + 'v;
+type Visit<'v> = dyn FnMut(Revision, bool, &[u8], &[u8], &[u8]) + 'v;
 
 fn for_each_record(
     source: &SnapshotFile,
@@ -127,6 +123,7 @@ fn for_each_record(
         let corrupt = || Error::corrupt(bucket::KEY, key);
         let (revision, deletion) = schema::read_record_key(key).ok_or_else(corrupt)?;
         let record = KeyValue::decode(value).ok_or_else(corrupt)?;
-        visit(revision, deletion, key, record.key, value)
+        visit(revision, deletion, key, record.key, value);
+        Ok(())
     })
 }

@@ -40,13 +40,12 @@ impl RevisionBump {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Imported {
-    /// The newest revision.
     pub revision: i64,
     /// Number of records, including superseded ones and deletions.
     pub records: u64,
     /// Total size of the values so far.
     pub bytes: u64,
-    /// The revision that was raised without a change of a key, if there is one.
+    /// The newest revision without a key. Raising a revision includes a compaction, which removes all earlier ones.
     pub raised: Option<Revision>,
 }
 
@@ -67,7 +66,6 @@ pub fn import(
         engine,
         batch: Batch::with_capacity(BATCH_BYTES + BATCH_BYTES / 4),
         batch_bytes: 0,
-        raised: None,
         imported: Imported {
             revision: 1,
             records: 0,
@@ -116,9 +114,6 @@ pub fn bump_revision(
 }
 
 /// Reads the users and roles of the file.
-///
-/// # Errors
-/// Fails if the file is corrupt.
 pub fn read_auth(source: &SnapshotFile) -> Result<AuthState, Error> {
     let mut auth = AuthState {
         revision: 1,
@@ -137,23 +132,22 @@ pub fn read_auth(source: &SnapshotFile) -> Result<AuthState, Error> {
         Ok(())
     })?;
     source.for_each(bucket::AUTH_USERS, &mut |name, row| {
-        let is_readable = str::from_utf8(name).is_ok() && User::decode(row).is_ok();
+        if str::from_utf8(name).is_err() || User::decode(row).is_err() {
+            return Err(Error::corrupt(bucket::AUTH_USERS, name));
+        }
         auth.users.push((name.to_vec(), row.to_vec()));
-        is_readable
-            .then_some(())
-            .ok_or_else(|| Error::corrupt(bucket::AUTH_USERS, name))
+        Ok(())
     })?;
     source.for_each(bucket::AUTH_ROLES, &mut |name, row| {
-        let is_readable = str::from_utf8(name).is_ok() && Role::decode(row).is_ok();
+        if str::from_utf8(name).is_err() || Role::decode(row).is_err() {
+            return Err(Error::corrupt(bucket::AUTH_ROLES, name));
+        }
         auth.roles.push((name.to_vec(), row.to_vec()));
-        is_readable
-            .then_some(())
-            .ok_or_else(|| Error::corrupt(bucket::AUTH_ROLES, name))
+        Ok(())
     })?;
     Ok(auth)
 }
 
-/// Reads the compaction revisions of the file.
 pub(crate) fn compactions(source: &SnapshotFile) -> Result<CompactionState, Error> {
     let mut compactions = CompactionState {
         scheduled: -1,
@@ -177,10 +171,7 @@ pub(crate) fn compactions(source: &SnapshotFile) -> Result<CompactionState, Erro
 struct Importer<'i> {
     engine: &'i dyn Engine,
     batch: Batch,
-    /// Size of the current batch.
     batch_bytes: usize,
-    /// The newest revision without a key. Raising a revision includes a compaction, which removes all earlier ones.
-    raised: Option<Revision>,
     imported: Imported,
     progress: &'i mut dyn FnMut(Imported) -> ControlFlow<()>,
 }
@@ -192,7 +183,7 @@ impl Importer<'_> {
         self.imported.revision = revision.main;
         self.imported.records += 1;
         if record.is_empty() {
-            self.raised = Some(revision);
+            self.imported.raised = Some(revision);
             return Ok(());
         }
         if deletion != is_deletion(record) {
@@ -247,13 +238,13 @@ impl Importer<'_> {
         if let Some(revision_bump) = revision_bump {
             let raised = revision_bump.of(newest)?;
             self.imported.revision = raised;
-            self.raised = Some(Revision::start_of(raised));
+            self.imported.raised = Some(Revision::start_of(raised));
             compactions.scheduled = raised;
         }
-        if let Some(revision) = self.raised {
+        if let Some(revision) = self.imported.raised {
             put_record(&mut self.batch, revision, &[])?;
         }
-        self.imported.raised = self.raised;
+
         put_compaction_state(&mut self.batch, compactions);
         self.write()?;
         Ok(self.imported)

@@ -36,7 +36,6 @@ const REVISION_BYTES: usize = 17;
 /// Follows the revision of a deletion.
 const DELETION: u8 = b't';
 
-/// Encodes the key of a record.
 pub(crate) fn record_key(revision: Revision, deletion: bool) -> Vec<u8> {
     let mut key = Vec::with_capacity(REVISION_BYTES + 1);
     key.extend_from_slice(&revision.main.to_be_bytes());
@@ -48,7 +47,6 @@ pub(crate) fn record_key(revision: Revision, deletion: bool) -> Vec<u8> {
     key
 }
 
-/// Decodes the result of [`record_key`].
 pub(crate) fn read_record_key(key: &[u8]) -> Option<(Revision, bool)> {
     let (main, rest) = key.split_first_chunk::<8>()?;
     let (sub, mark) = rest.strip_prefix(b"_")?.split_first_chunk::<8>()?;
@@ -101,12 +99,10 @@ struct ConfState {
     auto_leave: bool,
 }
 
-/// Encodes the key of a member.
 pub(crate) fn member_key(id: u64) -> Vec<u8> {
     format!("{id:x}").into_bytes()
 }
 
-/// Encodes the value of a member.
 pub(crate) fn member_row(member: &Member) -> Vec<u8> {
     to_json(&MemberRow {
         id: member.id,

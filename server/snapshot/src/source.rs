@@ -27,14 +27,11 @@ const COMPRESSIONS: [(&[u8], &str); 4] = [
 /// Bytes that are hashed at once.
 const STEP_BYTES: usize = 1 << 20;
 
-/// How to check the checksum of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Integrity {
-    /// The checksum must exist and match.
     Required,
     /// The checksum must match if it exists. A database that was copied from a data directory has none.
     IfPresent,
-    /// The checksum is not checked.
     Ignored,
 }
 
@@ -78,7 +75,6 @@ impl<'p> ReadProgress<'p> {
     }
 }
 
-/// Called with each key and value.
 type EntryVisitor<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<(), Error>;
 
 impl SnapshotFile {
@@ -138,7 +134,6 @@ impl SnapshotFile {
         }
     }
 
-    /// Returns whether the file ends with a checksum.
     pub fn has_checksum(&self) -> bool {
         self.has_checksum
     }

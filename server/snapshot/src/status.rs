@@ -16,7 +16,6 @@ use crate::{Error, ProgressCallback, SnapshotFile};
 pub struct Status {
     /// The crc32c of the names, keys and values of all buckets.
     pub hash: u32,
-    /// The newest revision.
     pub revision: i64,
     /// Number of keys at the newest revision.
     pub total_key: usize,
@@ -28,9 +27,6 @@ pub struct Status {
 
 impl Status {
     /// Reads the whole file and reports the `progress`. Keeps all keys in memory.
-    ///
-    /// # Errors
-    /// Fails if the file is corrupt.
     pub fn of(source: &SnapshotFile, progress: ProgressCallback<'_>) -> Result<Self, Error> {
         let mut reading = ReadProgress::begin(progress);
         let (mut hash, mut revision) = (0, 0);

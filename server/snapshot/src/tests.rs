@@ -17,19 +17,20 @@ use tempfile::TempDir;
 use super::*;
 
 fn engine(folder: &TempDir, name: &str) -> Arc<dyn Engine> {
-    metastore_engine::open(
-        Kind::Memory,
-        &folder.path().join(name),
-        metastore_engine::Options::default(),
-    )
-    .expect("an engine")
+    metastore_engine::open(Kind::Memory, &folder.path().join(name), Default::default()).unwrap()
+}
+
+fn open_store(engine: Arc<dyn Engine>) -> Store {
+    let (store, writer) = Store::open(engine, Default::default()).unwrap();
+    // Dropping the writer would stop the store's threads.
+    std::mem::forget(writer);
+    store
 }
 
 fn ignore_progress(_: u64) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-/// Adds the state of a new cluster.
 fn put_initial_state(engine: &dyn Engine) {
     let initial_cluster = InitialCluster {
         cluster_id: 7,
@@ -42,11 +43,8 @@ fn put_initial_state(engine: &dyn Engine) {
         ..InitialCluster::default()
     };
     let mut batch = Batch::new();
-    exported_state::put_initial_cluster(
-        &mut batch,
-        &initial_cluster,
-        LogPosition { term: 3, index: 9 },
-    );
+    let position = LogPosition { term: 3, index: 9 };
+    exported_state::put_initial_cluster(&mut batch, &initial_cluster, position);
     let alarm = AlarmMember {
         member_id: 8,
         alarm: 1,
@@ -60,48 +58,45 @@ fn put_initial_state(engine: &dyn Engine) {
         };
         exported_state::put_lease(&mut batch, lease);
     }
-    engine.write(&batch).expect("written");
+    engine.write(&batch).unwrap();
 }
 
 /// Creates a store with overwritten, deleted and leased keys, of which some are compacted.
-fn filled_store(engine: Arc<dyn Engine>, keys: u32) -> Store {
+fn filled_store(keys: u32) -> (TempDir, Store) {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = engine(&folder, "a");
     put_initial_state(&*engine);
-    let (store, mut writer) =
-        Store::open(engine, metastore_mvcc::Options::default()).expect("open");
+    let (store, mut writer) = Store::open(engine, Default::default()).unwrap();
     for number in 0..keys {
         let mut txn = writer.begin();
         let key = format!("key{}", number % (keys / 2 + 1));
-        txn.put(
-            key.as_bytes(),
-            [number as u8; 100],
-            5 * i64::from(number % 2),
-        );
+        txn.put(key, [number as u8; 100], 5 * i64::from(number % 2));
         txn.put(b"twice", b"in one transaction", 0);
         txn.commit();
     }
     let mut txn = writer.begin();
-    txn.delete_range(b"key1", b"key2", false).expect("deleted");
+    txn.delete_range(b"key1", b"key2", false).unwrap();
     txn.commit();
-    writer.compact(i64::from(keys / 2)).expect("compacted");
-    writer.set_applied(&store.applied().expect("applied"));
-    store.flush().expect("flushed");
-    // Dropping the writer would stop the store's threads.
+    writer.compact(i64::from(keys / 2)).unwrap();
+    writer.set_applied(&store.applied().unwrap());
+    store.flush().unwrap();
     std::mem::forget(writer);
-    store
+    (folder, store)
 }
 
-fn save_snapshot(store: &Store, path: &Path) -> Export {
-    write_snapshot(store.snapshot().expect("a snapshot"), path)
+/// Writes a snapshot of `store` to `path`, and opens the file.
+fn save_snapshot(store: &Store, path: &Path) -> SnapshotFile {
+    write_snapshot(store.snapshot().unwrap(), path)
 }
 
-fn write_snapshot(snapshot: Snapshot, path: &Path) -> Export {
-    let export = Export::new(snapshot, &|| true).expect("counted");
+fn write_snapshot(snapshot: Snapshot, path: &Path) -> SnapshotFile {
+    let export = Export::new(snapshot, &|| true).unwrap();
     let mut file = Vec::new();
-    let sum = export.write(&mut file).expect("written");
+    let sum = export.write(&mut file).unwrap();
     assert_eq!(file.len() as u64, export.bytes());
     file.extend_from_slice(&sum);
-    fs::write(path, file).expect("saved");
-    export
+    fs::write(path, file).unwrap();
+    SnapshotFile::open(path, Integrity::Required, &ignore_progress).unwrap()
 }
 
 fn bump_by(revisions: u64) -> RevisionBump {
@@ -116,53 +111,44 @@ fn restore(
     engine: Arc<dyn Engine>,
     revision_bump: Option<RevisionBump>,
 ) -> Store {
-    let proceed = &mut |_| ControlFlow::Continue(());
-    let imported = import(source, &*engine, revision_bump, proceed).expect("imported");
-    let (store, writer) = Store::open(engine, metastore_mvcc::Options::default()).expect("open");
-    std::mem::forget(writer);
+    let progress = &mut |_| ControlFlow::Continue(());
+    let imported = import(source, &*engine, revision_bump, progress).unwrap();
+    let store = open_store(engine);
     assert_eq!(store.revision(), imported.revision);
     store
 }
 
 #[test]
 fn snapshot_restores_the_state() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 2_000);
-    let path = folder.path().join("a.db");
-    save_snapshot(&store, &path);
-    let source = SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
+    let (folder, store) = filled_store(2_000);
+    let source = save_snapshot(&store, &folder.path().join("a.db"));
     let restored_store = restore(&source, engine(&folder, "b"), None);
-    let hash = store.hash_kv(0).expect("a hash");
-    assert_eq!(restored_store.hash_kv(0).expect("a hash"), hash);
-    let offline = hash_kv(&source, 0, &ignore_progress).expect("a hash");
+    let hash = store.hash_kv(0).unwrap();
+    assert_eq!(restored_store.hash_kv(0).unwrap(), hash);
+    let offline = hash_kv(&source, 0, &ignore_progress).unwrap();
     assert_eq!(
         (offline.hash, offline.compact_revision),
         (hash.hash, hash.compact_revision)
     );
-    let (before, after) = (
-        store.snapshot().expect("one"),
-        restored_store.snapshot().expect("another"),
-    );
+    let before = store.snapshot().unwrap();
+    let after = restored_store.snapshot().unwrap();
     let leases = |snapshot| {
         let mut leases = Vec::new();
         let result = exported_state::for_each_lease(snapshot, &mut |lease| {
             leases.push(lease);
             ControlFlow::Continue(())
         });
-        result.expect("readable");
+        result.unwrap();
         leases
     };
     assert_eq!(leases(&after), leases(&before));
-    let cluster = ClusterState::read_from(&after).expect("readable");
+    let cluster = ClusterState::read_from(&after).unwrap();
     assert_eq!(
         cluster.alarms,
-        ClusterState::read_from(&before).expect("readable").alarms
+        ClusterState::read_from(&before).unwrap().alarms
     );
-    assert!(
-        cluster.members.is_empty(),
-        "who the members are is said anew"
-    );
-    let status = Status::of(&source, &ignore_progress).expect("readable");
+    assert!(cluster.members.is_empty(), "a restore sets new members");
+    let status = Status::of(&source, &ignore_progress).unwrap();
     assert_eq!(
         (status.revision, status.total_key as i64),
         (store.revision(), store.key_count())
@@ -172,39 +158,31 @@ fn snapshot_restores_the_state() {
 /// Also if the file has more rows than the members, because their compaction was not finished when it was written.
 #[test]
 fn key_recreated_in_the_transaction_that_deletes_it_has_the_hash_of_members() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().unwrap();
     let engine = engine(&folder, "a");
     put_initial_state(&*engine);
-    let (store, mut writer) =
-        Store::open(engine, metastore_mvcc::Options::default()).expect("open");
+    let (store, mut writer) = Store::open(engine, Default::default()).unwrap();
     for value in ["1", "2", "3"] {
-        let mut txn = writer.begin();
-        txn.put(b"a", value, 0);
-        txn.commit();
+        writer.begin().put(b"a", value, 0);
     }
     let pin = store.pin_events(2);
-    writer.compact(4).expect("compacted");
+    writer.compact(4).unwrap();
     let mut txn = writer.begin();
-    txn.delete_range(b"a", b"\0", false).expect("deleted");
+    txn.delete_range(b"a", b"\0", false).unwrap();
     txn.put(b"a", "4", 0);
     txn.commit();
-    writer.set_applied(&store.applied().expect("applied"));
-    store.flush().expect("flushed");
+    writer.set_applied(&store.applied().unwrap());
+    store.flush().unwrap();
     let offline_hash = |name: &str| {
-        let path = folder.path().join(name);
-        save_snapshot(&store, &path);
-        let source =
-            SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
-        hash_kv(&source, 5, &ignore_progress).expect("a hash").hash
+        let source = save_snapshot(&store, &folder.path().join(name));
+        hash_kv(&source, 5, &ignore_progress).unwrap().hash
     };
     let before_compaction = offline_hash("before.db");
     drop(pin);
     let (sender, receiver) = std::sync::mpsc::channel();
-    store.on_compacted(4, Box::new(move || sender.send(()).expect("waiting")));
-    receiver
-        .recv_timeout(Duration::from_secs(60))
-        .expect("compacted");
-    let expected = store.hash_kv(5).expect("a hash").hash;
+    store.on_compacted(4, Box::new(move || sender.send(()).unwrap()));
+    receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+    let expected = store.hash_kv(5).unwrap().hash;
     assert_eq!(
         (before_compaction, offline_hash("after.db")),
         (expected, expected)
@@ -214,14 +192,12 @@ fn key_recreated_in_the_transaction_that_deletes_it_has_the_hash_of_members() {
 /// Computes the hash from the file, as `Hash` in etcd's `server/storage/backend/backend.go` does.
 #[test]
 fn hash_matches_the_written_file() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 300);
+    let (folder, store) = filled_store(300);
     // The compaction continues in the background.
-    let snapshot = store.snapshot().expect("a snapshot");
-    let snapshot_hash = hash(&snapshot).expect("a hash");
+    let snapshot = store.snapshot().unwrap();
+    let snapshot_hash = hash(&snapshot).unwrap();
     let path = folder.path().join("a.db");
-    write_snapshot(snapshot, &path);
-    let source = SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
+    let source = write_snapshot(snapshot, &path);
     let mut expected = 0;
     let result = source.database.for_each(&mut |name, entry| {
         let Some((key, value)) = entry else {
@@ -235,31 +211,27 @@ fn hash_matches_the_written_file() {
         }
         ControlFlow::Continue(())
     });
-    result.expect("readable");
+    result.unwrap();
     assert_eq!(snapshot_hash, expected);
 }
 
 #[test]
 fn cancelled_export_stops_early() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 2_000);
+    let (_folder, store) = filled_store(2_000);
     let calls = Cell::new(0);
     let should_continue = || {
         calls.set(calls.get() + 1);
         calls.get() < 5
     };
-    let result = Export::new(store.snapshot().expect("a snapshot"), &should_continue);
+    let result = Export::new(store.snapshot().unwrap(), &should_continue);
     assert!(matches!(result, Err(Error::Io(_))));
-    assert_eq!(calls.get(), 5, "asked before every page");
+    assert_eq!(calls.get(), 5, "it checks before every page");
 }
 
 #[test]
 fn repeated_restore_exceeds_revisions_that_clients_have_seen() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 100);
-    let path = folder.path().join("a.db");
-    save_snapshot(&store, &path);
-    let source = SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
+    let (folder, store) = filled_store(100);
+    let source = save_snapshot(&store, &folder.path().join("a.db"));
     let first = restore(&source, engine(&folder, "b"), Some(bump_by(1_000)));
     let seen = first.revision() + 7;
     let bump = RevisionBump { by: 1_000, seen };
@@ -274,38 +246,30 @@ fn repeated_restore_exceeds_revisions_that_clients_have_seen() {
 
 #[test]
 fn raised_revision_is_part_of_the_state() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 100);
+    let (folder, store) = filled_store(100);
     let path = folder.path().join("a.db");
-    save_snapshot(&store, &path);
-    let source = SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
+    let source = save_snapshot(&store, &path);
     let raised = restore(&source, engine(&folder, "b"), Some(bump_by(1_000_000)));
     assert_eq!(raised.revision(), store.revision() + 1_000_000);
     assert_eq!(raised.compact_revision(), raised.revision());
-    save_snapshot(&raised, &path);
-    let source = SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
-    assert_eq!(
-        Status::of(&source, &ignore_progress)
-            .expect("readable")
-            .revision,
-        raised.revision()
-    );
+    let source = save_snapshot(&raised, &path);
+    let status = Status::of(&source, &ignore_progress).unwrap();
+    assert_eq!(status.revision, raised.revision());
     let restored_store = restore(&source, engine(&folder, "c"), None);
     assert_eq!(
-        restored_store.hash_kv(0).expect("a hash").hash,
-        raised.hash_kv(0).expect("a hash").hash
+        restored_store.hash_kv(0).unwrap().hash,
+        raised.hash_kv(0).unwrap().hash
     );
 }
 
 #[test]
 fn truncation_and_corruption_are_errors() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 300);
+    let (folder, store) = filled_store(300);
     let path = folder.path().join("a.db");
     save_snapshot(&store, &path);
-    let original = fs::read(&path).expect("read");
+    let original = fs::read(&path).unwrap();
     let open = |bytes: &[u8]| {
-        fs::write(&path, bytes).expect("written");
+        fs::write(&path, bytes).unwrap();
         SnapshotFile::open(&path, Integrity::Required, &ignore_progress)
     };
     for length in (0..original.len()).step_by(1021) {
@@ -319,41 +283,38 @@ fn truncation_and_corruption_are_errors() {
             "damage at {offset}"
         );
     }
-    open(&original).expect("whole again");
+    open(&original).unwrap();
 }
 
 #[test]
 fn corruption_without_a_checksum_causes_no_panic() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 300);
+    let (folder, store) = filled_store(300);
     let path = folder.path().join("a.db");
     save_snapshot(&store, &path);
-    let original = fs::read(&path).expect("read");
+    let original = fs::read(&path).unwrap();
     for offset in (0..original.len()).step_by(1009) {
         let mut corrupted = original.clone();
         corrupted[offset] ^= 0x41;
-        fs::write(&path, corrupted).expect("written");
+        fs::write(&path, corrupted).unwrap();
         let Ok(source) = SnapshotFile::open(&path, Integrity::Ignored, &ignore_progress) else {
             continue;
         };
         let target = engine(&folder, &format!("{offset}"));
         let _ = import(&source, &*target, None, &mut |_| ControlFlow::Continue(()));
-        let _ = (
-            Status::of(&source, &ignore_progress),
-            hash_kv(&source, 0, &ignore_progress),
-        );
+        let _ = Status::of(&source, &ignore_progress);
+        let _ = hash_kv(&source, 0, &ignore_progress);
     }
 }
 
 #[test]
 fn bbolt_file_of_another_program_is_rejected() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.db");
-    let mut writer = metastore_bbolt::Writer::new(Vec::new()).expect("written");
+    let mut writer = metastore_bbolt::Writer::new(Vec::new()).unwrap();
     let result = writer.bucket(b"other", |bucket| bucket.put(b"a", b"b"));
-    let _: () = result.expect("written");
-    let (pages, head) = writer.finish().expect("written");
-    fs::write(&path, [head.encode(), pages].concat()).expect("saved");
+    let _: () = result.unwrap();
+    let (pages, head) = writer.finish().unwrap();
+    fs::write(&path, [head.encode(), pages].concat()).unwrap();
     let error =
         SnapshotFile::open(&path, Integrity::IfPresent, &ignore_progress).expect_err("foreign");
     assert!(matches!(error, Error::NotASnapshot("key")), "{error}");
@@ -367,9 +328,9 @@ fn record_keys_are_sorted_by_revision() {
 
 #[test]
 fn opening_a_file_reports_progress_and_can_be_cancelled() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.db");
-    fs::write(&path, vec![0; (3 << 20) + 32]).expect("saved");
+    fs::write(&path, vec![0; (3 << 20) + 32]).unwrap();
     let reported = Cell::new(Vec::new());
     let open = |cancel: bool| {
         let progress = |read| {
@@ -392,28 +353,23 @@ fn opening_a_file_reports_progress_and_can_be_cancelled() {
 
 #[test]
 fn raising_the_revision_during_or_after_the_import_gives_the_same_state() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store = filled_store(engine(&folder, "a"), 100);
+    let (folder, store) = filled_store(100);
     let path = folder.path().join("a.db");
-    save_snapshot(&store, &path);
+    let mut source = save_snapshot(&store, &path);
     // The state in the second file was already raised before.
     for name in ["b", "c"] {
-        let source =
-            SnapshotFile::open(&path, Integrity::Required, &ignore_progress).expect("whole");
         let raised_on_import = restore(&source, engine(&folder, name), Some(bump_by(1_000)));
         let raised_later = engine(&folder, &format!("{name}-later"));
-        let proceed = &mut |_| ControlFlow::Continue(());
-        let imported = import(&source, &*raised_later, None, proceed).expect("imported");
-        let raised = bump_revision(&*raised_later, &imported, imported.revision, bump_by(1_000))
-            .expect("raised");
+        let progress = &mut |_| ControlFlow::Continue(());
+        let imported = import(&source, &*raised_later, None, progress).unwrap();
+        let raised =
+            bump_revision(&*raised_later, &imported, imported.revision, bump_by(1_000)).unwrap();
         assert_eq!(raised, raised_on_import.revision());
-        let (raised_later, writer) =
-            Store::open(raised_later, metastore_mvcc::Options::default()).expect("open");
-        std::mem::forget(writer);
+        let raised_later = open_store(raised_later);
         assert_eq!(
-            raised_later.hash_kv(0).expect("a hash"),
-            raised_on_import.hash_kv(0).expect("a hash")
+            raised_later.hash_kv(0).unwrap(),
+            raised_on_import.hash_kv(0).unwrap()
         );
-        save_snapshot(&raised_on_import, &path);
+        source = save_snapshot(&raised_on_import, &path);
     }
 }

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use metastore_mvcc::prefix_range_end;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, WatchCreateRequest};
+use metastore_proto::requests::prefix_end;
 use metastore_transport::remote::{ClusterAccess, ClusterClient};
 use tonic::{Code, Status};
 
@@ -94,7 +94,7 @@ impl RegistryClient {
         };
         let members = RangeRequest {
             key: self.keys.members.clone().into(),
-            range_end: prefix_range_end(self.keys.members.as_bytes()).into(),
+            range_end: prefix_end(self.keys.members.as_bytes()),
             ..RangeRequest::default()
         };
         let size = self.call_any_member(async |remote| range(remote, size.clone()).await);
@@ -163,7 +163,7 @@ impl RegistryClient {
     async fn wait_for_change(&mut self, revision: i64) {
         let request = WatchCreateRequest {
             key: self.keys.members.clone().into(),
-            range_end: prefix_range_end(self.keys.members.as_bytes()).into(),
+            range_end: prefix_end(self.keys.members.as_bytes()),
             start_revision: revision + 1,
             ..WatchCreateRequest::default()
         };

@@ -1,7 +1,7 @@
 //! The active alarms (etcd: `server/etcdserver/api/v3alarm`).
 //!
-//! Guarantees: a member has at most one alarm of each kind; alarms are listed by kind and member. Does not depend on:
-//! the effect of an alarm, which the admission checks define.
+//! Guarantees: a member has at most one alarm of each kind; alarms are listed by kind and member. Their effect is
+//! defined in `apply/admission.rs`.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,6 @@ impl Alarms {
         self.raised.remove(&(kind, member))
     }
 
-    /// Returns whether any member has an active alarm of this kind.
     pub(crate) fn is_raised(&self, kind: AlarmType) -> bool {
         let kind = kind as i32;
         self.raised

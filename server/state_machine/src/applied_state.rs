@@ -8,7 +8,6 @@ use crate::{FatalError, LogPosition, system_rows};
 /// The last applied log entry of a state, and its raft membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppliedState {
-    /// The last applied entry.
     pub applied: Option<LogPosition>,
     /// The last value that raft passed to [`crate::StateMachine::apply_membership`].
     pub raft_membership: Option<Vec<u8>>,
@@ -16,9 +15,6 @@ pub struct AppliedState {
 
 impl AppliedState {
     /// Reads the data from a snapshot.
-    ///
-    /// # Errors
-    /// Fails if the rows cannot be read or are corrupt.
     pub fn read_from(snapshot: &Snapshot) -> Result<Self, FatalError> {
         let applied = snapshot
             .applied

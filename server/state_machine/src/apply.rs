@@ -22,8 +22,13 @@ pub(crate) use compare::{CompareSource, ComparedKey, all_hold};
 pub(crate) use txn::check_revision;
 
 use crate::apply::admission::ADMISSION_CHECKS;
+use crate::apply::membership::change;
 use crate::fatal_error::ApplyError;
-use crate::{AppliedCommand, ENTRY_FORMAT, FatalError, LogPosition, Outcome, StateMachine};
+use crate::{
+    AppliedCommand, ENTRY_FORMAT, FatalError, LogPosition, Outcome, Response, StateMachine,
+};
+
+type ApplyResult = Result<AppliedCommand, ApplyError>;
 
 impl StateMachine {
     /// Applies an entry. Returns one outcome for each command if `with_outcomes` is true, that is, clients of this
@@ -81,7 +86,7 @@ impl StateMachine {
         position: LogPosition,
         command: &Command,
         with_outcomes: bool,
-    ) -> Result<AppliedCommand, ApplyError> {
+    ) -> ApplyResult {
         for check in ADMISSION_CHECKS {
             check(self, command)?;
         }
@@ -114,11 +119,26 @@ impl StateMachine {
             Request::RoleDelete(request) => auth::role_delete(self, request),
             Request::RoleGrantPermission(request) => auth::role_grant_permission(self, request),
             Request::RoleRevokePermission(request) => auth::role_revoke_permission(self, request),
-            Request::MemberAdd(request) => membership::add(self, request),
-            Request::MemberRemove(request) => membership::remove(self, request),
-            Request::MemberUpdate(request) => membership::update(self, request),
-            Request::MemberPromote(request) => membership::promote(self, request),
-            Request::OnlyMember(request) => membership::keep_only(self, request),
+            Request::MemberAdd(request) => change(self, |members| members.add(request)),
+            Request::MemberRemove(request) => {
+                change(self, |members| members.remove(request.member_id))
+            }
+            Request::MemberUpdate(request) => change(self, |members| members.update(request)),
+            Request::MemberPromote(request) => {
+                change(self, |members| members.promote(request.member_id))
+            }
+            Request::OnlyMember(request) => change(self, |members| {
+                members.retain_only(request);
+                Ok(())
+            }),
+        }
+    }
+
+    /// Returns the result of a command that has not changed the revision.
+    fn respond(&self, response: Response) -> AppliedCommand {
+        AppliedCommand {
+            revision: self.store.revision(),
+            response,
         }
     }
 }

@@ -21,20 +21,17 @@ pub enum ApplyEvent {
     LeaseRevoked {
         id: i64,
     },
-    /// The remaining TTL of a lease was checkpointed.
     LeaseCheckpointed {
         id: i64,
         /// The remaining TTL in seconds; 0 stands for the full TTL.
         remaining: i64,
     },
-    /// An alarm was raised or disarmed.
     AlarmsChanged,
     /// A member was added, removed or promoted, or its URLs or name changed.
     MembersChanged,
     ClusterVersionChanged,
 }
 
-/// The result of [`ApplyEvents::drain`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DrainedEvents {
     /// The events since the last call, oldest first.
@@ -56,7 +53,6 @@ pub struct ApplyEvents {
 }
 
 impl ApplyEvents {
-    /// Removes and returns all events in the queue.
     pub fn drain(&self) -> DrainedEvents {
         std::mem::take(&mut self.queue.lock().waiting)
     }

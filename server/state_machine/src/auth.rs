@@ -76,7 +76,6 @@ impl Auth {
         self.revision
     }
 
-    /// Returns a user as it is stored.
     pub fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name).map(|auth_user| &auth_user.user)
     }
@@ -87,7 +86,6 @@ impl Auth {
         users.map(|(name, auth_user)| (name.as_str(), &auth_user.user))
     }
 
-    /// Returns a role as it is stored.
     pub fn role(&self, name: &str) -> Option<&Role> {
         self.roles.get(name).map(|role| &**role)
     }
@@ -196,7 +194,6 @@ impl Auth {
         self.users.insert_mut(name, Arc::new(AuthUser::new(user)));
     }
 
-    /// Removes a user if it exists.
     pub(crate) fn remove_user(&mut self, name: &str) {
         let Some(removed) = self.users.get(name).cloned() else {
             return;

@@ -6,13 +6,10 @@
 pub enum Error {
     #[error("required revision has been compacted")]
     Compacted,
-    /// The requested revision does not exist yet.
     #[error("required revision is a future revision")]
     FutureRevision,
-    /// The lease does not exist.
     #[error("lease not found")]
     LeaseNotFound,
-    /// A lease with this id already exists.
     #[error("lease already exists")]
     LeaseExists,
     /// The TTL exceeds [`crate::MAX_LEASE_TTL_SECONDS`].
@@ -24,10 +21,8 @@ pub enum Error {
     /// A put cannot keep the value or lease of a key that does not exist.
     #[error("key not found")]
     KeyNotFound,
-    /// The alarm NOSPACE is active.
     #[error("no space")]
     NoSpace,
-    /// The alarm CORRUPT is active.
     #[error("corrupt cluster")]
     Corrupt,
     /// The version is not of the form `major.minor.patch`.
@@ -42,30 +37,23 @@ pub enum Error {
     /// The request names no user, or the caller has not authenticated.
     #[error("user name is empty")]
     UserEmpty,
-    /// The user does not exist.
     #[error("user name not found")]
     UserNotFound,
     #[error("role name already exists")]
     RoleExists,
-    /// The role does not exist.
     #[error("role name not found")]
     RoleNotFound,
-    /// The request names no role.
     #[error("role name is empty")]
     RoleEmpty,
     /// The password is wrong, or the user does not exist.
     #[error("authentication failed, invalid user ID or password")]
     AuthenticationFailed,
-    /// The request has no permission.
     #[error("permission not given")]
     PermissionNotGiven,
-    /// The caller has no permission for this request.
     #[error("permission denied")]
     PermissionDenied,
-    /// The user does not have this role.
     #[error("role is not granted to the user")]
     RoleNotGranted,
-    /// The role does not have this permission.
     #[error("permission is not granted to the role")]
     PermissionNotGranted,
     /// Tokens are only available while authentication is enabled.
@@ -77,21 +65,17 @@ pub enum Error {
     /// Users or roles have changed since the caller authenticated.
     #[error("revision of auth store is old")]
     OldAuthRevision,
-    /// The member does not exist or was removed.
     #[error("member not found")]
     MemberNotFound,
-    /// A member with this id already exists.
     #[error("member already exists")]
     MemberExists,
     /// Another member has one of these peer URLs.
     #[error("peer urls already exists")]
     PeerUrlExists,
-    /// The last voter cannot be removed.
-    #[error("the last member with a vote stays")]
+    #[error("the last voting member cannot be removed")]
     LastVoter,
     #[error("can only promote a learner member")]
     MemberNotLearner,
-    /// The cluster already has the maximum number of learners.
     #[error("too many learner members in cluster")]
     TooManyLearners,
 }

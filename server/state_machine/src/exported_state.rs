@@ -6,22 +6,20 @@
 use std::ops::ControlFlow;
 
 use metastore_engine::{Batch, Keyspace};
-use metastore_mvcc::{ReadSystemRows, Snapshot, prefix_range_end, put_applied};
+use metastore_mvcc::{ReadSystemRows, Snapshot, put_applied};
 use metastore_proto::authpb::{User, UserAddOptions};
 use metastore_proto::etcdserverpb::{AlarmMember, Member};
+use metastore_proto::requests::prefix_end;
 use prost::Message;
 
 use crate::lease::Lease;
 use crate::{FatalError, LogPosition, ROOT_ROLE, system_rows};
 
-/// The state of the cluster in a snapshot.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClusterState {
-    /// The last applied log entry.
     pub applied: Option<LogPosition>,
     /// The members by ascending id.
     pub members: Vec<Member>,
-    /// The ids of removed members.
     pub removed: Vec<u64>,
     /// The version that all members supported.
     pub cluster_version: Option<String>,
@@ -30,9 +28,6 @@ pub struct ClusterState {
 
 impl ClusterState {
     /// Reads the state from a snapshot.
-    ///
-    /// # Errors
-    /// Fails if a row cannot be read or is corrupt.
     pub fn read_from(snapshot: &Snapshot) -> Result<Self, FatalError> {
         let applied = snapshot.applied.as_deref().map(system_rows::read_position);
         let alarm = |(alarm, member_id)| AlarmMember { member_id, alarm };
@@ -56,17 +51,12 @@ pub struct AuthState {
     pub enabled: bool,
     /// The auth revision, which grows with every change.
     pub revision: u64,
-    /// The users by name.
     pub users: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The roles by name.
     pub roles: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl AuthState {
     /// Reads the state from a snapshot.
-    ///
-    /// # Errors
-    /// Fails if a row cannot be read or is corrupt.
     pub fn of(snapshot: &Snapshot) -> Result<Self, FatalError> {
         let named = |prefix: &[u8]| {
             let mut rows = Vec::new();
@@ -126,15 +116,11 @@ impl AuthState {
     }
 }
 
-/// Deletes the rows whose name starts with `prefix`.
 fn clear(batch: &mut Batch, prefix: &[u8]) {
-    batch.delete_range(Keyspace::System, prefix, &prefix_range_end(prefix));
+    batch.delete_range(Keyspace::System, prefix, &prefix_end(prefix));
 }
 
 /// Visits all leases of a snapshot in the order of their ids as unsigned numbers.
-///
-/// # Errors
-/// Fails if a row cannot be read or is corrupt.
 pub fn for_each_lease(
     snapshot: &Snapshot,
     visit: &mut dyn FnMut(Lease) -> ControlFlow<()>,
@@ -143,7 +129,7 @@ pub fn for_each_lease(
     snapshot.scan_system(
         system_rows::LEASE,
         &mut |name, row| match system_rows::read_lease(&name[system_rows::LEASE.len()..], row) {
-            Some((id, ttl, remaining)) => visit(Lease { id, ttl, remaining }),
+            Some(lease) => visit(lease),
             None => {
                 corrupt = Some(system_rows::corrupt_row(name));
                 ControlFlow::Break(())
@@ -153,18 +139,15 @@ pub fn for_each_lease(
     corrupt.map_or(Ok(()), Err)
 }
 
-/// Adds a lease to a batch.
 pub fn put_lease(batch: &mut Batch, lease: Lease) {
     let row = system_rows::lease_row(lease.ttl, lease.remaining);
     batch.put(Keyspace::System, &system_rows::lease_name(lease.id), &row);
 }
 
-/// Deletes all leases in a batch.
 pub fn clear_leases(batch: &mut Batch) {
     clear(batch, system_rows::LEASE);
 }
 
-/// Adds an alarm to a batch.
 pub fn put_alarm(batch: &mut Batch, alarm: &AlarmMember) {
     let name = system_rows::alarm_name(alarm.alarm, alarm.member_id);
     batch.put(Keyspace::System, &name, &[]);
@@ -182,7 +165,6 @@ pub struct InitialCluster {
     pub members: Vec<Member>,
     /// The initial members in raft's format.
     pub raft_membership: Vec<u8>,
-    /// The ids of removed members.
     pub removed: Vec<u64>,
     /// The version that all members supported, as `major.minor.patch`.
     pub cluster_version: Option<String>,

@@ -12,20 +12,10 @@ pub enum FatalError {
     Store(mvcc::Error),
     /// A newer version wrote the entry.
     #[error("log entry {index} has format {found}, this version knows up to {known}")]
-    UnsupportedFormat {
-        /// The index of the log entry.
-        index: u64,
-        /// The format of the entry.
-        found: u32,
-        /// The newest supported format.
-        known: u32,
-    },
+    UnsupportedFormat { index: u64, found: u32, known: u32 },
     /// A newer version proposed a command that this version does not support.
-    #[error("log entry {index} holds a command that this version does not know")]
-    UnknownCommand {
-        /// The index of the log entry.
-        index: u64,
-    },
+    #[error("log entry {index} has a command that this version does not support")]
+    UnknownCommand { index: u64 },
     /// A row of the keyspace `System` has an invalid value.
     #[error("stored row {row} is damaged")]
     Corrupt {
@@ -34,12 +24,7 @@ pub enum FatalError {
     },
     /// The store belongs to another cluster.
     #[error("store belongs to cluster {found:x}, not to {expected:x}")]
-    ClusterIdMismatch {
-        /// The cluster id in the store.
-        found: u64,
-        /// The expected cluster id.
-        expected: u64,
-    },
+    ClusterIdMismatch { found: u64, expected: u64 },
 }
 
 impl FatalError {

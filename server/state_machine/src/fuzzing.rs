@@ -9,14 +9,14 @@ use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 use metastore_mvcc::Store;
 use metastore_proto::authpb::Permission;
 use metastore_proto::commandpb::command::Request;
-use metastore_proto::commandpb::{ClusterVersion, Command, Entry, MemberAdd, UserAdd};
+use metastore_proto::commandpb::{ClusterVersion, Entry, MemberAdd, UserAdd};
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest,
-    AuthUserGrantRoleRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseCheckpoint,
-    LeaseCheckpointRequest, LeaseGrantRequest, PutRequest, RequestOp, TxnRequest,
+    AuthUserGrantRoleRequest, CompactionRequest, DeleteRangeRequest, LeaseCheckpoint,
+    LeaseCheckpointRequest, LeaseGrantRequest, PutRequest, TxnRequest,
 };
+use metastore_proto::requests::{IntoOp, command, delete_range, put, txn, unchanged_since};
 use prost::Message;
 
 use crate::exported_state::{AuthState, ClusterState, for_each_lease};
@@ -119,16 +119,11 @@ fn finish_compaction(engine: &Arc<dyn Engine>) {
     receiver.recv().expect("the compaction finishes");
 }
 
-/// Creates an entry for each command.
 fn entries() -> Vec<Vec<u8>> {
     let entry = |request| {
-        let command = Command {
-            caller: None,
-            request: Some(request),
-        };
         let entry = Entry {
             format: ENTRY_FORMAT,
-            commands: vec![command],
+            commands: vec![command(request)],
             ..Entry::default()
         };
         entry.encode_to_vec()
@@ -138,10 +133,8 @@ fn entries() -> Vec<Vec<u8>> {
 
 fn commands() -> Vec<Request> {
     let put = PutRequest {
-        key: "key".into(),
-        value: "value".into(),
         lease: 7,
-        ..PutRequest::default()
+        ..put("key", "value")
     };
     let checkpoint = LeaseCheckpoint {
         id: 7,
@@ -161,7 +154,7 @@ fn commands() -> Vec<Request> {
     let mut commands = vec![
         Request::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }),
         Request::Put(put.clone()),
-        Request::Txn(txn(put)),
+        Request::Txn(recreate(put)),
         Request::LeaseCheckpoint(LeaseCheckpointRequest {
             checkpoints: vec![checkpoint],
         }),
@@ -180,35 +173,20 @@ fn commands() -> Vec<Request> {
 }
 
 /// Creates a transaction that deletes a key and writes it again in a nested transaction.
-fn txn(put: PutRequest) -> TxnRequest {
-    let operation = |request| RequestOp {
-        request: Some(request),
-    };
+fn recreate(put: PutRequest) -> TxnRequest {
     let deletion = DeleteRangeRequest {
-        key: "a".into(),
-        range_end: "z".into(),
         prev_kv: true,
+        ..delete_range("a", "z")
     };
-    let nested = TxnRequest {
-        success: vec![operation(Operation::RequestPut(put))],
-        ..TxnRequest::default()
-    };
-    // The key exists, so its version is not 0.
-    let compare = Compare {
-        key: "key".into(),
-        ..Compare::default()
-    };
-    TxnRequest {
-        compare: vec![compare],
-        success: Vec::new(),
-        failure: vec![
-            operation(Operation::RequestDeleteRange(deletion)),
-            operation(Operation::RequestTxn(nested)),
-        ],
-    }
+    let nested = txn([], [put.op()], []);
+    // The key exists, so the comparison fails.
+    txn(
+        [unchanged_since("key", 0)],
+        [],
+        [deletion.op(), nested.op()],
+    )
 }
 
-/// Creates a user and a role, and enables authentication.
 fn auth_commands() -> [Request; 5] {
     let permission = Permission {
         key: "a".into(),

@@ -1,7 +1,7 @@
 //! The leases: their TTLs, checkpoints and keys (etcd: `server/lease`).
 //!
 //! Guarantees: the state depends only on the log. Leases and keys are listed in ascending order, also if they are read
-//! in steps. Does not depend on: time. The leader decides when a lease expires.
+//! in steps. The leader decides when a lease expires, so there is no clock here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -23,18 +23,6 @@ pub struct Lease {
     pub ttl: i64,
     /// The remaining TTL in seconds at the last checkpoint; 0 or less if there is none.
     pub remaining: i64,
-}
-
-impl Lease {
-    /// Returns the TTL in seconds that a new leader uses: the remaining one at the last checkpoint, or else the granted
-    /// one.
-    pub fn remaining_or_ttl(&self) -> i64 {
-        if self.remaining > 0 {
-            self.remaining
-        } else {
-            self.ttl
-        }
-    }
 }
 
 #[derive(Debug, Default)]
@@ -360,10 +348,10 @@ mod tests {
     }
 
     #[test]
-    fn checkpoint_of_zero_means_the_full_ttl() {
+    fn checkpoint_replaces_the_remaining_ttl() {
         let mut leases = granted([1]);
-        assert_eq!(leases.checkpoint(1, 4).unwrap().remaining_or_ttl(), 4);
-        assert_eq!(leases.checkpoint(1, 0).unwrap().remaining_or_ttl(), 10);
+        assert_eq!(leases.checkpoint(1, 4).unwrap().remaining, 4);
+        assert_eq!(leases.checkpoint(1, 0).unwrap().remaining, 0);
         assert_eq!(leases.checkpoint(2, 4), None);
     }
 }

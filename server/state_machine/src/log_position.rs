@@ -1,6 +1,5 @@
 //! Positions in the raft log.
 
-/// The position of an entry in the raft log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition {
     pub term: u64,

@@ -34,7 +34,6 @@ impl Members {
         self.by_id.len()
     }
 
-    /// Returns whether there are no members yet.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
@@ -77,7 +76,6 @@ impl Members {
         self.downgrade_target.as_deref()
     }
 
-    /// Returns whether there has never been a member.
     pub(crate) fn has_never_had_members(&self) -> bool {
         self.by_id.is_empty() && self.removed.is_empty()
     }

@@ -14,7 +14,6 @@ pub type Outcome = Result<AppliedCommand, Error>;
 pub struct AppliedCommand {
     /// The revision for the header of the response.
     pub revision: i64,
-    /// The response without its header.
     pub response: Response,
 }
 
@@ -57,7 +56,6 @@ pub enum Response {
     },
     /// Response of a membership change: all members after it.
     Members(Arc<Members>),
-    /// Response without content.
     Empty,
 }
 
@@ -73,7 +71,6 @@ impl CompactionHandle {
         self.revision
     }
 
-    /// Returns whether the disk space is released.
     pub fn is_done(&self) -> bool {
         self.store.compaction_done(self.revision)
     }

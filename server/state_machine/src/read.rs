@@ -34,9 +34,6 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
 }
 
 /// Executes a transaction for which [`is_read_only`] is true. Other operations are ignored.
-///
-/// # Errors
-/// Fails if the store fails.
 pub fn read_txn(store: &Store, request: &TxnRequest) -> Result<Outcome, FatalError> {
     let mut attempts = 0..MAX_ATTEMPTS;
     loop {

@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::alarm::Alarms;
 use crate::apply_events::{ApplyEvent, ApplyEvents};
-use crate::lease::{Lease, Leases};
+use crate::lease::Leases;
 use crate::log_position::LogPosition;
 use crate::membership::Members;
 use crate::observer::Observer;
@@ -22,7 +22,6 @@ pub const ENTRY_FORMAT: u32 = 1;
 /// entries.
 const MAX_UNPUBLISHED_EVENTS: usize = 4096;
 
-/// The identity of the member and its cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     pub member_id: u64,
@@ -41,7 +40,7 @@ pub struct StateMachine {
     pub(crate) path: Vec<bool>,
     pub(crate) unpublished: Vec<ApplyEvent>,
     pub(crate) observers: Vec<Box<dyn Observer>>,
-    member_id: u64,
+    pub(crate) member_id: u64,
     events: ApplyEvents,
     applied: Option<LogPosition>,
     raft_membership: Option<Vec<u8>>,
@@ -51,9 +50,6 @@ pub struct StateMachine {
 
 impl StateMachine {
     /// Loads the state from the store.
-    ///
-    /// # Errors
-    /// Fails if the store cannot be read or contains a corrupt row.
     pub fn open(store: Store, writer: Writer, options: Options) -> Result<Self, FatalError> {
         let mut machine = Self {
             store,
@@ -98,7 +94,6 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Adds an observer for all following commands.
     pub fn add_observer(&mut self, observer: Box<dyn Observer>) {
         self.observers.push(observer);
     }
@@ -107,7 +102,6 @@ impl StateMachine {
     pub fn view(&self) -> StateView {
         StateView {
             tables: self.tables.clone(),
-            member_id: self.member_id,
         }
     }
 
@@ -116,12 +110,10 @@ impl StateMachine {
         self.events.clone()
     }
 
-    /// Returns the store to read keys.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Returns the position of the last applied entry.
     pub fn applied(&self) -> Option<LogPosition> {
         self.applied
     }
@@ -192,7 +184,6 @@ impl StateMachine {
         self.events.publish(&mut self.unpublished);
     }
 
-    /// Returns the fatal error, if there was one.
     pub(crate) fn check_not_failed(&self) -> Result<(), FatalError> {
         self.fatal_error.clone().map_or(Ok(()), Err)
     }
@@ -250,10 +241,9 @@ impl StateMachine {
     }
 
     fn load_leases(&mut self) -> Result<(), FatalError> {
-        let rows = system_rows::read_leases(&self.store)?;
         let mut leases = Leases::default();
-        for (id, ttl, remaining) in rows {
-            leases.grant(Lease { id, ttl, remaining });
+        for lease in system_rows::read_leases(&self.store)? {
+            leases.grant(lease);
         }
         self.store.leased_keys(&mut |key, lease| {
             if !leases.attach(lease, key) {
@@ -275,7 +265,6 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Stores the cluster id in a new store.
     fn set_cluster_id(&mut self, cluster_id: u64) {
         let mut txn = self.writer.begin();
         txn.put_system(system_rows::CLUSTER_ID, &cluster_id.to_be_bytes());
@@ -284,7 +273,6 @@ impl StateMachine {
     }
 }
 
-/// The state that the admission checks use.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct AdmissionState {
     pub(crate) corrupt: bool,
@@ -293,7 +281,6 @@ pub(crate) struct AdmissionState {
 }
 
 impl AdmissionState {
-    /// Updates the state after a change of the alarms.
     pub(crate) fn update_from_alarms(&mut self, alarms: &Alarms) {
         self.corrupt = alarms.is_raised(AlarmType::Corrupt);
         self.no_space = alarms.is_raised(AlarmType::Nospace);

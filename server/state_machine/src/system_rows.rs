@@ -27,7 +27,7 @@ use metastore_proto::etcdserverpb::Member;
 use prost::Message;
 
 use crate::auth::Auth;
-use crate::{FatalError, LogPosition};
+use crate::{FatalError, Lease, LogPosition};
 
 pub(crate) const LEASE: &[u8] = b"lease/";
 pub(crate) const ALARM: &[u8] = b"alarm/";
@@ -51,7 +51,6 @@ pub(crate) fn name_of_id(prefix: &[u8], id: u64) -> Vec<u8> {
     [prefix, &id.to_be_bytes()].concat()
 }
 
-/// Returns the name of a lease's row.
 pub(crate) fn lease_name(id: i64) -> Vec<u8> {
     name_of_id(LEASE, id.cast_unsigned())
 }
@@ -63,22 +62,18 @@ pub(crate) fn lease_row(ttl: i64, remaining: i64) -> [u8; 16] {
     row
 }
 
-/// Returns the name of an alarm's row.
 pub(crate) fn alarm_name(kind: i32, member: u64) -> Vec<u8> {
     [ALARM, &kind.to_be_bytes()[..], &member.to_be_bytes()[..]].concat()
 }
 
-/// Returns the name of a user's row.
 pub(crate) fn user_name(name: &str) -> Vec<u8> {
     [AUTH_USER, name.as_bytes()].concat()
 }
 
-/// Returns the name of a role's row.
 pub(crate) fn role_name(name: &str) -> Vec<u8> {
     [AUTH_ROLE, name.as_bytes()].concat()
 }
 
-/// Encodes an applied position.
 pub(crate) fn position_row(position: LogPosition) -> [u8; 16] {
     let mut row = [0; 16];
     row[..8].copy_from_slice(&position.term.to_be_bytes());
@@ -86,7 +81,6 @@ pub(crate) fn position_row(position: LogPosition) -> [u8; 16] {
     row
 }
 
-/// Decodes the result of [`position_row`].
 pub(crate) fn read_position(row: &[u8]) -> Result<LogPosition, FatalError> {
     let position = split_pair(row).map(|(term, index)| LogPosition {
         term: u64::from_be_bytes(term),
@@ -97,16 +91,18 @@ pub(crate) fn read_position(row: &[u8]) -> Result<LogPosition, FatalError> {
     position.ok_or_else(|| corrupt_row(b"applied position"))
 }
 
-/// Reads all leases: id, TTL, remaining TTL.
-pub(crate) fn read_leases(store: &dyn ReadSystemRows) -> Result<Vec<(i64, i64, i64)>, FatalError> {
+pub(crate) fn read_leases(store: &dyn ReadSystemRows) -> Result<Vec<Lease>, FatalError> {
     read_rows(store, LEASE, read_lease)
 }
 
-/// Decodes a lease from the id in its row's name and the value: id, TTL, remaining TTL.
-pub(crate) fn read_lease(id: &[u8], row: &[u8]) -> Option<(i64, i64, i64)> {
+/// Decodes a lease from the id in its row's name and the value.
+pub(crate) fn read_lease(id: &[u8], row: &[u8]) -> Option<Lease> {
     let (ttl, remaining) = split_pair(row)?;
-    let id = i64::from_be_bytes(id.try_into().ok()?);
-    Some((id, i64::from_be_bytes(ttl), i64::from_be_bytes(remaining)))
+    Some(Lease {
+        id: i64::from_be_bytes(id.try_into().ok()?),
+        ttl: i64::from_be_bytes(ttl),
+        remaining: i64::from_be_bytes(remaining),
+    })
 }
 
 /// Reads all alarms: kind, member.
@@ -125,7 +121,6 @@ pub(crate) fn read_members(store: &dyn ReadSystemRows) -> Result<Vec<Member>, Fa
     })
 }
 
-/// Reads the ids of removed members.
 pub(crate) fn read_removed(store: &dyn ReadSystemRows) -> Result<Vec<u64>, FatalError> {
     read_rows(store, REMOVED, |id, _| {
         Some(u64::from_be_bytes(id.try_into().ok()?))
@@ -154,7 +149,6 @@ pub(crate) fn read_version(
         .transpose()
 }
 
-/// Reads users, roles, and whether authentication is enabled.
 pub(crate) fn read_auth(store: &dyn ReadSystemRows) -> Result<Auth, FatalError> {
     let mut auth = Auth {
         enabled: store.read_system(AUTH_ENABLED)?.is_some(),

@@ -7,9 +7,7 @@
 use metastore_mvcc::RangeResult;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-/// Tag of `TxnResponse.succeeded`.
 const SUCCEEDED: u8 = 0x10;
-/// Tag of `TxnResponse.responses`.
 const RESPONSES: u8 = 0x1a;
 /// Tags of `ResponseOp`.
 const RANGE: u8 = 0x0a;
@@ -27,7 +25,6 @@ pub(crate) fn encode_succeeded(out: &mut Vec<u8>, succeeded: bool) {
     }
 }
 
-/// Encodes the response of a range request.
 pub(crate) fn encode_range(out: &mut Vec<u8>, page: &RangeResult) {
     let more = if page.more { 2 } else { 0 };
     let len = header_len(page.revision) + page.kvs.len() + more + number_len(page.count);

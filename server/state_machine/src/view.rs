@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use metastore_proto::commandpb::Caller;
-use metastore_proto::etcdserverpb::{AlarmMember, AlarmType, Member, TxnRequest};
+use metastore_proto::etcdserverpb::{AlarmMember, AlarmType, TxnRequest};
 use parking_lot::RwLock;
 
 use crate::Error;
@@ -33,7 +33,6 @@ pub(crate) struct StateTables {
 #[derive(Debug, Clone)]
 pub struct StateView {
     pub(crate) tables: Arc<StateTables>,
-    pub(crate) member_id: u64,
 }
 
 impl StateView {
@@ -58,7 +57,6 @@ impl StateView {
         self.tables.leases.read().len()
     }
 
-    /// Returns the size of all leases with their keys.
     pub fn lease_table_size(&self) -> LeaseTableSize {
         self.tables.leases.read().size()
     }
@@ -87,7 +85,6 @@ impl StateView {
         self.tables.alarms.read().list(kind as i32)
     }
 
-    /// Returns whether any member has an active alarm of this kind.
     pub fn has_alarm(&self, kind: AlarmType) -> bool {
         self.tables.alarms.read().is_raised(kind)
     }
@@ -102,9 +99,6 @@ impl StateView {
     }
 
     /// Rejects a read-only transaction if any of its ranges or compares is not allowed.
-    ///
-    /// # Errors
-    /// The same as [`Auth::check_read`].
     pub fn check_txn(&self, caller: Option<&Caller>, request: &TxnRequest) -> Result<(), Error> {
         check_txn(
             &self.tables.auth.load(),
@@ -115,18 +109,12 @@ impl StateView {
     }
 
     /// Rejects a caller that is not allowed to read all keys of a lease.
-    ///
-    /// # Errors
-    /// The same as [`Auth::check_read`].
     pub fn check_lease_read(&self, caller: Option<&Caller>, lease: i64) -> Result<(), Error> {
         let auth = self.tables.auth.load();
         check_lease_keys(&auth, &self.tables.leases, caller, Access::Read, lease)
     }
 
     /// Rejects a caller that is not allowed to write all keys of a lease.
-    ///
-    /// # Errors
-    /// The same as [`Auth::check_read`].
     pub fn check_lease_write(&self, caller: Option<&Caller>, lease: i64) -> Result<(), Error> {
         let auth = self.tables.auth.load();
         check_lease_keys(&auth, &self.tables.leases, caller, Access::Write, lease)
@@ -135,10 +123,5 @@ impl StateView {
     /// Returns a consistent state of the members.
     pub fn members(&self) -> Arc<Members> {
         self.tables.members.read().clone()
-    }
-
-    /// Returns this member, or None if the log has not added it yet or it was removed.
-    pub fn local_member(&self) -> Option<Member> {
-        self.tables.members.read().get(self.member_id).cloned()
     }
 }

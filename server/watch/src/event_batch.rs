@@ -1,34 +1,34 @@
 //! A bounded number of commits whose events are assigned to the watches of one stream, while they are delivered.
 //!
-//! Guarantees: each watch is delivered once, with all of its events in the batch. While the hub's ring contains the
+//! Guarantees: each watch is delivered once, with all of its events in the batch. While the dispatcher's ring contains the
 //! commits, the batch has no reference to them, so a stream that is not read uses no memory. It keeps at most one
-//! payload, which several watches share.
+//! event list, which several watches share.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use metastore_mvcc::EventKind;
 
-use crate::event_encoding::{Payload, WatchEvent};
+use crate::event_encoding::{EventList, WatchEvent};
 use crate::event_source::{Commit, PrevKvNotLoaded};
 use crate::ring::Ring;
-use crate::topics::{TopicId, Topics};
-use crate::watches::{PAYLOAD_VARIANTS, Watch, WatchKey};
+use crate::watcher_group::{SetId, WatcherGroup};
+use crate::watches::{EVENT_LIST_VARIANTS, Watch, WatchKey};
 
 /// Vectors with a larger capacity are not reused for the next batch.
 pub(crate) const MAX_REUSED_CAPACITY: usize = 64;
 
-/// The watches of a topic in one stream.
+/// The watches of one stream that have the same range.
 #[derive(Debug, Default)]
-pub(crate) struct TopicWatches {
+pub(crate) struct WatcherSet {
     pub(crate) watches: Vec<WatchKey>,
-    /// The number of topics that the stream had created before and with this one.
+    /// The number of watcher sets that the stream had created before and with this one.
     pub(crate) number: u64,
     /// The changes of the current batch for these watches.
     changes: Vec<ChangeRef>,
 }
 
-impl TopicWatches {
+impl WatcherSet {
     pub(crate) fn new(number: u64) -> Self {
         Self {
             number,
@@ -53,7 +53,7 @@ pub(crate) struct NextWatch {
     from: i64,
 }
 
-/// The reason why a payload cannot be created.
+/// The reason why an event list cannot be created.
 #[derive(Debug)]
 pub(crate) enum MissingData {
     /// The ring no longer contains the commits that the watch needs from this revision on.
@@ -62,29 +62,28 @@ pub(crate) enum MissingData {
     PrevKvsNotLoaded(Vec<(Arc<Commit>, u32)>),
 }
 
-/// A batch of events. The module documentation describes it.
 #[derive(Debug, Default)]
 pub(crate) struct EventBatch {
     /// The revisions of the commits that have events for the stream.
     revisions: Vec<i64>,
     /// The commits in the same order, if they are not in the ring.
     retained_commits: Option<Vec<Arc<Commit>>>,
-    /// The topics with events in the batch, while it is being built.
-    matched_topics: Vec<TopicId>,
+    /// The watcher sets with events in the batch, while it is being built.
+    matched_sets: Vec<SetId>,
     lists: Vec<Vec<ChangeRef>>,
     spare: Vec<Vec<ChangeRef>>,
     ready: VecDeque<NextWatch>,
     /// After a watch has received its part, it has all events up to this revision.
     last_revision: i64,
     change_refs: usize,
-    /// The payloads of the current topic.
-    shared: TopicPayloads,
+    /// The event lists of the current watcher set.
+    shared: SharedEventLists,
 }
 
 #[derive(Debug, Default)]
-struct TopicPayloads {
+struct SharedEventLists {
     list: u32,
-    payloads: [Option<Option<Payload>>; PAYLOAD_VARIANTS],
+    event_lists: [Option<Option<EventList>>; EVENT_LIST_VARIANTS],
 }
 
 impl EventBatch {
@@ -93,7 +92,7 @@ impl EventBatch {
         self.last_revision
     }
 
-    /// Returns the number of changes that were found so far, counted for each topic.
+    /// Returns the number of changes that were found so far, counted for each watcher set.
     pub(crate) fn change_count(&self) -> usize {
         self.change_refs
     }
@@ -102,7 +101,7 @@ impl EventBatch {
     pub(crate) fn begin(&mut self, retain_commits: bool) {
         debug_assert!(
             self.ready.is_empty(),
-            "a block is begun when the last one was handed out"
+            "a batch begins after the last one was delivered"
         );
         self.revisions.clear();
         self.retained_commits = retain_commits.then(Vec::new);
@@ -116,20 +115,24 @@ impl EventBatch {
             list
         }));
         self.spare.truncate(MAX_REUSED_CAPACITY);
-        self.shared = TopicPayloads::default();
+        self.shared = SharedEventLists::default();
     }
 
-    /// Finds the topics of a commit. Commits must be added in order.
-    pub(crate) fn match_commit(&mut self, commit: &Arc<Commit>, topics: &mut Topics<TopicWatches>) {
-        let index = u32::try_from(self.revisions.len()).expect("a block is bounded");
+    /// Finds the watcher sets of a commit. Commits must be added in order.
+    pub(crate) fn match_commit(
+        &mut self,
+        commit: &Arc<Commit>,
+        group: &mut WatcherGroup<WatcherSet>,
+    ) {
+        let index = u32::try_from(self.revisions.len()).expect("a batch is bounded");
         let change_refs = self.change_refs;
         for (change, at) in commit.changes.iter().zip(0..) {
-            topics.for_each_match(change.key(), |topic, topic_watches| {
-                if topic_watches.changes.is_empty() {
-                    self.matched_topics.push(topic);
-                    topic_watches.changes = self.spare.pop().unwrap_or_default();
+            group.for_each_match(change.key(), |set_id, set| {
+                if set.changes.is_empty() {
+                    self.matched_sets.push(set_id);
+                    set.changes = self.spare.pop().unwrap_or_default();
                 }
-                topic_watches.changes.push(ChangeRef {
+                set.changes.push(ChangeRef {
                     commit: index,
                     change: at,
                 });
@@ -149,18 +152,18 @@ impl EventBatch {
     pub(crate) fn seal(
         &mut self,
         through: i64,
-        topics: &mut Topics<TopicWatches>,
+        group: &mut WatcherGroup<WatcherSet>,
         mut from: impl FnMut(WatchKey) -> Option<i64>,
     ) -> usize {
         self.last_revision = through;
         let mut events = 0;
-        for topic in self.matched_topics.drain(..) {
-            let Some(topic_watches) = topics.get_mut(topic) else {
+        for set_id in self.matched_sets.drain(..) {
+            let Some(set) = group.get_mut(set_id) else {
                 continue;
             };
-            let change_refs = std::mem::take(&mut topic_watches.changes);
-            let list = u32::try_from(self.lists.len()).expect("a block is bounded");
-            for &watch in &topic_watches.watches {
+            let change_refs = std::mem::take(&mut set.changes);
+            let list = u32::try_from(self.lists.len()).expect("a batch is bounded");
+            for &watch in &set.watches {
                 if let Some(from) = from(watch) {
                     self.ready.push_back(NextWatch { watch, list, from });
                     events += change_refs.len();
@@ -171,7 +174,6 @@ impl EventBatch {
         events
     }
 
-    /// Returns the next watch to deliver.
     pub(crate) fn next_watch(&self) -> Option<NextWatch> {
         self.ready.front().copied()
     }
@@ -186,8 +188,8 @@ impl EventBatch {
             .front()
             .is_none_or(|next| next.list != finished.list)
         {
-            // No other watch needs this payload. A stream that is not read must not keep it.
-            self.shared = TopicPayloads::default();
+            // No other watch needs this event list. A stream that is not read must not keep it.
+            self.shared = SharedEventLists::default();
         }
         if self.ready.is_empty() {
             self.retained_commits = None;
@@ -195,39 +197,39 @@ impl EventBatch {
         self.lists[finished.list as usize].len()
     }
 
-    /// Returns the payload if another watch of the topic with the same options has already received it. `Some(None)`
+    /// Returns the event list if another watch of the watcher set with the same options has already received it. `Some(None)`
     /// means that the filters exclude all events.
-    pub(crate) fn shared_payload(
+    pub(crate) fn shared_event_list(
         &self,
         ready: NextWatch,
         watch: &Watch,
-    ) -> Option<Option<Payload>> {
+    ) -> Option<Option<EventList>> {
         if self.shared.list != ready.list || self.first_revision(ready) < ready.from {
             return None;
         }
-        self.shared.payloads[watch.payload_variant()].clone()
+        self.shared.event_lists[watch.event_list_variant()].clone()
     }
 
-    /// Creates the payload of a watch. Returns `None` if its filters exclude all events. Previous key-values are not
+    /// Creates the event list of a watch. Returns `None` if its filters exclude all events. Previous key-values are not
     /// available for revisions up to `compact_revision`, because they are compacted.
-    pub(crate) fn make_payload(
+    pub(crate) fn make_event_list(
         &mut self,
         ready: NextWatch,
         watch: &Watch,
         compact_revision: i64,
         ring: &Ring,
-    ) -> Result<Option<Payload>, MissingData> {
-        let payload = self.build(ready, watch, compact_revision, ring)?;
+    ) -> Result<Option<EventList>, MissingData> {
+        let event_list = self.build(ready, watch, compact_revision, ring)?;
         if self.first_revision(ready) >= ready.from {
             if self.shared.list != ready.list {
-                self.shared = TopicPayloads {
+                self.shared = SharedEventLists {
                     list: ready.list,
-                    ..TopicPayloads::default()
+                    ..SharedEventLists::default()
                 };
             }
-            self.shared.payloads[watch.payload_variant()] = Some(payload.clone());
+            self.shared.event_lists[watch.event_list_variant()] = Some(event_list.clone());
         }
-        Ok(payload)
+        Ok(event_list)
     }
 
     fn first_revision(&self, ready: NextWatch) -> i64 {
@@ -244,7 +246,7 @@ impl EventBatch {
         watch: &Watch,
         compact_revision: i64,
         ring: &Ring,
-    ) -> Result<Option<Payload>, MissingData> {
+    ) -> Result<Option<EventList>, MissingData> {
         let list = &self.lists[ready.list as usize];
         let mut items = Vec::with_capacity(list.len());
         let mut missing = Vec::new();
@@ -282,7 +284,7 @@ impl EventBatch {
             });
         }
         if missing.is_empty() {
-            Ok(Payload::new(items))
+            Ok(EventList::new(items))
         } else {
             Err(MissingData::PrevKvsNotLoaded(missing))
         }

@@ -28,7 +28,7 @@ const DELETE: u8 = 1;
 
 /// One or more events of a watch. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Payload {
+pub struct EventList {
     items: WatchEvents,
     encoded_len: usize,
 }
@@ -48,7 +48,7 @@ pub(crate) struct WatchEvent {
     pub(crate) prev: Option<Arc<[u8]>>,
 }
 
-impl Payload {
+impl EventList {
     /// Returns `None` if there are no items.
     pub(crate) fn new(mut items: Vec<WatchEvent>) -> Option<Self> {
         let encoded_len = items.iter().map(WatchEvent::encoded_len).sum();
@@ -60,7 +60,6 @@ impl Payload {
         Some(Self { items, encoded_len })
     }
 
-    /// Returns the number of events.
     pub fn count(&self) -> usize {
         self.items().len()
     }
@@ -99,7 +98,6 @@ impl Payload {
         pieces
     }
 
-    /// Returns the encoded events.
     pub fn to_vec(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.encoded_len);
         self.encode(&mut out);
@@ -227,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn payload_decodes_as_watch_response() {
+    fn event_list_decodes_as_watch_response() {
         let prev = KeyValue {
             key: Bytes::from_static(b"b"),
             value: Bytes::from_static(b"old"),
@@ -241,18 +239,18 @@ mod tests {
         .into_iter()
         .unzip();
         for count in 1..=3 {
-            let payload = Payload::new(items[..count].to_vec()).unwrap();
-            let bytes = payload.to_vec();
-            assert_eq!(bytes.len(), payload.encoded_len());
-            assert_eq!(payload.count(), count);
-            let pieces = payload.to_pieces();
+            let event_list = EventList::new(items[..count].to_vec()).unwrap();
+            let bytes = event_list.to_vec();
+            assert_eq!(bytes.len(), event_list.encoded_len());
+            assert_eq!(event_list.count(), count);
+            let pieces = event_list.to_pieces();
             assert_eq!(pieces.len(), if count == 3 { 2 } else { 1 });
             let concatenated: Vec<u8> = pieces.iter().flatten().copied().collect();
             assert_eq!(concatenated, bytes);
             let decoded = WatchResponse::decode(&bytes[..]).unwrap();
             assert_eq!(decoded.events, events[..count]);
         }
-        assert!(Payload::new(Vec::new()).is_none());
+        assert!(EventList::new(Vec::new()).is_none());
     }
 
     #[test]
@@ -261,10 +259,10 @@ mod tests {
             .map(|len| item("k", len, EventKind::Put, None))
             .into_iter()
             .unzip();
-        let mut remaining = Payload::new(items);
+        let mut remaining = EventList::new(items);
         let (mut parts, mut decoded) = (0, Vec::new());
-        while let Some(payload) = remaining {
-            let (first, tail) = payload.split(120);
+        while let Some(event_list) = remaining {
+            let (first, tail) = event_list.split(120);
             let bytes = first.to_vec();
             assert_eq!(bytes.len(), first.encoded_len());
             assert!(bytes.len() < 120 || first.count() == 1);

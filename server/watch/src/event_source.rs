@@ -29,7 +29,6 @@ pub(crate) struct Change {
     loaded_prev: OnceLock<Option<Arc<[u8]>>>,
 }
 
-/// Consecutive commits.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) commits: Vec<Arc<Commit>>,
@@ -37,7 +36,6 @@ pub(crate) struct History {
     pub(crate) through: i64,
 }
 
-/// Some changes of a large commit.
 #[derive(Debug, Default)]
 pub(crate) struct CommitPart {
     pub(crate) changes: Vec<Change>,
@@ -45,7 +43,6 @@ pub(crate) struct CommitPart {
     pub(crate) next: Option<Revision>,
 }
 
-/// The reason why commits cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HistoryError {
     /// The first commit has more than [`EventLimits::revision_events`] changes, and must be read in parts.
@@ -60,7 +57,6 @@ pub(crate) type CommitPin = Arc<dyn fmt::Debug + Send + Sync>;
 
 /// The functions of the store that watches need.
 pub(crate) trait EventSource: Send + Sync + 'static {
-    /// Returns the newest committed revision.
     fn revision(&self) -> i64;
     /// Returns the compaction revision; -1 if never compacted.
     fn compact_revision(&self) -> i64;
@@ -77,7 +73,6 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     fn is_in_memory(&self) -> bool;
 }
 
-/// A previous key-value must be loaded first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PrevKvNotLoaded;
 

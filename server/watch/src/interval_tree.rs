@@ -29,15 +29,25 @@ struct Node {
     furthest: u32,
 }
 
-impl IntervalTree {
-    pub(crate) fn new() -> Self {
+impl Default for IntervalTree {
+    fn default() -> Self {
         Self {
             nodes: Vec::new(),
             free: Vec::new(),
             root: NONE,
         }
     }
+}
 
+impl Node {
+    /// Compares a range with that of this node.
+    fn position_of(&self, from: &[u8], to: Option<&[u8]>) -> Ordering {
+        from.cmp(&self.from)
+            .then_with(|| to.cmp(&self.to.as_deref()))
+    }
+}
+
+impl IntervalTree {
     /// Adds a range, which must not be in the tree yet.
     pub(crate) fn insert(&mut self, from: Arc<[u8]>, to: Option<Arc<[u8]>>, value: u32) {
         let node = Node {
@@ -79,7 +89,7 @@ impl IntervalTree {
         let mut at = self.root;
         while at != NONE {
             let node = &self.nodes[at as usize];
-            at = match order(from, to, &node.from, node.to.as_deref()) {
+            at = match node.position_of(from, to) {
                 Ordering::Equal => return Some(node.value),
                 Ordering::Less => node.left,
                 Ordering::Greater => node.right,
@@ -116,13 +126,7 @@ impl IntervalTree {
             return new;
         }
         let (current, new_node) = (&self.nodes[at as usize], &self.nodes[new as usize]);
-        if order(
-            &new_node.from,
-            new_node.to.as_deref(),
-            &current.from,
-            current.to.as_deref(),
-        ) == Ordering::Less
-        {
+        if current.position_of(&new_node.from, new_node.to.as_deref()) == Ordering::Less {
             let left = self.insert_below(current.left, new);
             self.nodes[at as usize].left = left;
         } else {
@@ -138,7 +142,7 @@ impl IntervalTree {
         }
         let node = &self.nodes[at as usize];
         let (left, right) = (node.left, node.right);
-        match order(from, to, &node.from, node.to.as_deref()) {
+        match node.position_of(from, to) {
             Ordering::Less => {
                 let left = self.remove_below(left, from, to, removed);
                 self.nodes[at as usize].left = left;
@@ -257,10 +261,6 @@ fn ends_later(to: Option<&[u8]>, than: Option<&[u8]>) -> bool {
     }
 }
 
-fn order(from: &[u8], to: Option<&[u8]>, other_from: &[u8], other_to: Option<&[u8]>) -> Ordering {
-    from.cmp(other_from).then_with(|| to.cmp(&other_to))
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -297,7 +297,7 @@ mod tests {
         fn tree_matches_a_list(
             steps in prop::collection::vec((any::<bool>(), 0u8..12, 0u8..14), 1..200),
         ) {
-            let mut tree = IntervalTree::new();
+            let mut tree = IntervalTree::default();
             let mut list: BTreeMap<(u8, Option<u8>), u32> = BTreeMap::new();
             for (number, (add, from, to)) in steps.into_iter().enumerate() {
                 let to = (to < 13).then_some(to);

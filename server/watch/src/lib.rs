@@ -1,29 +1,29 @@
 //! Watches: deliver events to clients after their commit.
 //!
-//! A [`Hub`] follows the store, and each client has a [`WatchStream`]. Guarantees: each watch receives all events of
+//! A [`WatchableStore`] follows the store, and each client has a [`WatchStream`]. Guarantees: each watch receives all events of
 //! its range exactly once and in order, with the semantics of etcd. A client that does not read never blocks others.
 //! Does not depend on: raft, gRPC.
 
 mod event_batch;
 mod event_encoding;
 mod event_source;
-mod hub;
-mod inbox;
 mod interval_tree;
 mod key_range;
-mod notice;
 mod options;
 mod registry;
+mod response;
+mod revision_queue;
 mod ring;
 mod stream;
-mod topics;
+mod watchable_store;
+mod watcher_group;
 mod watches;
 
 #[cfg(test)]
 mod tests;
 
-pub use event_encoding::{MIN_SHARED_BYTES, Payload};
-pub use hub::{Counts, Hub};
-pub use notice::{ALL_WATCHES, Cancelled, CreateError, Created, Filters, Notice, Subscription};
-pub use options::{Options, StreamOptions};
+pub use event_encoding::{EventList, MIN_SHARED_BYTES};
+pub use options::StreamOptions;
+pub use response::{ALL_WATCHES, Cancelled, CreateError, Created, WatchResponse};
 pub use stream::WatchStream;
+pub use watchable_store::{Counts, WatchableStore};

@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
-/// Limits of a hub.
+/// Maximum size of a watch response without its events: the header with four numbers, the watch id and a flag.
+const RESPONSE_OVERHEAD: usize = 64;
+
 #[derive(Debug, Clone)]
-pub struct Options {
+pub(crate) struct Options {
     /// Size of the newest commits that are cached for the streams. The memory is shared with the store's recent events.
-    pub ring_bytes: usize,
+    pub(crate) ring_bytes: usize,
     /// Maximum number of streams that read from the store at the same time. Others wait.
-    pub history_readers: usize,
+    pub(crate) history_readers: usize,
     /// Maximum number of streams that are behind and get larger responses to catch up. Others get the usual size.
-    pub large_batch_streams: usize,
+    pub(crate) large_batch_streams: usize,
     /// A commit with more events, usually a deletion of many keys, is matched in parts and not cached. Each stream reads
     /// only the events that it needs.
-    pub commit_events: usize,
+    pub(crate) commit_events: usize,
 }
 
 impl Default for Options {
@@ -37,6 +39,13 @@ pub struct StreamOptions {
     /// Interval of progress notifications (`--watch-progress-notify-interval`). Up to a tenth is added at random. The minimum
     /// is 100 ms.
     pub progress_interval: Duration,
+}
+
+impl StreamOptions {
+    /// Returns the size of the events at which a response is split.
+    pub(crate) fn fragment_limit(&self) -> usize {
+        self.fragment_bytes.saturating_sub(RESPONSE_OVERHEAD)
+    }
 }
 
 impl Default for StreamOptions {

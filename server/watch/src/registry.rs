@@ -1,4 +1,4 @@
-//! The subscriptions of all streams, which commits are matched with.
+//! The ranges that the streams watch, with which commits are matched.
 //!
 //! Guarantees: each change is matched once, independent of the number of streams and watches. A stream is notified once
 //! of each revision. A stream assigns the changes to its watches itself.
@@ -8,31 +8,30 @@ use std::task::Waker;
 
 use crate::event_batch::MAX_REUSED_CAPACITY;
 use crate::event_source::{Change, Commit, CommitPin};
-use crate::inbox::{Inbox, RevisionSpan};
 use crate::key_range::KeyRange;
-use crate::topics::Topics;
+use crate::revision_queue::{RevisionQueue, RevisionSpan};
+use crate::watcher_group::WatcherGroup;
 
 /// The index of a stream. It is reused after the stream is removed.
 pub(crate) type StreamId = u32;
 
-/// All streams of a hub and their subscriptions.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Registry {
-    topics: Topics<TopicSubscribers>,
+    group: WatcherGroup<StreamSet>,
     streams: Vec<Option<RegisteredStream>>,
     free: Vec<StreamId>,
-    /// Streams with revisions that are not in their inbox yet.
+    /// Streams with revisions that are not in their queue yet.
     marked_streams: Vec<StreamId>,
     /// Streams to wake when a revision is matched.
-    waiting: Vec<(i64, Arc<Inbox>)>,
+    waiting: Vec<(i64, Arc<RevisionQueue>)>,
     /// The revision of a large commit of which only some changes are matched.
     partial: Option<i64>,
-    /// Keeps the commits that are not matched yet. `None` if there are no subscriptions.
+    /// Keeps the commits that are not matched yet. `None` if there are no watches.
     pub(crate) unmatched: Option<CommitPin>,
 }
 
 #[derive(Debug, Default)]
-struct TopicSubscribers {
+struct StreamSet {
     streams: Vec<StreamId>,
     /// The last revision with a change for them. It is recorded once, however many of its changes match.
     marked: i64,
@@ -40,7 +39,7 @@ struct TopicSubscribers {
 
 #[derive(Debug)]
 struct RegisteredStream {
-    inbox: Arc<Inbox>,
+    queue: Arc<RevisionQueue>,
     marks: Vec<i64>,
 }
 
@@ -57,49 +56,36 @@ impl RegisteredStream {
 }
 
 impl Registry {
-    pub(crate) fn new() -> Self {
-        Self {
-            topics: Topics::new(),
-            streams: Vec::new(),
-            free: Vec::new(),
-            marked_streams: Vec::new(),
-            waiting: Vec::new(),
-            partial: None,
-            unmatched: None,
-        }
-    }
-
-    /// Returns whether there are no subscriptions.
+    /// Returns whether there are no watches.
     pub(crate) fn is_idle(&self) -> bool {
-        self.topics.is_empty()
+        self.group.is_empty()
     }
 
-    pub(crate) fn add_stream(&mut self, inbox: Arc<Inbox>) -> StreamId {
+    pub(crate) fn add_stream(&mut self, queue: Arc<RevisionQueue>) -> StreamId {
         let id = self.free.pop().unwrap_or_else(|| {
             self.streams.push(None);
             u32::try_from(self.streams.len() - 1).expect("fewer streams than 2^32")
         });
         self.streams[id as usize] = Some(RegisteredStream {
-            inbox,
+            queue,
             marks: Vec::new(),
         });
         id
     }
 
-    /// Removes a stream. It must not have subscriptions.
+    /// Removes a stream. It must not watch any range.
     pub(crate) fn remove_stream(&mut self, id: StreamId) {
         self.streams[id as usize] = None;
         self.free.push(id);
     }
 
-    /// Adds a subscription that the stream does not have yet.
-    pub(crate) fn subscribe(&mut self, id: StreamId, range: KeyRange) {
-        let topic = match self.topics.find(&range) {
-            Some(topic) => topic,
-            None => self.topics.insert(range, TopicSubscribers::default()),
+    pub(crate) fn add_range(&mut self, id: StreamId, range: KeyRange) {
+        let set_id = match self.group.find(&range) {
+            Some(set_id) => set_id,
+            None => self.group.insert(range, StreamSet::default()),
         };
-        if let Some(interest) = self.topics.get_mut(topic) {
-            interest.streams.push(id);
+        if let Some(set) = self.group.get_mut(set_id) {
+            set.streams.push(id);
         }
         // The stream may need changes that are already matched.
         if let Some(revision) = self.partial {
@@ -107,19 +93,18 @@ impl Registry {
         }
     }
 
-    /// Removes a subscription.
-    pub(crate) fn unsubscribe(&mut self, id: StreamId, range: &KeyRange) {
-        let Some(topic) = self.topics.find(range) else {
+    pub(crate) fn remove_range(&mut self, id: StreamId, range: &KeyRange) {
+        let Some(set_id) = self.group.find(range) else {
             return;
         };
-        let Some(interest) = self.topics.get_mut(topic) else {
+        let Some(set) = self.group.get_mut(set_id) else {
             return;
         };
-        if let Some(at) = interest.streams.iter().position(|stream| *stream == id) {
-            interest.streams.swap_remove(at);
+        if let Some(at) = set.streams.iter().position(|stream| *stream == id) {
+            set.streams.swap_remove(at);
         }
-        if interest.streams.is_empty() {
-            self.topics.remove(topic);
+        if set.streams.is_empty() {
+            self.group.remove(set_id);
         }
     }
 
@@ -134,7 +119,6 @@ impl Registry {
         self.match_changes(revision, changes);
     }
 
-    /// Discards the matched changes of a large commit.
     pub(crate) fn discard_partial(&mut self) {
         if self.partial.take().is_some() {
             for id in self.marked_streams.drain(..) {
@@ -152,64 +136,58 @@ impl Registry {
     }
 
     fn match_changes(&mut self, revision: i64, changes: &[Change]) {
-        let Self {
-            topics,
-            streams,
-            marked_streams,
-            ..
-        } = self;
         for change in changes {
-            topics.for_each_match(change.key(), |_, interest| {
-                if interest.marked == revision {
+            self.group.for_each_match(change.key(), |_, set| {
+                if set.marked == revision {
                     return;
                 }
-                interest.marked = revision;
-                for &id in &interest.streams {
-                    if let Some(entry) = &mut streams[id as usize] {
-                        entry.mark(id, revision, marked_streams);
+                set.marked = revision;
+                for &id in &set.streams {
+                    if let Some(entry) = &mut self.streams[id as usize] {
+                        entry.mark(id, revision, &mut self.marked_streams);
                     }
                 }
             });
         }
     }
 
-    /// Adds the recorded revisions to the inboxes, and the streams to wake to `wakers`. The streams read a large commit from
+    /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams read a large commit from
     /// the store, so they keep it until then.
     pub(crate) fn deliver(&mut self, wakers: &mut Vec<Waker>) {
         let large = self.partial.take().zip(self.unmatched.clone());
         for id in self.marked_streams.drain(..) {
             if let Some(entry) = &mut self.streams[id as usize] {
-                wakers.extend(entry.inbox.mark_and_pin(&entry.marks, large.clone()));
+                wakers.extend(entry.queue.mark_and_pin(&entry.marks, large.clone()));
                 entry.marks.clear();
                 entry.marks.shrink_to(MAX_REUSED_CAPACITY);
             }
         }
     }
 
-    /// Adds revisions that could not be matched to all inboxes.
+    /// Adds revisions that could not be matched to all queues.
     pub(crate) fn deliver_unmatched(&mut self, span: RevisionSpan, wakers: &mut Vec<Waker>) {
         for entry in self.streams.iter().flatten() {
-            wakers.extend(entry.inbox.mark_unmatched(span));
+            wakers.extend(entry.queue.mark_unmatched(span));
         }
     }
 
     /// Wakes a stream when `revision` is matched.
-    pub(crate) fn wait_for(&mut self, revision: i64, inbox: Arc<Inbox>) {
-        self.waiting.push((revision, inbox));
+    pub(crate) fn wait_for(&mut self, revision: i64, queue: Arc<RevisionQueue>) {
+        self.waiting.push((revision, queue));
     }
 
     /// Removes the streams that waited for a revision up to `matched` and adds them to `wakers`.
     pub(crate) fn take_waiters(&mut self, matched: i64, wakers: &mut Vec<Waker>) {
-        self.waiting.retain(|(revision, inbox)| {
+        self.waiting.retain(|(revision, queue)| {
             let is_waiting = *revision > matched;
             if !is_waiting {
-                wakers.extend(inbox.waker());
+                wakers.extend(queue.waker());
             }
             is_waiting
         });
     }
 
-    pub(crate) fn inboxes(&self) -> impl Iterator<Item = &Arc<Inbox>> {
-        self.streams.iter().flatten().map(|entry| &entry.inbox)
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &Arc<RevisionQueue>> {
+        self.streams.iter().flatten().map(|entry| &entry.queue)
     }
 }

@@ -4,9 +4,9 @@
 //! into fragments. Nothing is read before the client needs it, so a client that does not read never blocks others, and
 //! has at most one bounded response in memory. A watch is only a position: it has no queue of events.
 //!
-//! A watch is synced or unsynced. The synced watches of a stream advance together: the hub lists the revisions with
+//! A watch is synced or unsynced. The synced watches of a stream advance together: the dispatcher lists the revisions with
 //! events for the stream, and the stream assigns them to the watches. An unsynced watch reads commits from its own
-//! position, from the hub's ring or from the store, until it has caught up.
+//! position, from the dispatcher's ring or from the store, until it has caught up.
 
 mod batching;
 mod delivery;
@@ -18,36 +18,36 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
+use metastore_proto::etcdserverpb::WatchCreateRequest;
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::batching::{FetchStep, HistoryFetch};
 use self::delivery::Fragments;
 use self::progress::ProgressReporter;
-use crate::event_batch::{EventBatch, TopicWatches};
+use crate::event_batch::{EventBatch, WatcherSet};
 use crate::event_source::Commit;
-use crate::hub::{Hub, HubInner, PendingRead};
-use crate::inbox::{Inbox, InboxState};
 use crate::key_range::{KeyRange, decode_key_range};
-use crate::notice::{Cancelled, CreateError, Created, Notice, Subscription};
 use crate::options::StreamOptions;
 use crate::registry::StreamId;
-use crate::topics::{TopicId, Topics};
-use crate::watches::{Mode, Watch, WatchKey, WatchTable};
+use crate::response::{Cancelled, CreateError, Created, WatchResponse};
+use crate::revision_queue::{QueueHead, RevisionQueue};
+use crate::watchable_store::{Dispatcher, PendingRead, WatchableStore};
+use crate::watcher_group::{SetId, WatcherGroup};
+use crate::watches::{Filters, Mode, Watch, WatchKey, WatchTable};
 
-/// Maximum number of batches without a notice that are processed before other tasks can run.
+/// Maximum number of batches without a response that are processed before other tasks can run.
 const MAX_BATCHES_PER_POLL: usize = 32;
 
-/// The watches of one client and their pending notices. Dropping it cancels them.
+/// The watches of one client and their pending responses. Dropping it cancels them.
 pub struct WatchStream {
-    core: Arc<HubInner>,
+    core: Arc<Dispatcher>,
     id: StreamId,
-    inbox: Arc<Inbox>,
+    queue: Arc<RevisionQueue>,
     options: StreamOptions,
     watches: WatchTable,
-    topics: Topics<TopicWatches>,
-    /// Number of topics that were created so far.
-    topics_created: u64,
-    /// Revisions from the inbox that are not in a batch yet.
+    group: WatcherGroup<WatcherSet>,
+    sets_created: u64,
+    /// Revisions from the queue that are not in a batch yet.
     pending_revisions: VecDeque<i64>,
     /// The synced watches have received all events up to this revision.
     consumed: i64,
@@ -64,12 +64,12 @@ pub struct WatchStream {
     /// The previous key-values of the next watch's changes, while they are being loaded.
     prevs: Option<PendingRead<()>>,
     fetch: Option<HistoryFetch>,
-    end_notices: VecDeque<Notice>,
+    end_responses: VecDeque<WatchResponse>,
     progress: ProgressReporter,
     scratch: Vec<Arc<Commit>>,
 }
 
-impl Hub {
+impl WatchableStore {
     /// Creates a stream without watches, for one call of `Watch`.
     pub fn stream(&self, options: StreamOptions) -> WatchStream {
         WatchStream::new(self.core.clone(), options)
@@ -77,17 +77,17 @@ impl Hub {
 }
 
 impl WatchStream {
-    pub(crate) fn new(core: Arc<HubInner>, options: StreamOptions) -> Self {
-        let inbox = Arc::<Inbox>::default();
+    fn new(core: Arc<Dispatcher>, options: StreamOptions) -> Self {
+        let queue = Arc::<RevisionQueue>::default();
         Self {
-            id: core.add_stream(inbox.clone()),
+            id: core.add_stream(queue.clone()),
             progress: ProgressReporter::new(options.progress_interval),
             core,
-            inbox,
+            queue,
             options,
             watches: WatchTable::default(),
-            topics: Topics::new(),
-            topics_created: 0,
+            group: WatcherGroup::default(),
+            sets_created: 0,
             pending_revisions: VecDeque::new(),
             consumed: 0,
             unsynced: VecDeque::new(),
@@ -98,25 +98,25 @@ impl WatchStream {
             fragments: None,
             prevs: None,
             fetch: None,
-            end_notices: VecDeque::new(),
+            end_responses: VecDeque::new(),
             scratch: Vec::new(),
         }
     }
 
-    /// Creates a watch. Send the response before any later notice.
+    /// Creates a watch. Its start revision can be in the past or in the future. Send the result before any later response.
     ///
     /// # Errors
     /// See [`CreateError`]. The stream is unchanged.
-    pub fn create(&mut self, subscription: Subscription) -> Result<Created, CreateError> {
-        let start = subscription.start_revision;
+    pub fn create(&mut self, request: WatchCreateRequest) -> Result<Created, CreateError> {
+        let start = request.start_revision;
         if start < 0 {
             return Err(CreateError::Compacted);
         }
-        let range = decode_key_range(&subscription.key, &subscription.end)
-            .ok_or(CreateError::EmptyRange)?;
-        let id = self.watches.assign_id(subscription.id)?;
-        let topic = self.topic(range);
-        // Read it after subscribing: the hub reports all later commits.
+        let range =
+            decode_key_range(&request.key, &request.range_end).ok_or(CreateError::EmptyRange)?;
+        let id = self.watches.assign_id(request.watch_id)?;
+        let set_id = self.find_or_add_set(range);
+        // Read it after the range is registered: the dispatcher reports all later commits.
         let revision = self.core.source.revision();
         let (mode, next) = match start {
             0 => (Mode::Synced, revision + 1),
@@ -126,24 +126,24 @@ impl WatchStream {
         let future_start = if start > revision { start } else { 0 };
         let key = self.watches.insert(Watch {
             id,
-            topic,
-            topic_index: 0,
+            set_id,
+            set_index: 0,
             mode,
             next,
             future_start,
-            prev_kv: subscription.prev_kv,
-            filters: subscription.filters,
-            fragment: subscription.fragment,
-            progress_due: subscription.progress_notify.then_some(true),
+            prev_kv: request.prev_kv,
+            filters: Filters::of(&request),
+            fragment: request.fragment,
+            progress_due: request.progress_notify.then_some(true),
         });
-        self.enter_topic(key, topic);
+        self.enter_set(key, set_id);
         if mode == Mode::Unsynced {
             self.unsynced.push_back(key);
         }
         if future_start > 0 {
             self.progress.add_future_watch(key);
         }
-        if subscription.progress_notify {
+        if request.progress_notify {
             self.progress.start_ticker();
         }
         self.progress.record_sent_revision(revision);
@@ -154,12 +154,12 @@ impl WatchStream {
         })
     }
 
-    /// Cancels a watch, which has no further notices. Returns `None` if it does not exist; etcd sends no response then.
+    /// Cancels a watch, which has no further responses. Returns `None` if it does not exist; etcd sends no response then.
     pub fn cancel(&mut self, watch_id: i64) -> Option<Cancelled> {
         let key = self.watches.find(watch_id)?;
         self.remove(key);
-        self.end_notices
-            .retain(|notice| notice.watch_id() != watch_id);
+        self.end_responses
+            .retain(|response| response.watch_id() != watch_id);
         self.update_counters();
         Some(Cancelled {
             watch_id,
@@ -167,7 +167,7 @@ impl WatchStream {
         })
     }
 
-    /// Cancels all watches for which `keep` returns false. They have no further notices. `keep` receives key and end as
+    /// Cancels all watches for which `keep` returns false. They have no further responses. `keep` receives key and end as
     /// in a create request.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) -> Vec<Cancelled> {
         let active = self
@@ -175,7 +175,7 @@ impl WatchStream {
             .iter()
             .filter(|(_, watch)| watch.mode != Mode::Compacted);
         let rejected = active.filter(|(_, watch)| {
-            let range = self.topics.range(watch.topic);
+            let range = self.group.range(watch.set_id);
             range.is_some_and(|range| !keep(&range.from, range.to.encode()))
         });
         let rejected: Vec<i64> = rejected.map(|(_, watch)| watch.id).collect();
@@ -186,7 +186,7 @@ impl WatchStream {
     }
 
     /// Requests a progress notification for all watches. It is sent when they have received all events up to the current
-    /// revision. Pending requests get one common notice. Without watches there is no notice.
+    /// revision. Pending requests get one notification. Without watches there is none.
     pub fn request_progress(&mut self) {
         if self.watches.synced() + self.watches.unsynced() > 0 {
             self.progress.request(self.core.source.revision());
@@ -202,31 +202,31 @@ impl WatchStream {
         self.watches.len()
     }
 
-    /// Returns whether there is probably a notice that [`WatchStream::next`] returns immediately.
-    pub fn has_notices(&self) -> bool {
-        !self.end_notices.is_empty()
+    /// Returns whether there is probably a response that [`WatchStream::next`] returns immediately.
+    pub fn has_responses(&self) -> bool {
+        !self.end_responses.is_empty()
             || self.fragments.is_some()
             || self.batch.next_watch().is_some()
     }
 
-    /// Returns the next notice. The future can be dropped without losing notices. Must be awaited in a tokio runtime.
-    pub async fn next(&mut self) -> Notice {
+    /// Returns the next response. The future can be dropped without losing responses. Must be awaited in a tokio runtime.
+    pub async fn next(&mut self) -> WatchResponse {
         std::future::poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Does the same as [`WatchStream::next`]. If it returns pending, the task is woken when there may be a notice.
-    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Notice> {
+    /// Does the same as [`WatchStream::next`]. If it returns pending, the task is woken when there may be a response.
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<WatchResponse> {
         for _ in 0..MAX_BATCHES_PER_POLL {
-            if let Some(notice) = self.end_notices.pop_front() {
-                return Poll::Ready(notice);
+            if let Some(response) = self.end_responses.pop_front() {
+                return Poll::Ready(response);
             }
-            match self.poll_next_notice(cx) {
-                Poll::Ready(Some(notice)) => return Poll::Ready(notice),
+            match self.poll_next_response(cx) {
+                Poll::Ready(Some(response)) => return Poll::Ready(response),
                 Poll::Ready(None) => {}
                 Poll::Pending => return Poll::Pending,
             }
-            if let Some(notice) = self.next_progress_notice(cx) {
-                return Poll::Ready(notice);
+            if let Some(response) = self.next_progress_notification(cx) {
+                return Poll::Ready(response);
             }
             let step = self.prepare_batch(cx);
             self.update_counters();
@@ -241,54 +241,53 @@ impl WatchStream {
     /// Registers the task to be woken for new revisions. Returns false if there are some already.
     fn register_waker(&mut self, cx: &mut Context<'_>) -> bool {
         if self.watches.synced() > 0 {
-            let next = self.inbox.register(cx.waker());
-            if next != InboxState::Nothing && !self.is_synced_waiting {
+            let next = self.queue.register(cx.waker());
+            if next != QueueHead::Nothing && !self.is_synced_waiting {
                 return false;
             }
         }
         self.poll_fetch(cx) && self.wait_for_progress()
     }
 
-    fn topic(&mut self, range: KeyRange) -> TopicId {
-        self.topics.find(&range).unwrap_or_else(|| {
-            self.topics_created += 1;
-            self.core.subscribe(self.id, range.clone());
-            let topic_watches = TopicWatches::new(self.topics_created);
-            self.topics.insert(range, topic_watches)
+    fn find_or_add_set(&mut self, range: KeyRange) -> SetId {
+        self.group.find(&range).unwrap_or_else(|| {
+            self.sets_created += 1;
+            self.core.add_range(self.id, range.clone());
+            let set = WatcherSet::new(self.sets_created);
+            self.group.insert(range, set)
         })
     }
 
-    fn enter_topic(&mut self, key: WatchKey, topic: TopicId) {
-        let Some(topic_watches) = self.topics.get_mut(topic) else {
+    fn enter_set(&mut self, key: WatchKey, set_id: SetId) {
+        let Some(set) = self.group.get_mut(set_id) else {
             return;
         };
         if let Some(watch) = self.watches.get_mut(key) {
-            watch.topic_index =
-                u32::try_from(topic_watches.watches.len()).expect("fewer watches than 2^32");
-            topic_watches.watches.push(key);
+            watch.set_index = u32::try_from(set.watches.len()).expect("fewer watches than 2^32");
+            set.watches.push(key);
         }
     }
 
-    fn leave_topic(&mut self, key: WatchKey) {
+    fn leave_set(&mut self, key: WatchKey) {
         let Some(&Watch {
-            topic, topic_index, ..
+            set_id, set_index, ..
         }) = self.watches.get(key)
         else {
             return;
         };
-        let Some(topic_watches) = self.topics.get_mut(topic) else {
+        let Some(set) = self.group.get_mut(set_id) else {
             return;
         };
-        topic_watches.watches.swap_remove(topic_index as usize);
-        if let Some(moved) = topic_watches.watches.get(topic_index as usize)
+        set.watches.swap_remove(set_index as usize);
+        if let Some(moved) = set.watches.get(set_index as usize)
             && let Some(moved) = self.watches.get_mut(*moved)
         {
-            moved.topic_index = topic_index;
+            moved.set_index = set_index;
         }
-        if topic_watches.watches.is_empty()
-            && let Some(range) = self.topics.remove(topic)
+        if set.watches.is_empty()
+            && let Some(range) = self.group.remove(set_id)
         {
-            self.core.unsubscribe(self.id, &range);
+            self.core.remove_range(self.id, &range);
         }
     }
 
@@ -297,7 +296,7 @@ impl WatchStream {
             return;
         };
         if mode != Mode::Compacted {
-            self.leave_topic(key);
+            self.leave_set(key);
         }
         if self
             .fragments
@@ -310,7 +309,7 @@ impl WatchStream {
     }
 
     fn update_counters(&self) {
-        let (counters, watches) = (&self.inbox.counters, &self.watches);
+        let (counters, watches) = (&self.queue.counters, &self.watches);
         for (count, number) in [
             (&counters.watchers, watches.len()),
             (&counters.live, watches.synced()),
@@ -321,12 +320,12 @@ impl WatchStream {
     }
 
     fn tally_pending(&self, events: i64) {
-        let pending = &self.inbox.counters.pending;
+        let pending = &self.queue.counters.pending;
         pending.store(pending.load(Ordering::Relaxed) + events, Ordering::Relaxed);
     }
 
     fn tally_events(&self, events: usize) {
-        let counter = &self.inbox.counters.events;
+        let counter = &self.queue.counters.events;
         counter.store(
             counter.load(Ordering::Relaxed) + events as u64,
             Ordering::Relaxed,
@@ -336,9 +335,9 @@ impl WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        let events = self.inbox.counters.events.load(Ordering::Relaxed);
+        let events = self.queue.counters.events.load(Ordering::Relaxed);
         self.core
-            .remove_stream(self.id, self.topics.ranges(), events);
+            .remove_stream(self.id, self.group.ranges(), events);
     }
 }
 

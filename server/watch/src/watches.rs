@@ -5,15 +5,18 @@
 
 use std::collections::HashMap;
 
-use crate::notice::{CreateError, Filters};
-use crate::topics::TopicId;
+use metastore_proto::etcdserverpb::WatchCreateRequest;
+use metastore_proto::etcdserverpb::watch_create_request::FilterType;
+
+use crate::response::CreateError;
+use crate::watcher_group::SetId;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Watch {
     pub(crate) id: i64,
-    pub(crate) topic: TopicId,
-    /// Its index among the watches of the topic.
-    pub(crate) topic_index: u32,
+    pub(crate) set_id: SetId,
+    /// Its index among the watches of the watcher set.
+    pub(crate) set_index: u32,
     pub(crate) mode: Mode,
     /// The first revision that the watch has not received. A synced watch has received all lower revisions, and also
     /// those up to the position of its stream.
@@ -27,10 +30,26 @@ pub(crate) struct Watch {
     pub(crate) progress_due: Option<bool>,
 }
 
-/// How a watch receives its events.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Filters {
+    pub(crate) no_put: bool,
+    pub(crate) no_delete: bool,
+}
+
+impl Filters {
+    /// Unknown filters are ignored, as in etcd.
+    pub(crate) fn of(request: &WatchCreateRequest) -> Self {
+        let has = |filter: FilterType| request.filters.contains(&(filter as i32));
+        Self {
+            no_put: has(FilterType::Noput),
+            no_delete: has(FilterType::Nodelete),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Together with all other synced watches, when the hub lists new revisions.
+    /// Together with all other synced watches, when the dispatcher lists new revisions.
     Synced,
     /// By reading older commits until it has caught up.
     Unsynced,
@@ -39,15 +58,15 @@ pub(crate) enum Mode {
 }
 
 impl Watch {
-    /// Returns a number for the options that affect the payload. Watches with the same number share payloads.
-    pub(crate) fn payload_variant(&self) -> usize {
+    /// Returns a number for the options that affect the event list. Watches with the same number share event lists.
+    pub(crate) fn event_list_variant(&self) -> usize {
         usize::from(self.prev_kv) << 2
             | usize::from(self.filters.no_put) << 1
             | usize::from(self.filters.no_delete)
     }
 }
 
-pub(crate) const PAYLOAD_VARIANTS: usize = 8;
+pub(crate) const EVENT_LIST_VARIANTS: usize = 8;
 
 /// Identifies a watch as long as it exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +75,6 @@ pub(crate) struct WatchKey {
     serial: u32,
 }
 
-/// All watches of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct WatchTable {
     slots: Vec<Slot>,
@@ -75,17 +93,18 @@ struct Slot {
 }
 
 impl WatchTable {
-    pub(crate) fn assign_id(&mut self, requested_id: Option<i64>) -> Result<i64, CreateError> {
+    /// Chooses an unused id if the requested one is 0.
+    pub(crate) fn assign_id(&mut self, requested_id: i64) -> Result<i64, CreateError> {
         match requested_id {
-            None | Some(0) => {
+            0 => {
                 while self.by_id.contains_key(&self.next_id) {
                     self.next_id += 1;
                 }
                 self.next_id += 1;
                 Ok(self.next_id - 1)
             }
-            Some(id) if self.by_id.contains_key(&id) => Err(CreateError::DuplicateId),
-            Some(id) => Ok(id),
+            id if self.by_id.contains_key(&id) => Err(CreateError::DuplicateId),
+            id => Ok(id),
         }
     }
 
@@ -181,7 +200,6 @@ impl WatchTable {
         self.modes[Mode::Unsynced as usize]
     }
 
-    /// Returns whether any watch needs previous key-values.
     pub(crate) fn need_prev_kv(&self) -> bool {
         self.with_prev > 0
     }
@@ -191,12 +209,12 @@ impl WatchTable {
 mod tests {
     use super::*;
 
-    fn add(watches: &mut WatchTable, requested_id: Option<i64>) -> Result<i64, CreateError> {
+    fn add(watches: &mut WatchTable, requested_id: i64) -> Result<i64, CreateError> {
         let id = watches.assign_id(requested_id)?;
         watches.insert(Watch {
             id,
-            topic: 0,
-            topic_index: 0,
+            set_id: 0,
+            set_index: 0,
             mode: Mode::Synced,
             next: 1,
             future_start: 0,
@@ -212,23 +230,23 @@ mod tests {
     #[test]
     fn assigned_ids_skip_requested_ids() {
         let mut watches = WatchTable::default();
-        assert_eq!(add(&mut watches, Some(1)), Ok(1));
-        assert_eq!(add(&mut watches, Some(1)), Err(CreateError::DuplicateId));
-        assert_eq!(add(&mut watches, None), Ok(0));
-        assert_eq!(add(&mut watches, Some(0)), Ok(2));
-        assert_eq!(add(&mut watches, Some(-7)), Ok(-7));
+        assert_eq!(add(&mut watches, 1), Ok(1));
+        assert_eq!(add(&mut watches, 1), Err(CreateError::DuplicateId));
+        assert_eq!(add(&mut watches, 0), Ok(0));
+        assert_eq!(add(&mut watches, 0), Ok(2));
+        assert_eq!(add(&mut watches, -7), Ok(-7));
     }
 
     #[test]
     fn assigned_ids_are_not_reused() {
         let mut watches = WatchTable::default();
-        assert_eq!(add(&mut watches, None), Ok(0));
+        assert_eq!(add(&mut watches, 0), Ok(0));
         let key = watches.find(0).unwrap();
         assert!(watches.remove(key).is_some());
-        assert_eq!(add(&mut watches, None), Ok(1));
+        assert_eq!(add(&mut watches, 0), Ok(1));
         assert!(
             watches.get(key).is_none(),
-            "the place is used by another watch"
+            "the slot is used by another watch"
         );
         assert!(watches.remove(key).is_none());
         assert_eq!(

@@ -152,39 +152,18 @@ impl<'a> Deletes<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
-    use metastore_proto::etcdserverpb::{PutRequest, TxnRequest};
+    use metastore_proto::requests::{self, IntoOp};
 
     fn put(key: &'static str) -> RequestOp {
-        let request = PutRequest {
-            key: Bytes::from(key),
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestPut(request)),
-        }
+        requests::put(key, "").op()
     }
 
     fn delete(key: &'static str, end: &'static str) -> RequestOp {
-        let request = DeleteRangeRequest {
-            key: Bytes::from(key),
-            range_end: Bytes::from(end),
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestDeleteRange(request)),
-        }
+        requests::delete_range(key, end).op()
     }
 
     fn nested(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> RequestOp {
-        let request = TxnRequest {
-            success,
-            failure,
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestTxn(request)),
-        }
+        requests::txn([], success, failure).op()
     }
 
     fn is_rejected(operations: &[RequestOp]) -> bool {

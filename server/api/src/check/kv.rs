@@ -65,11 +65,7 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
-
-    fn key() -> Bytes {
-        Bytes::from_static(b"k")
-    }
+    use metastore_proto::requests::{self, get};
 
     #[test]
     fn requires_a_key() {
@@ -91,10 +87,9 @@ mod tests {
             (-1, 0, false),
         ] {
             let request = RangeRequest {
-                key: key(),
                 sort_order: order,
                 sort_target: target,
-                ..Default::default()
+                ..get("k")
             };
             let expected = if accepted {
                 Ok(())
@@ -107,10 +102,7 @@ mod tests {
 
     #[test]
     fn rejects_range_streams_with_sorting_or_filters() {
-        let plain = RangeRequest {
-            key: key(),
-            ..Default::default()
-        };
+        let plain = get("k");
         assert_eq!(range_stream(&plain), Ok(()));
         let ascending = RangeRequest {
             sort_order: SortOrder::Ascend as i32,
@@ -143,24 +135,20 @@ mod tests {
     #[test]
     fn rejects_values_and_leases_that_are_ignored() {
         let value = PutRequest {
-            key: key(),
-            value: key(),
             ignore_value: true,
-            ..Default::default()
+            ..requests::put("k", "v")
         };
         assert_eq!(put(&value), Err(error::VALUE_PROVIDED));
         let lease = PutRequest {
-            key: key(),
             lease: 1,
             ignore_lease: true,
-            ..Default::default()
+            ..requests::put("k", "")
         };
         assert_eq!(put(&lease), Err(error::LEASE_PROVIDED));
         let ignored_only = PutRequest {
-            key: key(),
             ignore_value: true,
             ignore_lease: true,
-            ..Default::default()
+            ..requests::put("k", "")
         };
         assert_eq!(put(&ignored_only), Ok(()));
     }

@@ -65,35 +65,16 @@ fn operation(operation: &RequestOp, max_ops: usize) -> Result<(), RpcError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
-    use metastore_proto::etcdserverpb::{Compare, PutRequest, RangeRequest};
+    use metastore_proto::etcdserverpb::Compare;
+    use metastore_proto::requests::{self, IntoOp, get, put, unchanged_since};
     use prost::Message;
 
     fn range() -> RequestOp {
-        let request = RangeRequest {
-            key: Bytes::from_static(b"k"),
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestRange(request)),
-        }
-    }
-
-    fn nested(success: Vec<RequestOp>) -> RequestOp {
-        let request = TxnRequest {
-            success,
-            ..Default::default()
-        };
-        RequestOp {
-            request: Some(Request::RequestTxn(request)),
-        }
+        get("k").op()
     }
 
     fn of(success: Vec<RequestOp>) -> TxnRequest {
-        TxnRequest {
-            success,
-            ..Default::default()
-        }
+        requests::txn([], success, [])
     }
 
     #[test]
@@ -103,32 +84,14 @@ mod tests {
         let many = operation.repeat(201);
         assert_eq!(encoded_txn(&many, 2), Err(error::TOO_MANY_OPS));
         // The value of a put has any size.
-        let put = PutRequest {
-            value: many.repeat(10).into(),
-            ..Default::default()
-        };
-        let request = Some(Request::RequestPut(put));
-        let large = of(vec![RequestOp { request }]).encode_to_vec();
+        let large = of(vec![put("", many.repeat(10)).op()]).encode_to_vec();
         assert_eq!(encoded_txn(&large, 2), Ok(()));
     }
 
     #[test]
     fn accepts_nested_transactions_with_many_operations() {
-        let lists = |operation: RequestOp| TxnRequest {
-            success: vec![operation.clone(); 64],
-            failure: vec![operation; 64],
-            ..Default::default()
-        };
-        let range = RangeRequest {
-            key: Bytes::from_static(b"/registry/pods/a"),
-            ..Default::default()
-        };
-        let inner = lists(RequestOp {
-            request: Some(Request::RequestRange(range)),
-        });
-        let outer = lists(RequestOp {
-            request: Some(Request::RequestTxn(inner)),
-        });
+        let lists = |op: RequestOp| requests::txn([], vec![op.clone(); 64], vec![op; 64]);
+        let outer = lists(lists(get("/registry/pods/a").op()).op());
         assert_eq!(txn(&outer, 128), Ok(()));
         assert_eq!(encoded_txn(&outer.encode_to_vec(), 128), Ok(()));
     }
@@ -140,39 +103,25 @@ mod tests {
 
     #[test]
     fn limits_the_operations_of_each_list() {
-        let largest = TxnRequest {
-            success: vec![range(); 128],
-            failure: vec![range(); 128],
-            ..Default::default()
-        };
+        let largest = requests::txn([], vec![range(); 128], vec![range(); 128]);
         assert_eq!(txn(&largest, 128), Ok(()));
         assert_eq!(txn(&of(vec![range(); 129]), 128), Err(error::TOO_MANY_OPS));
-        let compare = Compare {
-            key: Bytes::from_static(b"k"),
-            ..Default::default()
-        };
-        let compares = TxnRequest {
-            compare: vec![compare; 129],
-            ..Default::default()
-        };
+        let compares = requests::txn(vec![unchanged_since("k", 0); 129], [], []);
         assert_eq!(txn(&compares, 128), Err(error::TOO_MANY_OPS));
     }
 
     #[test]
     fn nested_operations_count_towards_the_limit() {
-        assert_eq!(txn(&of(vec![nested(vec![range(); 127])]), 128), Ok(()));
+        assert_eq!(txn(&of(vec![of(vec![range(); 127]).op()]), 128), Ok(()));
         assert_eq!(
-            txn(&of(vec![nested(vec![range(); 128])]), 128),
+            txn(&of(vec![of(vec![range(); 128]).op()]), 128),
             Err(error::TOO_MANY_OPS)
         );
     }
 
     #[test]
     fn requires_keys_and_operations() {
-        let compare = TxnRequest {
-            compare: vec![Compare::default()],
-            ..Default::default()
-        };
+        let compare = requests::txn([Compare::default()], [], []);
         assert_eq!(txn(&compare, 128), Err(error::EMPTY_KEY));
         assert_eq!(
             txn(&of(vec![RequestOp { request: None }]), 128),

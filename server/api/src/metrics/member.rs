@@ -297,7 +297,7 @@ fn compaction(families: &mut FamilyValues, node: &Node) {
 }
 
 fn watches(families: &mut FamilyValues, node: &Node) {
-    let counts = node.hub().counts();
+    let counts = node.watchable().counts();
     for (name, value) in [
         ("watch_stream_total", counts.streams as f64),
         ("watcher_total", counts.watchers as f64),

@@ -5,19 +5,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use metastore_grpc::{EncodedMessage, ResponseSink, decode};
-use metastore_mvcc::prefix_range_end;
 use metastore_node::Node;
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, ResponseHeader, TxnRequest, TxnResponse, WatchResponse,
+    self, DeleteRangeRequest, PutRequest, ResponseHeader, TxnRequest, TxnResponse,
+    WatchCreateRequest,
 };
 use metastore_proto::mvccpb::event::EventType;
 use metastore_proto::mvccpb::{Event, KeyValue};
+use metastore_proto::requests::prefix_end;
 use metastore_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use metastore_watch::{Notice, StreamOptions, Subscription, WatchStream};
+use metastore_watch::{StreamOptions, WatchResponse, WatchStream};
 use prost::Message;
 
 use super::Reply;
@@ -119,7 +120,7 @@ impl ElectionService {
         let request: LeaderRequest = decode(message)?;
         let queue_client = QueueClient::new(&self.queues, credentials);
         let queue = prefix(&request.name);
-        let range = (&queue[..], &prefix_range_end(&queue)[..]);
+        let range = (&queue[..], &prefix_end(&queue)[..]);
         let mut observer = ElectionObserver {
             authorizer: WatchAuthorizer::begin(&self.authorizer, credentials).await?,
             range,
@@ -147,7 +148,7 @@ impl ElectionService {
         queue: &Bytes,
         since: i64,
     ) -> Result<Option<(Option<ResponseHeader>, KeyValue)>, RpcError> {
-        let mut stream = self.open_watch(queue.clone(), prefix_range_end(queue).into(), since)?;
+        let mut stream = self.open_watch(queue.clone(), prefix_end(queue), since)?;
         while let Some((_, events)) = events(&mut stream).await? {
             let put = events.into_iter().find(|event| !is_deletion(event));
             if let Some(leader) = put.and_then(|event| event.kv) {
@@ -181,10 +182,10 @@ impl ElectionService {
 
     /// Creates a watch for events after revision `since`.
     fn open_watch(&self, key: Bytes, end: Bytes, since: i64) -> Result<WatchStream, RpcError> {
-        let mut stream = self.node.hub().stream(StreamOptions::default());
-        let watch = Subscription {
+        let mut stream = self.node.watchable().stream(StreamOptions::default());
+        let watch = WatchCreateRequest {
             key,
-            end,
+            range_end: end,
             start_revision: since + 1,
             ..Default::default()
         };
@@ -240,13 +241,14 @@ async fn put_leader_value(
 
 /// Returns the next events of a watch and their revision, or None if events may have been missed.
 async fn events(stream: &mut WatchStream) -> Result<Option<(i64, Vec<Event>)>, RpcError> {
-    let Notice::Events {
+    let WatchResponse::Events {
         revision, events, ..
     } = stream.next().await
     else {
         return Ok(None);
     };
-    let response = WatchResponse::decode(&events.to_vec()[..]).map_err(RpcError::unknown)?;
+    let response =
+        etcdserverpb::WatchResponse::decode(&events.to_vec()[..]).map_err(RpcError::unknown)?;
     Ok(Some((revision, response.events)))
 }
 

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metastore_grpc::decode;
-use metastore_mvcc::prefix_range_end;
 use metastore_node::Node;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::description::Described;
@@ -23,13 +22,16 @@ use metastore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, Targe
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::response_op::Response as Answer;
+use metastore_proto::etcdserverpb::watch_create_request::FilterType;
 use metastore_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
     PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
+    WatchCreateRequest,
 };
 use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::requests::prefix_end;
 use metastore_state_machine::ROOT_USER;
-use metastore_watch::{Filters, Notice, StreamOptions, Subscription};
+use metastore_watch::{StreamOptions, WatchResponse};
 use prost::Message;
 use tokio_util::sync::CancellationToken;
 
@@ -234,27 +236,28 @@ impl QueueClient {
         predecessor: &KeyValue,
         revision: i64,
     ) -> Result<bool, RpcError> {
-        let mut stream = self.queues.node.hub().stream(StreamOptions::default());
+        let mut stream = self
+            .queues
+            .node
+            .watchable()
+            .stream(StreamOptions::default());
         let mut watch = |key: &Bytes| {
-            let created = stream.create(Subscription {
+            let created = stream.create(WatchCreateRequest {
                 key: key.clone(),
                 start_revision: revision + 1,
-                filters: Filters {
-                    no_put: true,
-                    no_delete: false,
-                },
+                filters: vec![FilterType::Noput.into()],
                 ..Default::default()
             });
             created.map_err(RpcError::unknown)
         };
         watch(&predecessor.key)?;
         let own_watch = watch(&queue_key.key)?.watch_id;
-        let notice = tokio::select! {
-            notice = stream.next() => notice,
+        let response = tokio::select! {
+            response = stream.next() => response,
             () = self.queues.stopping.cancelled() => return Err(error::STOPPED),
         };
-        // Any other notice means that an event may have been missed. The caller checks again.
-        Ok(!matches!(notice, Notice::Events { watch_id, .. } if watch_id == own_watch))
+        // Any other response means that an event may have been missed. The caller checks again.
+        Ok(!matches!(response, WatchResponse::Events { watch_id, .. } if watch_id == own_watch))
     }
 }
 
@@ -358,7 +361,7 @@ pub(super) fn prefix(name: &[u8]) -> Bytes {
 fn head_request(prefix: &Bytes) -> RangeRequest {
     RangeRequest {
         key: prefix.clone(),
-        range_end: prefix_range_end(prefix).into(),
+        range_end: prefix_end(prefix),
         limit: 1,
         sort_target: SortTarget::Create.into(),
         sort_order: SortOrder::Ascend.into(),

@@ -1,8 +1,8 @@
 //! The Watch service (`server/etcdserver/api/v3rpc/watch.go`).
 //!
-//! Each stream is one future. It handles the client's requests and the hub's notices in turn, and sends responses when
-//! the connection accepts them. If a client does not read, the future waits, and the hub does no work for this stream.
-//! Events are sent as the hub has encoded them.
+//! Each stream is one future. It handles the client's requests and the responses of its watches in turn, and sends these when
+//! the connection accepts them. If a client does not read, the future waits, and no work is done for this stream.
+//! Events are sent as the crate `watch` has encoded them.
 
 mod authorizer;
 
@@ -13,12 +13,9 @@ use bytes::Bytes;
 use futures::FutureExt;
 use metastore_grpc::{EncodedMessage, RequestStream, ResponseSink, Status, decode_streamed};
 use metastore_node::Node;
-use metastore_proto::etcdserverpb::watch_create_request::FilterType;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest};
-use metastore_watch::{
-    Filters, MIN_SHARED_BYTES, Notice, StreamOptions, Subscription, WatchStream,
-};
+use metastore_watch::{MIN_SHARED_BYTES, StreamOptions, WatchResponse, WatchStream};
 
 use super::current_header;
 use super::response_writer::ResponseWriter;
@@ -61,12 +58,12 @@ impl WatchService {
         request_stream: &mut RequestStream,
         sink: &mut ResponseSink,
     ) -> Result<(), RpcError> {
-        let mut stream = self.node.hub().stream(self.stream_options());
+        let mut stream = self.node.watchable().stream(self.stream_options());
         let mut authorizer = WatchAuthorizer::new(&self.authorizer, credentials);
         let mut listening = true;
         let mut next = None;
         loop {
-            let notice = if next.is_some() {
+            let response = if next.is_some() {
                 next.take()
             } else {
                 tokio::select! {
@@ -84,31 +81,31 @@ impl WatchService {
                         }
                         continue;
                     }
-                    notice = stream.next() => Some(notice),
+                    response = stream.next() => Some(response),
                 }
             };
-            // Check the permissions before sending the notice, because it may contain a key that was written after
+            // Check the permissions before sending the response, because it may contain a key that was written after
             // their revocation.
             let forbidden = authorizer.cancel_unauthorized(&mut stream).await;
-            let is_allowed = |notice: &Notice| {
-                let watch_id = notice.watch_id();
+            let is_allowed = |response: &WatchResponse| {
+                let watch_id = response.watch_id();
                 forbidden
                     .iter()
                     .all(|cancelled| cancelled.watch_id != watch_id)
             };
-            if let Some(notice) = notice.filter(is_allowed) {
-                self.send_notice(notice, sink).await;
+            if let Some(response) = response.filter(is_allowed) {
+                self.send_response(response, sink).await;
             }
             for cancelled in forbidden {
-                let notice = Notice::Cancelled {
+                let response = WatchResponse::Cancelled {
                     watch_id: cancelled.watch_id,
                     revision: cancelled.revision,
                     reason: PERMISSION_DENIED_REASON.to_string(),
                 };
-                self.send_notice(notice, sink).await;
+                self.send_response(response, sink).await;
             }
             // Often many watches have events at the same time. Requests are handled after each frame at the latest.
-            if stream.has_notices() && !sink.is_full() {
+            if stream.has_responses() && !sink.is_full() {
                 next = stream.next().now_or_never();
             }
         }
@@ -172,9 +169,7 @@ impl WatchService {
             _ => authorizer.check(&request).await,
         };
         let created = match allowed {
-            Ok(()) => stream
-                .create(subscription(request))
-                .map_err(|error| error.to_string()),
+            Ok(()) => stream.create(request).map_err(|error| error.to_string()),
             Err(rpc_error) => Err(rpc_error.to_string()),
         };
         match created {
@@ -196,39 +191,38 @@ impl WatchService {
         }
     }
 
-    /// Sends a notice of the hub to the client.
-    async fn send_notice(&self, notice: Notice, sink: &mut ResponseSink) {
+    async fn send_response(&self, response: WatchResponse, sink: &mut ResponseSink) {
         let since = Instant::now();
-        let revision = match &notice {
-            Notice::Events { revision, .. }
-            | Notice::Progress { revision, .. }
-            | Notice::Cancelled { revision, .. } => *revision,
-            Notice::Compacted { .. } => 0,
+        let revision = match &response {
+            WatchResponse::Events { revision, .. }
+            | WatchResponse::Progress { revision, .. }
+            | WatchResponse::Cancelled { revision, .. } => *revision,
+            WatchResponse::Compacted { .. } => 0,
         };
-        sink.feed(|| encode_notice(&notice, &self.node.header(revision)))
+        sink.feed(|| encode_response(&response, &self.node.header(revision)))
             .await;
         let seconds = since.elapsed().as_secs_f64();
         let metrics = &self.metrics;
-        match notice {
-            Notice::Events { events, .. } => {
+        match response {
+            WatchResponse::Events { events, .. } => {
                 metrics.watch_events.observe(seconds);
                 let per_event = seconds / events.count().max(1) as f64;
                 metrics.watch_per_event.observe(per_event);
             }
             // etcd measures requested progress notifications like events, and only periodic ones as progress.
-            Notice::Progress { watch_id, .. } if watch_id == STREAM_PROGRESS_WATCH_ID => {
+            WatchResponse::Progress { watch_id, .. } if watch_id == STREAM_PROGRESS_WATCH_ID => {
                 metrics.watch_events.observe(seconds);
             }
-            Notice::Progress { .. } => metrics.watch_progress.observe(seconds),
-            Notice::Compacted { .. } | Notice::Cancelled { .. } => {}
+            WatchResponse::Progress { .. } => metrics.watch_progress.observe(seconds),
+            WatchResponse::Compacted { .. } | WatchResponse::Cancelled { .. } => {}
         }
     }
 }
 
-fn encode_notice(notice: &Notice, header: &ResponseHeader) -> EncodedMessage {
-    let writer = ResponseWriter::new(header).int(WATCH_ID, notice.watch_id());
-    match notice {
-        Notice::Events {
+fn encode_response(response: &WatchResponse, header: &ResponseHeader) -> EncodedMessage {
+    let writer = ResponseWriter::new(header).int(WATCH_ID, response.watch_id());
+    match response {
+        WatchResponse::Events {
             events, fragment, ..
         } => {
             let writer = writer.flag(FRAGMENT, *fragment);
@@ -237,14 +231,14 @@ fn encode_notice(notice: &Notice, header: &ResponseHeader) -> EncodedMessage {
             }
             writer.finish_encoding(events.encoded_len(), |bytes| events.encode(bytes))
         }
-        Notice::Progress { .. } => writer.finish(),
-        Notice::Compacted {
+        WatchResponse::Progress { .. } => writer.finish(),
+        WatchResponse::Compacted {
             compact_revision, ..
         } => writer
             .flag(CANCELED, true)
             .int(COMPACT_REVISION, *compact_revision)
             .finish(),
-        Notice::Cancelled { reason, .. } => writer
+        WatchResponse::Cancelled { reason, .. } => writer
             .flag(CANCELED, true)
             .text(CANCEL_REASON, reason)
             .finish(),
@@ -260,28 +254,10 @@ fn stream_error(status: Status) -> RpcError {
     }
 }
 
-/// Converts a create request for the hub. Unknown filters are ignored, as in etcd.
-fn subscription(request: WatchCreateRequest) -> Subscription {
-    let has = |filter: FilterType| request.filters.contains(&(filter as i32));
-    Subscription {
-        filters: Filters {
-            no_put: has(FilterType::Noput),
-            no_delete: has(FilterType::Nodelete),
-        },
-        id: Some(request.watch_id),
-        key: request.key,
-        end: request.range_end,
-        start_revision: request.start_revision,
-        prev_kv: request.prev_kv,
-        fragment: request.fragment,
-        progress_notify: request.progress_notify,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metastore_proto::etcdserverpb::WatchResponse;
+    use metastore_proto::etcdserverpb;
     use prost::Message;
 
     const HEADER: ResponseHeader = ResponseHeader {
@@ -292,50 +268,38 @@ mod tests {
         leader_id: 2,
     };
 
-    fn decoded(notice: &Notice) -> WatchResponse {
-        WatchResponse::decode(encode_notice(notice, &HEADER).message()).expect("valid")
+    fn decoded(response: &WatchResponse) -> etcdserverpb::WatchResponse {
+        etcdserverpb::WatchResponse::decode(encode_response(response, &HEADER).message())
+            .expect("valid")
     }
 
     #[test]
     fn compacted_watches_are_cancelled_with_the_revision() {
-        let notice = Notice::Compacted {
+        let response = WatchResponse::Compacted {
             watch_id: 7,
             compact_revision: 5,
         };
-        let expected = WatchResponse {
+        let expected = etcdserverpb::WatchResponse {
             header: Some(HEADER),
             watch_id: 7,
             canceled: true,
             compact_revision: 5,
             ..Default::default()
         };
-        assert_eq!(decoded(&notice), expected);
+        assert_eq!(decoded(&response), expected);
     }
 
     #[test]
     fn progress_of_a_stream_has_the_id_minus_one() {
-        let notice = Notice::Progress {
+        let response = WatchResponse::Progress {
             watch_id: -1,
             revision: 3,
         };
-        let expected = WatchResponse {
+        let expected = etcdserverpb::WatchResponse {
             header: Some(HEADER),
             watch_id: -1,
             ..Default::default()
         };
-        assert_eq!(decoded(&notice), expected);
-    }
-
-    #[test]
-    fn ignores_unknown_filters() {
-        let request = WatchCreateRequest {
-            filters: vec![FilterType::Nodelete as i32, 17],
-            ..Default::default()
-        };
-        let expected = Filters {
-            no_put: false,
-            no_delete: true,
-        };
-        assert_eq!(subscription(request).filters, expected);
+        assert_eq!(decoded(&response), expected);
     }
 }

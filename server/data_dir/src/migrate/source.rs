@@ -13,6 +13,7 @@ use metastore_proto::etcdserverpb::{
     LeaseTimeToLiveResponse, RangeRequest, SnapshotRequest, SnapshotResponse, WatchCreateRequest,
     WatchResponse,
 };
+use metastore_proto::requests::get;
 use metastore_state_machine::Lease;
 use metastore_transport::remote::{
     self, ClientTimeouts, ClusterClient, MAX_MESSAGE_BYTES, stream_request,
@@ -89,10 +90,9 @@ impl SourceCluster {
     pub(crate) async fn revision(&self) -> anyhow::Result<i64> {
         let token = self.remote.authenticate().await?;
         let request = RangeRequest {
-            key: ALL_KEYS.into(),
             limit: 1,
             keys_only: true,
-            ..RangeRequest::default()
+            ..get(ALL_KEYS)
         };
         let response = KvClient::new(self.remote.channel())
             .range(self.remote.unary_request(&token, request))

@@ -210,7 +210,7 @@ fn read_file(path: &Path, generation: u64) -> Result<Keyspaces, Error> {
             let [a, b, c] = rows;
             let expected = [blocks, a, b, c].map(u64::to_le_bytes).concat();
             if block.payload != expected || reader.remaining != 0 {
-                return Err(reader.corrupt("the end does not fit"));
+                return Err(reader.corrupt("the trailer does not match the content"));
             }
             return Ok(Keyspaces { trees, batches: 0 });
         }
@@ -247,7 +247,7 @@ impl Reader<'_> {
         let expected = [&MAGIC[..], &generation.to_le_bytes()].concat();
         let checksum = crc32c::crc32c(&expected).to_le_bytes();
         if header[..16] != expected || header[16..] != checksum {
-            return Err(self.corrupt("the header does not fit"));
+            return Err(self.corrupt("the header is invalid"));
         }
         Ok(())
     }
@@ -272,12 +272,12 @@ impl Reader<'_> {
 
     fn take(&mut self, size: usize) -> Result<Vec<u8>, Error> {
         let remaining = self.remaining.checked_sub(size as u64);
-        self.remaining = remaining.ok_or_else(|| self.corrupt("it ends too early"))?;
+        self.remaining = remaining.ok_or_else(|| self.corrupt("the file is truncated"))?;
         let mut bytes = Vec::with_capacity(size);
         let read = (&mut self.input).take(size as u64).read_to_end(&mut bytes);
         match read.map_err(Error::io("read", self.path))? {
             read if read == size => Ok(bytes),
-            _ => Err(self.corrupt("it ends too early")),
+            _ => Err(self.corrupt("the file is truncated")),
         }
     }
 

@@ -8,7 +8,7 @@ use std::ops::Range;
 /// Maximum size of a leaf. A larger row has a separate leaf.
 pub(super) const LEAF_BYTES: usize = if cfg!(test) { 256 } else { 32 << 10 };
 
-/// Length of the key prefix before the hint. In a revision, these bytes change only once in four thousand million.
+/// Length of the key prefix before the hint. In a revision, these bytes change only once in four billion.
 const PREFIX_BYTES: usize = 4;
 
 /// The position of a row in the buffer, and a part of its key. Most comparisons need only that part.
@@ -41,7 +41,6 @@ impl Clone for Leaf {
 }
 
 impl Leaf {
-    /// Creates an empty leaf with capacity for appends.
     pub(super) fn with_append_capacity() -> Self {
         Self {
             bytes: Vec::with_capacity(LEAF_BYTES),
@@ -147,7 +146,6 @@ impl Leaf {
         }
     }
 
-    /// Returns whether the leaf has space for another row of this size.
     pub(super) fn has_room(&self, key: &[u8], value: &[u8]) -> bool {
         let size = encoded_size(key, value);
         self.slots.is_empty() || self.live_bytes() + size <= LEAF_BYTES
@@ -176,7 +174,6 @@ impl Leaf {
         self.slots.insert(index, slot);
     }
 
-    /// Replaces the value of the row at `index`.
     pub(super) fn replace(&mut self, index: usize, value: &[u8]) {
         let row = self.at(index);
         let (key_len, size) = (row.key.len(), row.size);

@@ -215,7 +215,6 @@ fn hint(key: &[u8]) -> u64 {
 }
 
 impl Inner {
-    /// Returns the index of the child whose range contains `key`.
     fn child_of(&self, key: &[u8]) -> usize {
         let hint = hint(key);
         let is_up_to_key =

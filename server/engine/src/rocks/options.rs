@@ -60,7 +60,6 @@ pub(super) fn max_memtable_bytes(options: &Options) -> usize {
     3 * write_buffer_bytes(options)
 }
 
-/// Returns the options of the database.
 pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> Rocks {
     let mut rocks = Rocks::default();
     rocks.create_if_missing(true);
@@ -95,7 +94,6 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
     rocks
 }
 
-/// Returns the options of a keyspace's column family.
 pub(super) fn cf_options(options: &Options, cache: &Cache, space: Keyspace) -> Rocks {
     let mut rocks = Rocks::default();
     rocks.set_write_buffer_size(write_buffer_bytes(options));

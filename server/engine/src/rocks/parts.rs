@@ -4,7 +4,7 @@
 //! is open, a row in the default column family contains its first key. Every flush includes that row, and the last part
 //! deletes it. If [`roll_back`] finds the row when the engine is opened, it deletes the transaction's rows.
 //!
-//! A program that does not support this row must not open such files. Therefore the FORMAT file contains version 2 from
+//! A binary that does not support this row must not open such files. Therefore the FORMAT file contains version 2 from
 //! before the first part until the last one is durable.
 
 use std::sync::Arc;
@@ -21,7 +21,6 @@ use crate::{Batch, Error, Keyspace};
 /// The key of the row in the default column family. Its value is the first key of the open transaction.
 const FIRST_KEY: &[u8] = b"partial transaction";
 
-/// The state of transactions that are written in parts.
 #[derive(Default)]
 pub(super) struct Parts {
     state: Mutex<TransactionState>,
@@ -90,7 +89,7 @@ impl Parts {
         (state.is_marked && state.open.is_none()).then_some(state.started)
     }
 
-    /// Allows older programs to read the files after a flush, unless another transaction has started. If FORMAT cannot
+    /// Allows older binaries to read the files after a flush, unless another transaction has started. If FORMAT cannot
     /// be written, the next flush tries again.
     pub(super) fn flushed(&self, committed: Option<u64>, directory: &Directory) {
         let mut state = self.state.lock();

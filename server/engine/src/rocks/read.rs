@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use rocksdb::{DB, DBPinnableSlice, ReadOptions, Snapshot};
+use rocksdb::{DB, ReadOptions, Snapshot};
 use self_cell::self_cell;
 
 use super::{Database, column_family, storage_error};
@@ -17,7 +17,6 @@ const ADJACENCY_CHECK_INTERVAL: usize = 16;
 /// Maximum number of rows to step over before seeking to the next key.
 const MAX_NEXT_CALLS: usize = 4;
 
-/// Reads the current state, or a snapshot.
 pub(super) struct RocksReader<'a> {
     pub(super) db: &'a DB,
     pub(super) snapshot: Option<&'a Snapshot<'a>>,
@@ -88,7 +87,7 @@ impl ReadRows for RocksReader<'_> {
             .db
             .get_pinned_cf_opt(column_family(self.db, space), key, &self.options())
             .map_err(|error| self.storage_error(error))?;
-        Ok(value.map(copy))
+        Ok(value.map(|value| value.to_vec()))
     }
 
     fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
@@ -105,7 +104,7 @@ impl ReadRows for RocksReader<'_> {
         );
         for value in results {
             let value = value.map_err(|error| self.storage_error(error))?;
-            values.push(value.map(copy));
+            values.push(value.map(|value| value.to_vec()));
         }
         Ok(values)
     }
@@ -140,7 +139,6 @@ impl ReadRows for RocksReader<'_> {
 }
 
 impl RocksSnapshot {
-    /// Creates a snapshot of the current state.
     pub(super) fn of(database: &Arc<Database>) -> Arc<Self> {
         Arc::new(Self::new(Arc::clone(database), |database| {
             database.db.snapshot()
@@ -176,7 +174,3 @@ impl ReadRows for Arc<RocksSnapshot> {
 }
 
 impl EngineSnapshot for Arc<RocksSnapshot> {}
-
-fn copy(value: DBPinnableSlice<'_>) -> Vec<u8> {
-    value.to_vec()
-}

@@ -8,7 +8,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile};
@@ -50,7 +50,11 @@ impl SstMerger {
         let stop = Arc::clone(&is_stopping);
         let thread = std::thread::Builder::new()
             .name("engine-gather".to_owned())
-            .spawn(move || run(&database, &receiver, &stop))?;
+            .spawn(move || {
+                while receiver.recv().is_ok() {
+                    merge_once(&database.db, &stop);
+                }
+            })?;
         Ok(Self {
             flushes: AtomicU32::new(0),
             is_stopping,
@@ -79,12 +83,6 @@ impl Drop for SstMerger {
             // The panic hook has already reported a panic of the thread.
             let _ = thread.join();
         }
-    }
-}
-
-fn run(database: &Database, receiver: &Receiver<()>, is_stopping: &AtomicBool) {
-    while receiver.recv().is_ok() {
-        merge_once(&database.db, is_stopping);
     }
 }
 

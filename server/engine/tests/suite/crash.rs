@@ -12,10 +12,7 @@ use std::time::Duration;
 
 use metastore_engine::{Batch, Engine, Keyspace, Kind};
 
-use super::support::{all, number, open, pseudorandom_bytes, revision};
-
-const DIRECTORY: &str = "METASTORE_ENGINE_CRASH_DIRECTORY";
-const ENGINE: &str = "METASTORE_ENGINE_CRASH_KIND";
+use super::support::{all, as_child, child_arguments, number, open, pseudorandom_bytes, revision};
 
 /// The rows of this number of batches are retained.
 const WINDOW: u64 = 200;
@@ -46,16 +43,12 @@ fn batch(number: u64) -> Batch {
             }
         }
     }
-    batch.put(Keyspace::System, b"written", &number.to_le_bytes());
-    batch.put(
-        Keyspace::System,
-        &[(number % 10) as u8],
-        &number.to_le_bytes(),
-    );
+    for key in [&b"written"[..], &[(number % 10) as u8]] {
+        batch.put(Keyspace::System, key, &number.to_le_bytes());
+    }
     batch
 }
 
-/// Returns the rows in Record and Meta after `batches` batches.
 fn expected(batches: u64) -> Vec<(Vec<u8>, Vec<u8>)> {
     let oldest = batches.saturating_sub(WINDOW - 1).max(1);
     (oldest..=batches)
@@ -67,14 +60,9 @@ fn expected(batches: u64) -> Vec<(Vec<u8>, Vec<u8>)> {
 fn check(engine: &dyn Engine) -> u64 {
     let batches = number(engine.get(Keyspace::System, b"written").unwrap());
     let expected = expected(batches);
-    assert!(
-        all(engine, Keyspace::Record) == expected,
-        "records after {batches}"
-    );
-    assert!(
-        all(engine, Keyspace::Meta) == expected,
-        "index rows after {batches}"
-    );
+    for space in [Keyspace::Record, Keyspace::Meta] {
+        assert!(all(engine, space) == expected, "{space:?} after {batches}");
+    }
     let mut system = BTreeMap::new();
     for batch in 1..=batches {
         system.insert(vec![(batch % 10) as u8], batch.to_le_bytes().to_vec());
@@ -86,10 +74,10 @@ fn check(engine: &dyn Engine) -> u64 {
 
 /// Runs the child process. Returns immediately in any other process.
 pub(crate) fn child() {
-    let (Ok(directory), Ok(kind)) = (std::env::var(DIRECTORY), std::env::var(ENGINE)) else {
+    let Some((directory, kind)) = child_arguments() else {
         return;
     };
-    let engine = open(kind.parse().unwrap(), Path::new(&directory));
+    let engine = open(kind, &directory);
     let start = number(engine.get(Keyspace::System, b"written").unwrap());
     let written = AtomicU64::new(start);
     std::thread::scope(|scope| {
@@ -112,13 +100,14 @@ pub(crate) fn child() {
 /// Runs a child process until it has flushed `flushes` times and some microseconds have passed, then kills it. Returns
 /// the last batch that it reported as durable.
 fn run_and_kill(kind: Kind, directory: &Path, flushes: usize, micros: u64) -> u64 {
-    let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child_writes_until_it_is_killed", "--nocapture"])
-        .env(DIRECTORY, directory)
-        .env(ENGINE, kind.name())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    as_child(
+        &mut command,
+        "child_writes_until_it_is_killed",
+        kind,
+        directory,
+    );
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut out = BufReader::new(child.stdout.take().unwrap());
     let mut durable = 0;
     // Returns false at the end of the output, and at a truncated line.
@@ -136,7 +125,7 @@ fn run_and_kill(kind: Kind, directory: &Path, flushes: usize, micros: u64) -> u6
     };
     let mut count = 0;
     while count < flushes {
-        assert!(next(&mut count), "the child died by itself");
+        assert!(next(&mut count), "the child exited early");
     }
     std::thread::sleep(Duration::from_micros(micros));
     child.kill().unwrap();

@@ -2,16 +2,12 @@
 //! size.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use metastore_engine::{Engine, Error, Keyspace, Kind};
 
-use super::support::{all, number, open, pseudorandom_bytes, revision};
-
-const DIRECTORY: &str = "METASTORE_ENGINE_FULL_DIRECTORY";
-const ENGINE: &str = "METASTORE_ENGINE_FULL_KIND";
+use super::support::{all, as_child, child_arguments, number, open, pseudorandom_bytes, revision};
 
 const MIB: usize = 1 << 20;
 
@@ -26,13 +22,11 @@ const NOT_MOUNTED: i32 = 77;
 
 pub(crate) fn full_disk_is_reported_without_data_loss(kind: Kind) {
     let directory = tempfile::tempdir().unwrap();
-    let output = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT])
-        .arg(directory.path())
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "child_fills_the_disk", "--nocapture"])
-        .env(DIRECTORY, directory.path())
-        .env(ENGINE, kind.name())
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT]);
+    command.args([directory.path(), &std::env::current_exe().unwrap()]);
+    as_child(&mut command, "child_fills_the_disk", kind, directory.path());
+    let output = command
         .output()
         .expect("this test needs `unshare` of util-linux");
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -72,13 +66,6 @@ fn retry(mut call: impl FnMut() -> Result<(), Error>) {
         assert!(start.elapsed() < Duration::from_secs(60), "{error:?}");
         std::thread::sleep(Duration::from_millis(100));
     }
-}
-
-/// Returns the arguments of a child process, or None in any other process.
-fn child_arguments() -> Option<(PathBuf, Kind)> {
-    let directory = std::env::var(DIRECTORY).ok()?;
-    let kind = std::env::var(ENGINE).ok()?;
-    Some((directory.into(), kind.parse().unwrap()))
 }
 
 /// Runs the child process. Returns immediately in any other process.
@@ -129,22 +116,16 @@ const LIMIT: &str = "trap '' XFSZ; ulimit -f 800; exec \"$@\"";
 
 pub(crate) fn failed_writes_are_never_reported_as_durable(kind: Kind) {
     let directory = tempfile::tempdir().unwrap();
-    let output = Command::new("sh")
-        .args(["-c", LIMIT, "sh"])
-        .arg(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "child_exceeds_the_file_size_limit",
-            "--nocapture",
-        ])
-        .env(DIRECTORY, directory.path())
-        .env(ENGINE, kind.name())
-        .output()
-        .unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-c", LIMIT, "sh"]);
+    command.arg(std::env::current_exe().unwrap());
+    let test = "child_exceeds_the_file_size_limit";
+    as_child(&mut command, test, kind, directory.path());
+    let output = command.output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stdout}\n{stderr}");
-    let durable = stdout.split_once("durable ").expect("the child tells").1;
+    let durable = stdout.split_once("durable ").unwrap().1;
     let durable: u64 = durable.lines().next().unwrap().parse().unwrap();
     let engine = open(kind, directory.path());
     let applied = number(engine.get(Keyspace::System, b"applied").unwrap());

@@ -11,11 +11,8 @@ use super::support::{all, create_engine, number, open, pseudorandom_bytes, revis
 fn append(engine: &dyn Engine, mains: std::ops::RangeInclusive<u64>, size: usize) {
     for main in mains {
         write(engine, |batch| {
-            batch.put(
-                Keyspace::Record,
-                &revision(main, 0),
-                &pseudorandom_bytes(main, size),
-            );
+            let value = pseudorandom_bytes(main, size);
+            batch.put(Keyspace::Record, &revision(main, 0), &value);
             batch.put(Keyspace::Meta, &revision(main, 0), &main.to_le_bytes());
             batch.put(Keyspace::System, b"applied", &main.to_le_bytes());
         });
@@ -121,7 +118,7 @@ pub(crate) fn reclaim_frees_disk_space(kind: Kind) {
         ControlFlow::Continue(())
     });
     result.unwrap();
-    let ReclaimProgress { done, total } = last.get().expect("progress was told");
+    let ReclaimProgress { done, total } = last.get().unwrap();
     assert_eq!(done, total);
     assert_eq!(all(&*engine, Keyspace::Record).len() as u64, ROWS / 100);
     drop(engine);

@@ -29,11 +29,8 @@ pub(crate) fn directory_of_another_engine_is_rejected_unchanged(kind: Kind) {
         Kind::Memory => "rocksdb",
         Kind::RocksDb => "memory",
     };
-    fs::write(
-        directory.path().join("FORMAT"),
-        format!("metastore-engine {other} 1\n"),
-    )
-    .unwrap();
+    let format = format!("metastore-engine {other} 1\n");
+    fs::write(directory.path().join("FORMAT"), format).unwrap();
     let error = open_error(kind, directory.path());
     assert!(!error.is_corruption(), "{error}");
     let Error::NotAnEngineDirectory {
@@ -102,13 +99,8 @@ pub(crate) fn directory_is_locked(kind: Kind) {
 pub(crate) fn corruption_error_names_the_file(kind: Kind) {
     let (directory, engine) = create_engine(kind);
     for main in 0..1000 {
-        write(&*engine, |batch| {
-            batch.put(
-                Keyspace::Record,
-                &revision(main, 0),
-                &pseudorandom_bytes(main, 300),
-            );
-        });
+        let (key, value) = (revision(main, 0), pseudorandom_bytes(main, 300));
+        write(&*engine, |batch| batch.put(Keyspace::Record, &key, &value));
     }
     engine.flush().unwrap();
     drop(engine);
@@ -130,7 +122,7 @@ pub(crate) fn corruption_error_names_the_file(kind: Kind) {
 fn check_corruption(kind: Kind, directory: &Path, name: &str) {
     let result = metastore_engine::open(kind, directory, options());
     let error = match result.and_then(|engine| read_all(&*engine)) {
-        Ok(()) => panic!("damage was not seen"),
+        Ok(()) => panic!("the corruption was not detected"),
         Err(error) => error,
     };
     assert!(matches!(error, Error::Corrupt { .. }), "{error}");

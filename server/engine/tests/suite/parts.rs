@@ -10,7 +10,6 @@ use super::support::{Rows, all, create_engine, open, pseudorandom_bytes, revisio
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A separate batch.
     Batch,
     /// The next part of the open transaction, or of a new one.
     Part,
@@ -21,7 +20,6 @@ enum Step {
     Reopen,
 }
 
-/// Returns the rows of all keyspaces.
 fn state(engine: &dyn Engine) -> [Rows; 3] {
     Keyspace::ALL.map(|space| all(engine, space))
 }
@@ -41,7 +39,6 @@ fn rows(main: u64, subs: std::ops::Range<u32>) -> Batch {
     batch
 }
 
-/// Executes the steps which include restarts of the engine.
 fn run(kind: Kind, steps: &[Step]) {
     let (directory, mut engine) = create_engine(kind);
     // The state after each commit, and the index of the last one that is certainly durable.
@@ -147,7 +144,7 @@ pub(crate) fn empty_parts_are_rolled_back(kind: Kind) {
     assert!(state(&*open(kind, directory.path())) == expected);
 }
 
-/// A program that supports only format 1 would treat a part as a complete transaction.
+/// A binary that supports only format 1 would treat a part as a complete transaction.
 pub(crate) fn partial_transactions_require_a_newer_format(kind: Kind) {
     let (directory, engine) = create_engine(kind);
     let format = || fs::read_to_string(directory.path().join("FORMAT")).unwrap();

@@ -90,7 +90,6 @@ impl KeyVersions {
         }
     }
 
-    /// Makes `version` the current one.
     pub(crate) fn push_version(&mut self, version: Version, lease: i64) {
         debug_assert!(self.current.revision() < version.revision());
         let superseded = std::mem::replace(&mut self.current, version);
@@ -136,7 +135,6 @@ impl KeyVersions {
         done
     }
 
-    /// Returns whether the version that was written at `revision` is here.
     pub(crate) fn has_version(&self, revision: Revision) -> bool {
         let version = self.before(revision.next());
         version.is_some_and(|version| version.revision() == revision)

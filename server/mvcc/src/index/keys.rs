@@ -176,7 +176,6 @@ impl PackedKeys {
         }
     }
 
-    /// Removes the key at `at`.
     pub(crate) fn remove(&mut self, at: usize) {
         let range = self.start(at)..self.ends[at] as usize;
         let removed_bytes = range.len() as u32;
@@ -290,7 +289,6 @@ pub(crate) fn separator(left: PackedKey<'_>, right: PackedKey<'_>) -> Box<[u8]> 
     separator.into()
 }
 
-/// Returns the length of the common prefix of two keys.
 fn shared_prefix(a: PackedKey<'_>, b: PackedKey<'_>) -> usize {
     if a.shared.len() == b.shared.len() && a.shared == b.shared {
         let same = a.rest.iter().zip(b.rest).take_while(|(x, y)| x == y);

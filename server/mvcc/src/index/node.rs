@@ -81,14 +81,12 @@ fn below(at: usize) -> u64 {
     }
 }
 
-/// Inserts a bit at `at`.
 fn insert_bit(bits: u64, at: usize, bit: bool) -> u64 {
     let low = bits & below(at);
     let high = bits & !below(at);
     low | high << 1 | u64::from(bit) << at
 }
 
-/// Removes the bit at `at`.
 fn remove_bit(bits: u64, at: usize) -> u64 {
     let low = bits & below(at);
     let high = bits & !below(at + 1);
@@ -103,7 +101,6 @@ impl Node {
         }
     }
 
-    /// Returns the main revision at which a key was last created or deleted.
     pub(crate) fn existence_changed_at(&self) -> i64 {
         match self {
             Self::Leaf(leaf) => leaf.existence_changed_at,
@@ -123,7 +120,6 @@ impl Node {
         }
     }
 
-    /// Returns the total length of the keys.
     fn key_bytes(&self) -> usize {
         match self {
             Self::Leaf(leaf) => leaf.keys.whole_bytes(),
@@ -131,7 +127,6 @@ impl Node {
         }
     }
 
-    /// Returns whether the subtree has no entries.
     fn has_no_entries(&self) -> bool {
         match self {
             Self::Leaf(leaf) => leaf.entries.is_empty(),
@@ -158,7 +153,6 @@ impl Leaf {
         leaf
     }
 
-    /// Returns the key at `at`.
     pub(crate) fn key(&self, at: usize) -> PackedKey<'_> {
         self.keys.get(at)
     }
@@ -186,7 +180,6 @@ impl Leaf {
         below(to) & !below(from)
     }
 
-    /// Records that the cached value of an entry was read.
     pub(crate) fn mark_read(&self, at: usize) {
         let bit = 1 << at;
         if self.read_marks.load(Relaxed) & bit == 0 {
@@ -292,16 +285,8 @@ impl Leaf {
         let mut right = Self {
             keys: self.keys.split_off(at),
             entries: Vec::with_capacity((self.entries.len() - at + 8).min(MAX_LEAF_ENTRIES)),
-            live: if at < MAX_LEAF_ENTRIES {
-                self.live >> at
-            } else {
-                0
-            },
-            read_marks: AtomicU64::new(if at < MAX_LEAF_ENTRIES {
-                *read_marks >> at
-            } else {
-                0
-            }),
+            live: self.live.unbounded_shr(at as u32),
+            read_marks: AtomicU64::new(read_marks.unbounded_shr(at as u32)),
             ..Self::default()
         };
         *read_marks &= below(at);
@@ -348,7 +333,6 @@ impl Inner {
         }
     }
 
-    /// Returns the index of the child whose range contains `key`.
     pub(crate) fn child_of(&self, key: &[u8]) -> usize {
         match self.separators.search(key) {
             Ok(at) => at + 1,

@@ -20,7 +20,6 @@ const CHUNK: usize = 256;
 pub(crate) enum OldVersions {
     /// One version, as most keys have. It needs no allocation.
     One(Version),
-    /// A small number of versions.
     Few(Vec<Version>),
     /// Many versions, in chunks that are never copied.
     Many(Chunks),

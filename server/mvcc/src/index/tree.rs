@@ -25,7 +25,6 @@ pub(crate) struct Tree {
 pub(crate) enum SkipPolicy {
     /// Subtrees without existing keys. Valid only for reads at the newest revision.
     DeadSubtrees,
-    /// None.
     Nothing,
 }
 
@@ -81,7 +80,6 @@ impl Tree {
         nodes.pop().map_or_else(Self::default, |root| Self { root })
     }
 
-    /// Returns the number of existing keys.
     pub(crate) fn live(&self) -> u64 {
         self.root.live()
     }
@@ -258,11 +256,9 @@ fn next_level(nodes: Vec<Node>, separators: Vec<Box<[u8]>>) -> (Vec<Node>, Vec<B
     (parents, parent_separators)
 }
 
-/// The effect of an edit on a subtree.
 struct EditResult {
     /// The change of the number of existing keys.
     live: i64,
-    /// The main revision at which a key was last created or deleted.
     existence_changed_at: i64,
     split: Split,
 }
@@ -311,7 +307,6 @@ fn edit_below(node: &mut Node, key: &[u8], edit: &mut EntryEditor<'_>) -> EditRe
     }
 }
 
-/// The effect of a deletion on a subtree.
 struct DeleteResult {
     deleted: u64,
     /// The main revision at which a key was last created or deleted.
@@ -378,11 +373,9 @@ fn remove_below(node: &mut Node, key: &[u8]) -> Option<KeyVersions> {
     }
 }
 
-/// The reason why a walk ended before the end of the tree.
 enum WalkEnd {
     /// It reached the end of the range.
     Range,
-    /// The visitor stopped it.
     Visitor,
 }
 

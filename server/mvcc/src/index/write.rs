@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use metastore_proto::KeyRange;
+
 use crate::event::{Event, EventKind, PrevKv};
 use crate::index::deletion_run::{DeletionRun, deletion_event};
 use crate::index::{DeletedSizes, Index, KeyVersions, Leaf, PackedKey, Version};
-use crate::key_range::KeyRange;
 use crate::record::{self, KeyValue};
 use crate::revision::Revision;
 use crate::size::revision_bytes;
@@ -44,7 +45,6 @@ pub struct PutResult {
 /// Refers to the key-value that a put of the open transaction replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplacedKv {
-    /// The revision of the put.
     pub(crate) by: Revision,
     /// The sequence number of the replaced change, if it belongs to the same transaction.
     pub(crate) txn_sub: Option<u32>,
@@ -165,7 +165,6 @@ impl Index {
         }
     }
 
-    /// Deletes a key, if it exists.
     pub(crate) fn delete_key(&mut self, key: &[u8], deletion: &mut Deletion<'_>) {
         let mut sizes = DeletedSizes::default();
         let Self { tree, open, .. } = self;
@@ -276,7 +275,6 @@ impl Index {
 
 /// A step of a deletion in a transaction.
 pub(crate) struct Deletion<'a> {
-    /// The revision of the next deleted key.
     pub(crate) next: Revision,
     /// Whether the deletions in one leaf form a run instead of having events.
     pub(crate) uses_runs: bool,
@@ -286,7 +284,6 @@ pub(crate) struct Deletion<'a> {
     pub(crate) revoked: i64,
     /// Receives the deleted keys that have another lease.
     pub(crate) leased: &'a mut LeasedKeys,
-    /// A reusable buffer.
     pub(crate) scratch: &'a mut Vec<u8>,
 }
 

@@ -6,9 +6,10 @@
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use metastore_proto::{KeyRange, RangeEnd};
+
 use crate::Error;
 use crate::index::{Index, Leaf};
-use crate::key_range::{KeyRange, RangeEnd};
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 

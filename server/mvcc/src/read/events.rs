@@ -9,6 +9,7 @@ use metastore_engine::Keyspace;
 
 use crate::Error;
 use crate::event::{Event, EventKind, EventLimits, Events, PrevKv};
+use crate::index::deletion_run::{DeletionRun, deletion_event};
 use crate::recent_events::RecentChanges;
 use crate::record::{self, KeyValue, deletion_kv};
 use crate::revision::Revision;
@@ -17,7 +18,6 @@ use crate::shared::StoreInner;
 /// Number of changes that are copied, or of keys that are looked up, per lock.
 const CHANGES_PER_LOCK: usize = 128;
 
-/// Collects events up to a limit.
 struct EventCollector {
     events: Vec<Event>,
     limits: EventLimits,
@@ -29,7 +29,6 @@ struct EventCollector {
     before: usize,
 }
 
-/// The reason why collecting from memory ended.
 enum CollectEnd {
     /// The end or a limit was reached; this is the revision of the next event.
     At(Revision),
@@ -151,6 +150,22 @@ impl StoreInner {
             }
             next = run.end();
         }
+    }
+
+    /// Appends the events of a run from revision `from` on. Returns false if some are missing, because a compaction has
+    /// removed the deletions from the index.
+    pub(crate) fn append_run_events(
+        &self,
+        run: &DeletionRun,
+        from: Revision,
+        events: &mut Vec<Event>,
+    ) -> bool {
+        let mut scratch = Vec::new();
+        let index = self.index.read();
+        index.visit_run(run, from, &mut |key, revision, entry| {
+            let prev = entry.prev_for_transaction(revision.main);
+            events.push(deletion_event(key, revision, prev, &mut scratch));
+        })
     }
 
     /// Collects the events in `[from, to)` from the engine. Returns the revision at which it stopped.

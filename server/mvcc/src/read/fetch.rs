@@ -95,7 +95,6 @@ impl StoreInner {
         }
     }
 
-    /// Returns the key-value that was written at `revision`.
     pub(crate) fn fetch_one(&self, revision: Revision) -> Result<Option<Fetched>, Error> {
         Ok(self.fetch(&[revision])?.pop().flatten())
     }
@@ -117,7 +116,6 @@ impl StoreInner {
         }
     }
 
-    /// Returns the error for a value that should exist but is missing.
     pub(crate) fn missing_value_error(&self, revision: Revision) -> Error {
         Error::Corrupt(format!(
             "the record of revision {}.{} is missing",

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::key_range::KeyRange;
+use metastore_proto::KeyRange;
+
 use crate::read::count::count_from_index;
 use crate::read::fetch::Fetched;
 use crate::read::scan::{Scan, ScanControl, ScannedKey};
@@ -145,7 +146,6 @@ impl StoreInner {
     }
 }
 
-/// Builds the result of a range request.
 pub(crate) struct RangeResultBuilder<'q> {
     query: &'q Query,
     tag: u8,
@@ -200,7 +200,6 @@ impl<'q> RangeResultBuilder<'q> {
         (self.limit - self.kv_count).saturating_add(1)
     }
 
-    /// Returns whether the limit is reached.
     pub(crate) fn is_full(&self) -> bool {
         self.kv_count == self.limit
     }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::key_range::KeyRange;
+use metastore_proto::KeyRange;
+
 use crate::read::count::count_from_index;
 use crate::read::range::{RangeResultBuilder, ReadRevision, TAG_RANGE_KVS};
 use crate::read::scan::Scan;

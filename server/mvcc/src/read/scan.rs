@@ -6,9 +6,10 @@
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use metastore_proto::KeyRange;
+
 use crate::Error;
 use crate::index::{Index, KeyVersions, Leaf, PackedKey, SkipPolicy, Version};
-use crate::key_range::KeyRange;
 use crate::query::Direction;
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
@@ -27,14 +28,12 @@ pub(crate) struct ScannedKey<'a> {
     pub(crate) value: Option<&'a Arc<[u8]>>,
 }
 
-/// Returned by a visitor to continue or stop the scan.
 pub(crate) enum ScanControl {
     /// Continue. The visitor has copied this number of bytes.
     Continue(usize),
     Stop,
 }
 
-/// Called by a scan with each key.
 pub(crate) type KeyVisitor<'v> = dyn FnMut(ScannedKey<'_>) -> ScanControl + 'v;
 
 /// The position of a scan in a range at one revision.
@@ -85,7 +84,6 @@ impl<'k> Scan<'k> {
         }
     }
 
-    /// Returns the position and the pin for [`Scan::resumed`].
     pub(crate) fn suspend(self) -> (Option<Vec<u8>>, Option<Pin>) {
         (self.resume, self.pin)
     }

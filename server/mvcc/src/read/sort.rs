@@ -6,7 +6,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::key_range::KeyRange;
+use metastore_proto::KeyRange;
+
 use crate::query::Direction;
 use crate::read::count::count_from_index;
 use crate::read::range::{ReadRevision, TAG_RANGE_KVS};

@@ -34,7 +34,6 @@ pub(crate) struct Checkpoint {
     pub(crate) run_rows: usize,
 }
 
-/// Sizes of the changes since the last checkpoint.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ChangeBytes {
     /// Size of the changes that have events.
@@ -45,7 +44,7 @@ pub(crate) struct ChangeBytes {
     pub(crate) run_rows: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct PersisterState {
     checkpoints: VecDeque<Checkpoint>,
     /// The numbers of the newest checkpoint, and of the newest one in the engine.
@@ -67,7 +66,6 @@ struct PersisterState {
     counts: PersisterCounters,
 }
 
-/// Counters of the persister since the store was opened.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PersisterCounters {
     pub(crate) back_pressure_waits: u64,
@@ -76,8 +74,7 @@ pub(crate) struct PersisterCounters {
     pub(crate) pending_bytes: usize,
 }
 
-/// The queue of checkpoints.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Persister {
     state: Mutex<PersisterState>,
     /// Wakes the thread.
@@ -95,22 +92,10 @@ impl Persister {
     pub(crate) fn new(applied: Option<Vec<u8>>) -> Self {
         Self {
             state: Mutex::new(PersisterState {
-                checkpoints: VecDeque::new(),
-                newest_checkpoint: 0,
-                written_checkpoint: 0,
                 applied,
-                pending_bytes: 0,
-                pending_run_rows: 0,
-                idle: false,
-                urgent: false,
-                stop: false,
-                attempts: 0,
-                failure: None,
-                health: Health::Healthy,
-                counts: PersisterCounters::default(),
+                ..PersisterState::default()
             }),
-            wakeup: Condvar::new(),
-            progress: Condvar::new(),
+            ..Self::default()
         }
     }
 
@@ -183,7 +168,6 @@ impl Persister {
         }
     }
 
-    /// Returns whether more than `bytes` are pending.
     pub(crate) fn has_pending(&self, bytes: usize) -> bool {
         self.state.lock().pending_bytes > bytes
     }
@@ -360,7 +344,6 @@ impl Checkpoint {
     }
 }
 
-/// Appends the operations of another batch.
 pub(crate) fn append(batch: &mut Batch, other: &Batch) {
     for operation in other.operations() {
         match operation {

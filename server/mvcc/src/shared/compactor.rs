@@ -28,7 +28,6 @@ struct CompactorState {
     last_error: Option<Error>,
 }
 
-/// The scheduled compaction and its progress.
 #[derive(Default)]
 pub(crate) struct Compactor {
     state: Mutex<CompactorState>,
@@ -78,7 +77,6 @@ impl Compactor {
         done();
     }
 
-    /// Returns the number of removed revisions.
     pub(crate) fn removed(&self) -> u64 {
         self.removed.load(Ordering::Relaxed)
     }

@@ -3,11 +3,11 @@
 //! Guarantees: the index is locked only for short steps, so that reads at older revisions continue. Memory does not
 //! grow with the number of deleted keys, except for their entries in the index.
 
+use metastore_proto::KeyRange;
 use parking_lot::RwLockWriteGuard;
 
 use super::{DeleteResult, LeasedKeys, Txn};
 use crate::index::{Deletion, Index};
-use crate::key_range::KeyRange;
 use crate::shared::checkpoints::pending_cost;
 use crate::{Error, Revision};
 

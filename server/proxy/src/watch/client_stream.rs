@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
@@ -16,7 +17,6 @@ use super::client_watch::ClientWatch;
 use super::queue::{Closed, ResponseQueue};
 use crate::call_metrics::code_name;
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 use crate::member_channel::is_permanent;
 
 /// The id in the response to a watch that was not created (`InvalidWatchID`).

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::watch_create_request::FilterType;
 use metastore_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use metastore_proto::mvccpb::Event;
@@ -16,7 +17,6 @@ use super::queue::{Closed, ResponseQueue};
 use super::resuming::next_revision;
 use super::shared::SharedWatch;
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 
 /// A new shared watch starts at most this far in the past, so that clients that join it are not delayed.
 const MAX_REPLAYED_REVISIONS: i64 = 1000;

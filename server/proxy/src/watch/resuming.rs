@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use tonic::Status;
 
 use super::member_stream::{MemberStreams, MemberWatch};
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 use crate::kv::plain;
 use crate::member_channel::is_permanent;
 use crate::namespace::Namespace;
@@ -104,8 +104,8 @@ impl ResumingWatch {
 
     async fn open(&self) -> MemberWatch {
         let request = WatchCreateRequest {
-            key: self.range.key.clone(),
-            range_end: self.range.end.clone(),
+            key: self.range.from.clone(),
+            range_end: self.range.range_end(),
             start_revision: self.revision,
             progress_notify: true,
             prev_kv: true,

@@ -211,18 +211,11 @@ impl Queue {
 mod tests {
     use super::*;
     use metastore_proto::commandpb::command::Request;
-    use metastore_proto::etcdserverpb::PutRequest;
+    use metastore_proto::requests;
     use tokio::sync::oneshot;
 
     fn put(value: &bytes::Bytes) -> Command {
-        let put = PutRequest {
-            value: value.clone(),
-            ..Default::default()
-        };
-        Command {
-            caller: None,
-            request: Some(Request::Put(put)),
-        }
+        requests::command(Request::Put(requests::put("", value.clone())))
     }
 
     #[test]

@@ -178,14 +178,11 @@ mod tests {
     use futures::FutureExt;
     use metastore_proto::commandpb::command::Request;
     use metastore_proto::etcdserverpb::{CompactionRequest, PutRequest};
+    use metastore_proto::requests::command;
 
     use super::*;
 
     fn proposal(requests: Vec<Request>) -> Proposal {
-        let command = |request| Command {
-            caller: None,
-            request: Some(request),
-        };
         Proposal::from_entry(Entry {
             format: 1,
             origin: 1,

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use metastore_proto::commandpb::{Command, MemberAdd, command::Request};
+use metastore_proto::commandpb::{MemberAdd, command::Request};
+use metastore_proto::requests::command;
 use tempfile::TempDir;
 
 use crate::load::{Load, check_no_lost_writes, put};
@@ -45,10 +46,7 @@ async fn add_second(first: &Member, network: &Network, directory: &TempDir) -> M
         is_learner: false,
         learners_max: 1,
     };
-    let command = Command {
-        caller: None,
-        request: Some(Request::MemberAdd(addition)),
-    };
+    let command = command(Request::MemberAdd(addition));
     let added = within("the addition", first.raft.propose(command)).await;
     added.expect("committed").expect("added");
     let second = Member::join(network, (2, &[1, 2]), &directory.path().join("2")).await;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use metastore_mvcc::Query;
-use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::PutRequest;
+use metastore_proto::commandpb::command::Request;
+use metastore_proto::requests;
 use metastore_raft::{ProposeError, RaftHandle};
 use tokio::task::JoinSet;
 
@@ -14,15 +14,7 @@ use crate::member::{Member, until, within};
 
 /// Puts a value of `bytes` bytes.
 pub(crate) async fn put(raft: RaftHandle, key: String, bytes: usize) -> Result<(), ProposeError> {
-    let request = PutRequest {
-        key: key.into(),
-        value: vec![7_u8; bytes].into(),
-        ..PutRequest::default()
-    };
-    let command = Command {
-        caller: None,
-        request: Some(Request::Put(request)),
-    };
+    let command = requests::command(Request::Put(requests::put(key, vec![7; bytes])));
     let outcome = raft.propose(command).await?;
     outcome.expect("nothing refuses a put here");
     Ok(())

@@ -5,6 +5,7 @@ use std::sync::mpsc;
 use std::{fs, io};
 
 use metastore_proto::commandpb::{Command, MemberRemove, command::Request};
+use metastore_proto::requests::command;
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::Mutex;
 
@@ -28,10 +29,7 @@ impl Observer for Hold {
 
 fn removal() -> Command {
     let removal = MemberRemove { member_id: REMOVED };
-    Command {
-        caller: None,
-        request: Some(Request::MemberRemove(removal)),
-    }
+    command(Request::MemberRemove(removal))
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::DeleteRangeRequest;
+use metastore_proto::requests::{command, delete_range};
 use metastore_raft::{ProposeError, RaftHandle};
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::{Condvar, Mutex};
@@ -59,15 +59,7 @@ impl Observer for GatedDeletions {
 }
 
 async fn delete_all(raft: RaftHandle) -> Result<(), ProposeError> {
-    let request = DeleteRangeRequest {
-        key: "a".into(),
-        range_end: "z".into(),
-        prev_kv: false,
-    };
-    let command = Command {
-        caller: None,
-        request: Some(Request::DeleteRange(request)),
-    };
+    let command = command(Request::DeleteRange(delete_range("a", "z")));
     raft.propose(command).await?.expect("nothing refuses it");
     Ok(())
 }

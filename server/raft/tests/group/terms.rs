@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use metastore_mvcc::Query;
 use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::{PutRequest, RangeResponse};
+use metastore_proto::etcdserverpb::RangeResponse;
+use metastore_proto::requests;
 use metastore_raft::ProposeError;
 use prost::Message;
 use tokio::task::JoinSet;
@@ -21,14 +22,7 @@ const WRITERS: usize = 10;
 const SUCCESSION: Duration = Duration::from_secs(4);
 
 fn decision(key: &str) -> Command {
-    let request = PutRequest {
-        key: key.to_owned().into(),
-        ..PutRequest::default()
-    };
-    Command {
-        caller: None,
-        request: Some(Request::Put(request)),
-    }
+    requests::command(Request::Put(requests::put(key.to_owned(), "")))
 }
 
 /// Returns how often a key was written since it was created; 0 if it does not exist.

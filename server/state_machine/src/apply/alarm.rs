@@ -3,14 +3,11 @@
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 
+use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
-use crate::fatal_error::ApplyError;
-use crate::{AppliedCommand, Response, StateMachine, system_rows};
+use crate::{Response, StateMachine, system_rows};
 
-pub(super) fn apply(
-    machine: &mut StateMachine,
-    request: &AlarmRequest,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn apply(machine: &mut StateMachine, request: &AlarmRequest) -> ApplyResult {
     let target = AlarmMember {
         member_id: request.member_id,
         alarm: request.alarm,
@@ -25,10 +22,7 @@ pub(super) fn apply(
         Ok(AlarmAction::Deactivate) if set_alarm(machine, &target, false) => vec![target],
         Ok(AlarmAction::Deactivate) | Err(_) => Vec::new(),
     };
-    Ok(AppliedCommand {
-        revision: machine.store.revision(),
-        response: Response::Alarm { alarms },
-    })
+    Ok(machine.respond(Response::Alarm { alarms }))
 }
 
 /// Raises or disarms an alarm. Returns false if nothing changed.

@@ -14,16 +14,16 @@ use metastore_proto::etcdserverpb::{
 };
 use prost::Message;
 
+use super::ApplyResult;
 use crate::auth::{Auth, ROOT_ROLE, ROOT_USER, is_root};
-use crate::fatal_error::ApplyError;
-use crate::{AppliedCommand, Error, LogPosition, Response, StateMachine, system_rows};
+use crate::{Error, LogPosition, Response, StateMachine, system_rows};
 
 /// Enables authentication. The user root must exist and have the role root.
-pub(super) fn enable(machine: &mut StateMachine) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn enable(machine: &mut StateMachine) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     if auth.enabled {
         tracing::info!("authentication is already enabled; ignored auth enable request");
-        return finish(machine);
+        return Ok(machine.respond(Response::Empty));
     }
     let root = auth.user(ROOT_USER).ok_or(Error::RootUserNotFound)?;
     if !is_root(root) {
@@ -40,10 +40,10 @@ pub(super) fn enable(machine: &mut StateMachine) -> Result<AppliedCommand, Apply
 }
 
 /// Disables authentication, so that every client is allowed to do everything.
-pub(super) fn disable(machine: &mut StateMachine) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn disable(machine: &mut StateMachine) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     if !auth.enabled {
-        return finish(machine);
+        return Ok(machine.respond(Response::Empty));
     }
     let mut change = AuthUpdate::of(&auth);
     change.next.enabled = false;
@@ -58,7 +58,7 @@ pub(super) fn authenticate(
     machine: &mut StateMachine,
     position: LogPosition,
     request: &Authentication,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let auth = machine.tables.auth.load();
     if !auth.enabled {
         return Err(Error::AuthNotEnabled.into());
@@ -69,18 +69,11 @@ pub(super) fn authenticate(
     if auth.user(&request.user).is_none_or(has_no_password) {
         return Err(Error::AuthenticationFailed.into());
     }
-    Ok(AppliedCommand {
-        revision: machine.store.revision(),
-        response: Response::Authentication {
-            index: position.index,
-        },
-    })
+    let index = position.index;
+    Ok(machine.respond(Response::Authentication { index }))
 }
 
-pub(super) fn user_add(
-    machine: &mut StateMachine,
-    request: &UserAdd,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn user_add(machine: &mut StateMachine, request: &UserAdd) -> ApplyResult {
     if request.name.is_empty() {
         return Err(Error::UserEmpty.into());
     }
@@ -100,10 +93,7 @@ pub(super) fn user_add(
     change.commit(machine)
 }
 
-pub(super) fn user_password(
-    machine: &mut StateMachine,
-    request: &UserPassword,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn user_password(machine: &mut StateMachine, request: &UserPassword) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     let mut user = auth.user(&request.name).ok_or(Error::UserNotFound)?.clone();
     user.password = if has_no_password(&user) {
@@ -124,7 +114,7 @@ pub(super) fn user_password(
 pub(super) fn user_delete(
     machine: &mut StateMachine,
     request: &AuthUserDeleteRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     if auth.enabled && request.name == ROOT_USER {
         tracing::error!(user_name = ROOT_USER, "cannot delete 'root' user");
@@ -144,7 +134,7 @@ pub(super) fn user_delete(
 pub(super) fn user_grant_role(
     machine: &mut StateMachine,
     request: &AuthUserGrantRoleRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     let mut user = auth.user(&request.user).ok_or(Error::UserNotFound)?.clone();
     if request.role != ROOT_ROLE && auth.role(&request.role).is_none() {
@@ -157,7 +147,7 @@ pub(super) fn user_grant_role(
             duplicate_role_name = request.role,
             "ignored grant role request to a user"
         );
-        return finish(machine);
+        return Ok(machine.respond(Response::Empty));
     }
     user.roles.push(request.role.clone());
     user.roles.sort_unstable();
@@ -175,7 +165,7 @@ pub(super) fn user_grant_role(
 pub(super) fn user_revoke_role(
     machine: &mut StateMachine,
     request: &AuthUserRevokeRoleRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     if auth.enabled && request.name == ROOT_USER && request.role == ROOT_ROLE {
         tracing::error!(
@@ -203,10 +193,7 @@ pub(super) fn user_revoke_role(
     change.commit(machine)
 }
 
-pub(super) fn role_add(
-    machine: &mut StateMachine,
-    request: &AuthRoleAddRequest,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn role_add(machine: &mut StateMachine, request: &AuthRoleAddRequest) -> ApplyResult {
     if request.name.is_empty() {
         return Err(Error::RoleEmpty.into());
     }
@@ -228,7 +215,7 @@ pub(super) fn role_add(
 pub(super) fn role_delete(
     machine: &mut StateMachine,
     request: &AuthRoleDeleteRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     if auth.enabled && request.role == ROOT_ROLE {
         tracing::error!(role_name = ROOT_ROLE, "cannot delete 'root' role");
@@ -253,7 +240,7 @@ pub(super) fn role_delete(
 pub(super) fn role_grant_permission(
     machine: &mut StateMachine,
     request: &AuthRoleGrantPermissionRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let granted = request.perm.as_ref().ok_or(Error::PermissionNotGiven)?;
     if !is_valid_range(granted) {
         return Err(Error::InvalidAuthManagement.into());
@@ -288,7 +275,7 @@ pub(super) fn role_grant_permission(
 pub(super) fn role_revoke_permission(
     machine: &mut StateMachine,
     request: &AuthRoleRevokePermissionRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     let mut role = auth.role(&request.role).ok_or(Error::RoleNotFound)?.clone();
     let before = role.key_permission.len();
@@ -354,7 +341,7 @@ impl AuthUpdate {
     }
 
     /// Commits the state with a new revision. Clients that were authorized at an older one must authenticate again.
-    fn commit(mut self, machine: &mut StateMachine) -> Result<AppliedCommand, ApplyError> {
+    fn commit(mut self, machine: &mut StateMachine) -> ApplyResult {
         self.next.revision += 1;
         let row = self.next.revision.to_be_bytes().to_vec();
         self.rows
@@ -362,7 +349,7 @@ impl AuthUpdate {
         self.write(machine)
     }
 
-    fn write(self, machine: &mut StateMachine) -> Result<AppliedCommand, ApplyError> {
+    fn write(self, machine: &mut StateMachine) -> ApplyResult {
         let mut txn = machine.writer.begin();
         for (name, row) in &self.rows {
             match row {
@@ -373,13 +360,6 @@ impl AuthUpdate {
         txn.commit();
         machine.admission.is_auth_enabled = self.next.enabled;
         machine.tables.auth.store(Arc::new(self.next));
-        finish(machine)
+        Ok(machine.respond(Response::Empty))
     }
-}
-
-fn finish(machine: &StateMachine) -> Result<AppliedCommand, ApplyError> {
-    Ok(AppliedCommand {
-        revision: machine.store.revision(),
-        response: Response::Empty,
-    })
 }

@@ -3,20 +3,14 @@
 
 use metastore_proto::etcdserverpb::CompactionRequest;
 
-use crate::fatal_error::ApplyError;
-use crate::{AppliedCommand, CompactionHandle, Response, StateMachine};
+use super::ApplyResult;
+use crate::{CompactionHandle, Response, StateMachine};
 
-pub(super) fn apply(
-    machine: &mut StateMachine,
-    request: &CompactionRequest,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn apply(machine: &mut StateMachine, request: &CompactionRequest) -> ApplyResult {
     machine.writer.compact(request.revision)?;
     let done = CompactionHandle {
         store: machine.store.clone(),
         revision: request.revision,
     };
-    Ok(AppliedCommand {
-        revision: machine.store.revision(),
-        response: Response::Compaction { done },
-    })
+    Ok(machine.respond(Response::Compaction { done }))
 }

@@ -4,7 +4,7 @@ use metastore_mvcc as mvcc;
 use metastore_mvcc::{DeleteResult, LeasedKeys, Txn};
 use metastore_proto::etcdserverpb::DeleteRangeRequest;
 
-use crate::fatal_error::ApplyError;
+use super::ApplyResult;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Response, StateMachine};
 
@@ -12,7 +12,7 @@ pub(super) fn apply(
     machine: &mut StateMachine,
     request: &DeleteRangeRequest,
     with_outcomes: bool,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let mut txn = machine.writer.begin();
     let deleted = write(&mut txn, &machine.tables, request, with_outcomes)?;
     let revision = txn.commit();

@@ -4,16 +4,13 @@ use metastore_proto::etcdserverpb::{
     LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
 };
 
+use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
-use crate::fatal_error::ApplyError;
 use crate::lease::{Lease, MAX_LEASE_TTL_SECONDS};
 use crate::{AppliedCommand, Error, Response, StateMachine, system_rows};
 
 /// Grants a lease. Its id and a TTL that is not below the cluster's minimum were chosen before the proposal.
-pub(super) fn grant(
-    machine: &mut StateMachine,
-    request: &LeaseGrantRequest,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> ApplyResult {
     let (id, ttl) = (request.id, request.ttl);
     if id == 0 {
         return Err(Error::LeaseNotFound.into());
@@ -45,10 +42,7 @@ pub(super) fn grant(
 }
 
 /// Revokes a lease and deletes its keys in ascending order, in one transaction.
-pub(super) fn revoke(
-    machine: &mut StateMachine,
-    request: &LeaseRevokeRequest,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn revoke(machine: &mut StateMachine, request: &LeaseRevokeRequest) -> ApplyResult {
     let id = request.id;
     let Some(keys) = machine.tables.leases.read().keys(id) else {
         return Err(Error::LeaseNotFound.into());
@@ -71,7 +65,7 @@ pub(super) fn revoke(
 pub(super) fn checkpoint(
     machine: &mut StateMachine,
     request: &LeaseCheckpointRequest,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let mut txn = machine.writer.begin();
     for checkpoint in &request.checkpoints {
         let (id, remaining) = (checkpoint.id, checkpoint.remaining_ttl);

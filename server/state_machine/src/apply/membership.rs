@@ -3,74 +3,28 @@
 
 use std::sync::Arc;
 
-use metastore_proto::commandpb::{
-    ClusterVersion, Downgrade, MemberAdd, MemberAttributes, MemberPromote, MemberRemove,
-    MemberUpdate, OnlyMember,
-};
+use metastore_proto::commandpb::{ClusterVersion, Downgrade, MemberAttributes};
 use prost::Message;
 
+use super::ApplyResult;
 use crate::apply_events::ApplyEvent;
-use crate::fatal_error::ApplyError;
 use crate::membership::is_version;
-use crate::{AppliedCommand, Error, Members, Response, StateMachine, system_rows};
-
-pub(super) fn add(
-    machine: &mut StateMachine,
-    request: &MemberAdd,
-) -> Result<AppliedCommand, ApplyError> {
-    change(machine, |members| members.add(request))
-}
-
-pub(super) fn remove(
-    machine: &mut StateMachine,
-    request: &MemberRemove,
-) -> Result<AppliedCommand, ApplyError> {
-    change(machine, |members| members.remove(request.member_id))
-}
-
-pub(super) fn update(
-    machine: &mut StateMachine,
-    request: &MemberUpdate,
-) -> Result<AppliedCommand, ApplyError> {
-    change(machine, |members| members.update(request))
-}
-
-pub(super) fn promote(
-    machine: &mut StateMachine,
-    request: &MemberPromote,
-) -> Result<AppliedCommand, ApplyError> {
-    change(machine, |members| members.promote(request.member_id))
-}
-
-pub(super) fn keep_only(
-    machine: &mut StateMachine,
-    request: &OnlyMember,
-) -> Result<AppliedCommand, ApplyError> {
-    change(machine, |members| {
-        members.retain_only(request);
-        Ok(())
-    })
-}
+use crate::{Error, Members, Response, StateMachine, system_rows};
 
 /// Changes the members atomically. The response contains all members after the change.
-fn change(
+pub(super) fn change(
     machine: &mut StateMachine,
     make: impl FnOnce(&mut Members) -> Result<(), Error>,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let mut next = Members::clone(&machine.tables.members.read());
     make(&mut next)?;
     machine.replace_members(next);
-    Ok(AppliedCommand {
-        revision: machine.store.revision(),
-        response: Response::Members(machine.tables.members.read().clone()),
-    })
+    let members = machine.tables.members.read().clone();
+    Ok(machine.respond(Response::Members(members)))
 }
 
 /// Records a member's name and client URLs. Ignored if the member is unknown or removed.
-pub(super) fn attributes(
-    machine: &mut StateMachine,
-    request: &MemberAttributes,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn attributes(machine: &mut StateMachine, request: &MemberAttributes) -> ApplyResult {
     let published = machine.tables.members.read().with_attributes(request);
     if let Some(member) = published {
         let name = system_rows::name_of_id(system_rows::MEMBER, member.id);
@@ -81,13 +35,10 @@ pub(super) fn attributes(
         Arc::make_mut(&mut members).by_id.insert(member.id, member);
         machine.unpublished.push(ApplyEvent::MembersChanged);
     }
-    Ok(empty(machine))
+    Ok(machine.respond(Response::Empty))
 }
 
-pub(super) fn cluster_version(
-    machine: &mut StateMachine,
-    request: &ClusterVersion,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn cluster_version(machine: &mut StateMachine, request: &ClusterVersion) -> ApplyResult {
     if !is_version(&request.version) {
         return Err(Error::MalformedVersion.into());
     }
@@ -99,14 +50,13 @@ pub(super) fn cluster_version(
     Arc::make_mut(&mut members).cluster_version = Some(request.version.clone());
     drop(members);
     machine.unpublished.push(ApplyEvent::ClusterVersionChanged);
-    Ok(empty(machine))
+    Ok(machine.respond(Response::Empty))
 }
 
 fn log_cluster_version(machine: &StateMachine, version: &str) {
-    let view = machine.view();
-    let members = view.members();
+    let members = machine.view().members();
     let cluster_id = format!("{:x}", members.cluster_id());
-    let local_member_id = format!("{:x}", view.member_id);
+    let local_member_id = format!("{:x}", machine.member_id);
     let to = without_patch(version);
     match members.cluster_version().map(without_patch) {
         Some(from) => tracing::info!(
@@ -125,16 +75,12 @@ fn log_cluster_version(machine: &StateMachine, version: &str) {
     }
 }
 
-/// Returns `3.7` for `3.7.0`.
 fn without_patch(version: &str) -> &str {
     version.rsplit_once('.').map_or(version, |(start, _)| start)
 }
 
 /// Records that a downgrade to an older version is enabled or cancelled.
-pub(super) fn downgrade(
-    machine: &mut StateMachine,
-    request: &Downgrade,
-) -> Result<AppliedCommand, ApplyError> {
+pub(super) fn downgrade(machine: &mut StateMachine, request: &Downgrade) -> ApplyResult {
     let target = request.enabled.then(|| request.target_version.clone());
     if target.as_deref().is_some_and(|target| !is_version(target)) {
         return Err(Error::MalformedVersion.into());
@@ -152,12 +98,5 @@ pub(super) fn downgrade(
     Arc::make_mut(&mut members).downgrade_target = target;
     drop(members);
     machine.unpublished.push(ApplyEvent::ClusterVersionChanged);
-    Ok(empty(machine))
-}
-
-fn empty(machine: &StateMachine) -> AppliedCommand {
-    AppliedCommand {
-        revision: machine.store.revision(),
-        response: Response::Empty,
-    }
+    Ok(machine.respond(Response::Empty))
 }

@@ -4,7 +4,7 @@ use metastore_mvcc as mvcc;
 use metastore_mvcc::{PutResult, Txn};
 use metastore_proto::etcdserverpb::PutRequest;
 
-use crate::fatal_error::ApplyError;
+use super::ApplyResult;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Error, Response, StateMachine};
 
@@ -12,7 +12,7 @@ pub(super) fn apply(
     machine: &mut StateMachine,
     request: &PutRequest,
     with_outcomes: bool,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let mut txn = machine.writer.begin();
     check(&txn, &machine.tables, request)?;
     let result = write(&mut txn, &machine.tables, request)?;
@@ -46,7 +46,6 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Returns whether the put keeps the current value or lease of the key.
 pub(super) fn ignores_value_or_lease(request: &PutRequest) -> bool {
     request.ignore_value || request.ignore_lease
 }

@@ -8,11 +8,12 @@ use std::ops::ControlFlow;
 use std::slice;
 
 use metastore_mvcc as mvcc;
-use metastore_mvcc::{KeyRange, Txn};
+use metastore_mvcc::Txn;
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
 
-use super::{all_hold, delete_range, put};
+use super::{ApplyResult, all_hold, delete_range, put};
 use crate::fatal_error::ApplyError;
 use crate::query::query_from_request;
 use crate::view::StateTables;
@@ -25,7 +26,7 @@ pub(super) fn apply(
     machine: &mut StateMachine,
     request: &TxnRequest,
     with_outcomes: bool,
-) -> Result<AppliedCommand, ApplyError> {
+) -> ApplyResult {
     let compacted = machine.store.compact_revision();
     let mut txn = machine.writer.begin();
     machine.path.clear();
@@ -161,7 +162,6 @@ fn for_each_operation<'a>(
     ControlFlow::Continue(())
 }
 
-/// Returns whether a deletion includes `key`.
 fn deletes_key(deletion: &DeleteRangeRequest, key: &[u8]) -> bool {
     KeyRange::decode(&deletion.key, &deletion.range_end).contains(key)
 }
@@ -238,7 +238,7 @@ fn branch(request: &TxnRequest, succeeded: bool) -> &[RequestOp] {
 fn next(path: &mut BranchPath<'_>) -> bool {
     *path
         .next()
-        .expect("choose has seen every nested transaction")
+        .expect("the path has an element for each nested transaction")
 }
 
 /// Rejects a range at a revision that is compacted or greater than `newest`.

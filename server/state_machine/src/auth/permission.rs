@@ -116,7 +116,6 @@ pub(crate) fn check_lease_keys(
     }
 }
 
-/// Checks the requests of one caller.
 struct PermissionChecker<'a> {
     auth: &'a Auth,
     leases: &'a RwLock<Leases>,

@@ -3,9 +3,9 @@
 //! Guarantees: a check takes one binary search, independent of the number of roles and permissions. A range is allowed
 //! if the user's permissions together cover it; adjacent permissions count as one.
 
-use metastore_mvcc::{KeyRange, RangeEnd};
 use metastore_proto::authpb::Permission;
 use metastore_proto::authpb::permission::Type;
+use metastore_proto::{KeyRange, RangeEnd};
 
 /// The permissions of all roles of a user.
 #[derive(Debug, Default)]
@@ -14,7 +14,6 @@ pub(crate) struct RangePermissions {
     write: KeyRangeSet,
 }
 
-/// The kind of access to keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
@@ -71,11 +70,9 @@ impl RangePermissions {
 /// The end of the keys that are allowed or requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum UpperBound<'a> {
-    /// The range ends before this key.
     Before(&'a [u8]),
     /// The range ends with this key.
     Last(&'a [u8]),
-    /// The range has no end.
     Never,
 }
 

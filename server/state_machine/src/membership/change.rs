@@ -47,7 +47,6 @@ impl Members {
         Ok(())
     }
 
-    /// Changes the peer URLs of a member.
     pub(crate) fn update(&mut self, request: &MemberUpdate) -> Result<(), Error> {
         let id = request.member_id;
         if !self.by_id.contains_key(&id) {
@@ -59,7 +58,6 @@ impl Members {
         Ok(())
     }
 
-    /// Promotes a learner to a voter.
     pub(crate) fn promote(&mut self, id: u64) -> Result<(), Error> {
         let member = self.by_id.get_mut(&id).ok_or(Error::MemberNotFound)?;
         if !member.is_learner {
@@ -83,7 +81,6 @@ impl Members {
         self.by_id = [(id, member)].into();
     }
 
-    /// Rejects peer URLs that another member already has.
     fn check_urls(&self, id: u64, peer_urls: &[String]) -> Result<(), Error> {
         let mut others = self.iter().filter(|member| member.id != id);
         if others.any(|other| other.peer_urls.iter().any(|url| peer_urls.contains(url))) {

@@ -3,7 +3,6 @@
 
 use sha1::{Digest, Sha1};
 
-/// A member of a new cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMember {
     /// The id, computed like in etcd.
@@ -15,7 +14,7 @@ pub struct InitialMember {
 /// Returns the id of a member.
 ///
 /// For a member of a new cluster, pass the cluster's token and no time. For one that is added to a running cluster,
-/// pass an empty token and the time of the request in seconds since 1970.
+/// pass an empty token and the time of the request as Unix time.
 pub fn member_id<S: AsRef<str>>(
     peer_urls: &[S],
     token: &str,

@@ -4,21 +4,21 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use metastore_engine::{Batch, Keyspace, Kind, open};
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{ClusterVersion, Command, Entry, MemberAttributes, MemberRemove};
-use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction::{Activate, Deactivate, Get};
 use metastore_proto::etcdserverpb::{
-    AlarmRequest, AlarmType, CompactionRequest, Member as ClusterMember, RangeRequest, RequestOp,
-    TxnRequest,
+    AlarmRequest, AlarmType, Member as ClusterMember, RangeRequest,
 };
+use metastore_proto::requests::{self, IntoOp, get};
 use metastore_state_machine::{
     AppliedCommand, AppliedState, ApplyEvent, Error, FatalError, Lease, LogPosition, Response,
 };
 
 use crate::member::{Member, entry};
 use crate::requests::{
-    alarm, checkpoint, delete, downgrade, grant, keys_of, put, put_request, rejection, revoke, txn,
+    alarm, checkpoint, compaction, delete, downgrade, grant, keys_of, put, revoke, txn,
 };
 
 #[test]
@@ -40,32 +40,30 @@ fn restart_restores_the_state() {
         .machine
         .apply_membership(position, b"raft", &[voter.clone(), learner]);
     let removal = MemberRemove { member_id: 2 };
-    member.apply(Request::MemberRemove(removal)).unwrap();
+    member.accept(Request::MemberRemove(removal));
     let position = member.position();
     member
         .machine
         .apply_membership(position, b"raft2", &[voter]);
-    member.apply(grant(1, 60)).unwrap();
-    member.apply(grant(2, 70)).unwrap();
-    member.apply(grant(3, 80)).unwrap();
-    member.apply(put("a", "", 1)).unwrap();
-    member.apply(put("b", "", 1)).unwrap();
-    member.apply(checkpoint(&[(2, 33), (9, 1)])).unwrap();
-    member.apply(revoke(3)).unwrap();
-    member
-        .apply(alarm(AlarmAction::Activate, AlarmType::Nospace))
-        .unwrap();
+    member.accept(grant(1, 60));
+    member.accept(grant(2, 70));
+    member.accept(grant(3, 80));
+    member.accept(put("a", "", 1));
+    member.accept(put("b", "", 1));
+    member.accept(checkpoint(&[(2, 33), (9, 1)]));
+    member.accept(revoke(3));
+    member.accept(alarm(Activate, AlarmType::Nospace));
     let attributes = MemberAttributes {
         member_id: 1,
         name: "one".into(),
         client_urls: vec!["http://one:2379".into()],
     };
-    member.apply(Request::MemberAttributes(attributes)).unwrap();
+    member.accept(Request::MemberAttributes(attributes));
     let version = ClusterVersion {
         version: "3.7.0".into(),
     };
-    member.apply(Request::ClusterVersion(version)).unwrap();
-    member.apply(downgrade("3.6.0")).unwrap();
+    member.accept(Request::ClusterVersion(version));
+    member.accept(downgrade("3.6.0"));
     member.flush();
     let (before, position) = (member.view(), member.machine.applied());
     let (leases, members) = (before.leases(), before.members());
@@ -87,11 +85,11 @@ fn restart_restores_the_state() {
     assert!(members.is_removed(2));
     assert_eq!(members.cluster_version(), Some("3.7.0"));
     assert_eq!(members.cluster_id(), 7);
-    assert_eq!(after.local_member().unwrap().client_urls.len(), 1);
+    assert_eq!(after.members().get(1).unwrap().client_urls.len(), 1);
     assert_eq!(member.machine.raft_membership(), Some(&b"raft2"[..]));
     assert_eq!(member.machine.applied(), position);
     assert!(after.has_alarm(AlarmType::Nospace));
-    assert_eq!(rejection(member.apply(put("a", "", 0))), Error::NoSpace);
+    assert_eq!(member.reject(put("a", "", 0)), Error::NoSpace);
 }
 
 #[test]
@@ -99,17 +97,10 @@ fn entries_are_applied_once() {
     let mut member = Member::new();
     let entry = entry(vec![put("a", "1", 0), put("a", "2", 0)]);
     let position = LogPosition { term: 3, index: 9 };
-    assert_eq!(
-        member.machine.apply(position, &entry, true).unwrap().len(),
-        2
-    );
-    assert!(
-        member
-            .machine
-            .apply(position, &entry, true)
-            .unwrap()
-            .is_empty()
-    );
+    for outcomes in [2, 0] {
+        let applied = member.machine.apply(position, &entry, true).unwrap();
+        assert_eq!(applied.len(), outcomes);
+    }
     member
         .machine
         .apply_empty_entry(LogPosition { term: 3, index: 8 });
@@ -124,16 +115,11 @@ fn entry_with_a_newer_format_stops_the_member() {
         format: 2,
         ..entry(vec![put("a", "1", 0)])
     };
-    let fatal_error = member.apply_entry(&newer, true).unwrap_err();
-    assert!(
-        matches!(fatal_error, FatalError::UnsupportedFormat { found: 2, .. }),
-        "{fatal_error}"
-    );
-    let fatal_error = member.apply_entry(&entry(Vec::new()), true).unwrap_err();
-    assert!(
-        matches!(fatal_error, FatalError::UnsupportedFormat { found: 2, .. }),
-        "{fatal_error}"
-    );
+    for entry in [newer, entry(Vec::new())] {
+        let error = member.apply_entry(&entry, true).unwrap_err();
+        let is_expected = matches!(error, FatalError::UnsupportedFormat { found: 2, .. });
+        assert!(is_expected, "{error}");
+    }
     let position = member.position();
     member.machine.apply_empty_entry(position);
     member.machine.apply_membership(position, b"raft", &[]);
@@ -162,90 +148,67 @@ fn invalid_commands_change_nothing() {
     let version = ClusterVersion {
         version: "three".into(),
     };
-    let outcome = member.apply(Request::ClusterVersion(version));
-    assert_eq!(rejection(outcome), Error::MalformedVersion);
-    let outcome = member.apply(downgrade("two"));
-    assert_eq!(rejection(outcome), Error::MalformedVersion);
+    for request in [Request::ClusterVersion(version), downgrade("two")] {
+        assert_eq!(member.reject(request), Error::MalformedVersion);
+    }
     let action = AlarmRequest {
         action: 99,
         member_id: 1,
         alarm: 1,
     };
-    member.apply(Request::Alarm(action)).unwrap();
-    member
-        .apply(alarm(AlarmAction::Activate, AlarmType::None))
-        .unwrap();
+    member.accept(Request::Alarm(action));
+    member.accept(alarm(Activate, AlarmType::None));
     assert!(member.view().alarms(AlarmType::None).is_empty());
     let unknown = MemberAttributes {
         member_id: 3,
         ..Default::default()
     };
-    member.apply(Request::MemberAttributes(unknown)).unwrap();
+    member.accept(Request::MemberAttributes(unknown));
     assert!(member.view().members().is_empty());
-    member.apply(txn(Vec::new())).unwrap();
+    member.accept(txn([]));
     assert_eq!(member.store().revision(), 1);
 }
 
 #[test]
 fn nospace_alarm_allows_deletions_until_disarmed() {
     let mut member = Member::new();
-    member.apply(grant(1, 60)).unwrap();
-    member.apply(put("a", "1", 0)).unwrap();
-    member
-        .apply(alarm(AlarmAction::Activate, AlarmType::Nospace))
-        .unwrap();
-    let nested_put = TxnRequest {
-        failure: vec![RequestOp {
-            request: Some(Operation::RequestPut(put_request("a", "", 0))),
-        }],
-        ..Default::default()
-    };
-    for request in [
-        put("a", "2", 0),
-        grant(2, 60),
-        txn(vec![Operation::RequestTxn(nested_put)]),
-    ] {
-        assert_eq!(rejection(member.apply(request)), Error::NoSpace);
+    member.accept(grant(1, 60));
+    member.accept(put("a", "1", 0));
+    member.accept(alarm(Activate, AlarmType::Nospace));
+    let nested_put = requests::txn([], [], [requests::put("a", "").op()]);
+    for request in [put("a", "2", 0), grant(2, 60), txn([nested_put.op()])] {
+        assert_eq!(member.reject(request), Error::NoSpace);
     }
-    member.apply(delete("a", "")).unwrap();
-    member.apply(txn(Vec::new())).unwrap();
-    member.apply(revoke(1)).unwrap();
-    let compaction = CompactionRequest {
-        revision: 2,
-        physical: false,
-    };
-    member.apply(Request::Compaction(compaction)).unwrap();
-    member
-        .apply(alarm(AlarmAction::Deactivate, AlarmType::Nospace))
-        .unwrap();
-    member.apply(put("a", "2", 0)).unwrap();
+    member.accept(delete("a", ""));
+    member.accept(txn([]));
+    member.accept(revoke(1));
+    member.accept(compaction(2, false));
+    member.accept(alarm(Deactivate, AlarmType::Nospace));
+    member.accept(put("a", "2", 0));
 }
 
 #[test]
 fn corrupt_alarm_precedes_nospace_alarm() {
     let mut member = Member::new();
-    member.apply(grant(1, 60)).unwrap();
+    member.accept(grant(1, 60));
     for kind in [AlarmType::Nospace, AlarmType::Corrupt] {
-        member.apply(alarm(AlarmAction::Activate, kind)).unwrap();
+        member.accept(alarm(Activate, kind));
     }
-    let compaction = CompactionRequest {
-        revision: 1,
-        physical: false,
-    };
+
     for request in [
         put("a", "", 0),
         delete("a", ""),
-        txn(Vec::new()),
+        txn([]),
         grant(2, 60),
         revoke(1),
-        Request::Compaction(compaction),
+        compaction(1, false),
     ] {
-        assert_eq!(rejection(member.apply(request)), Error::Corrupt);
+        assert_eq!(member.reject(request), Error::Corrupt);
     }
-    member.apply(checkpoint(&[(1, 5)])).unwrap();
-    let alarms = member.apply(alarm(AlarmAction::Get, AlarmType::None));
+    member.accept(checkpoint(&[(1, 5)]));
+    let alarms = member.apply(alarm(Get, AlarmType::None));
     let Response::Alarm { alarms } = alarms.unwrap().response else {
-        panic!("an alarm request is answered with alarms");
+        panic!("expected alarms");
     };
     assert_eq!(alarms.len(), 2);
 }
@@ -273,12 +236,8 @@ fn events_contain_lease_and_alarm_changes() {
             ApplyEvent::LeaseRevoked { id: 1 },
         ]
     );
-    member
-        .apply(alarm(AlarmAction::Activate, AlarmType::Nospace))
-        .unwrap();
-    member
-        .apply(alarm(AlarmAction::Activate, AlarmType::Nospace))
-        .unwrap();
+    member.accept(alarm(Activate, AlarmType::Nospace));
+    member.accept(alarm(Activate, AlarmType::Nospace));
     assert_eq!(events.drain().events, [ApplyEvent::AlarmsChanged]);
 }
 
@@ -286,31 +245,21 @@ fn events_contain_lease_and_alarm_changes() {
 fn compaction_applies_immediately_and_notifies_when_finished() {
     let mut member = Member::new();
     for value in ["1", "2", "3"] {
-        member.apply(put("a", value, 0)).unwrap();
+        member.accept(put("a", value, 0));
     }
-    let compaction = |revision| {
-        Request::Compaction(CompactionRequest {
-            revision,
-            physical: true,
-        })
-    };
-    let AppliedCommand { revision, response } = member.apply(compaction(3)).unwrap();
+    let compaction = |revision| compaction(revision, true);
+    let AppliedCommand { revision, response } = member.accept(compaction(3));
     let Response::Compaction { done } = response else {
-        panic!("a compaction is answered with its handle");
+        panic!("expected the handle of a compaction");
     };
     assert_eq!((revision, done.revision()), (4, 3));
-    assert_eq!(rejection(member.apply(compaction(3))), Error::Compacted);
-    assert_eq!(
-        rejection(member.apply(compaction(5))),
-        Error::FutureRevision
-    );
+    assert_eq!(member.reject(compaction(3)), Error::Compacted);
+    assert_eq!(member.reject(compaction(5)), Error::FutureRevision);
     let old = RangeRequest {
-        key: "a".into(),
         revision: 2,
-        ..Default::default()
+        ..get("a")
     };
-    let read = txn(vec![Operation::RequestRange(old)]);
-    assert_eq!(rejection(member.apply(read)), Error::Compacted);
+    assert_eq!(member.reject(txn([old.op()])), Error::Compacted);
     let (sender, receiver) = mpsc::channel();
     done.on_done(Box::new(move || {
         let _ = sender.send(());
@@ -322,22 +271,17 @@ fn compaction_applies_immediately_and_notifies_when_finished() {
 #[test]
 fn views_show_the_state_of_a_replaced_store() {
     let mut source = Member::new();
-    source.apply(grant(4, 60)).unwrap();
-    source.apply(put("a", "", 4)).unwrap();
+    source.accept(grant(4, 60));
+    source.accept(put("a", "", 4));
     source.flush();
     let mut target = Member::new();
-    target.apply(grant(1, 60)).unwrap();
+    target.accept(grant(1, 60));
     let (view, events) = (target.view(), target.machine.events());
     events.drain();
     let directory = tempfile::TempDir::new().unwrap();
-    let engine = metastore_engine::open(
-        metastore_engine::Kind::Memory,
-        directory.path(),
-        metastore_engine::Options::default(),
-    )
-    .unwrap();
-    let mut batch = metastore_engine::Batch::new();
-    for space in metastore_engine::Keyspace::ALL {
+    let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
+    let mut batch = Batch::new();
+    for space in Keyspace::ALL {
         let mut copy = |key: &[u8], value: &[u8]| {
             batch.put(space, key, value);
             std::ops::ControlFlow::Continue(())
@@ -346,8 +290,7 @@ fn views_show_the_state_of_a_replaced_store() {
         engine.scan(space, b"", None, &mut copy).unwrap();
     }
     engine.write(&batch).unwrap();
-    let (store, writer) =
-        metastore_mvcc::Store::open(engine, metastore_mvcc::Options::default()).unwrap();
+    let (store, writer) = metastore_mvcc::Store::open(engine, Default::default()).unwrap();
     target.machine.replace_store(store, writer).unwrap();
     assert_eq!(view.lease(1), None);
     assert_eq!(view.lease_keys(4).unwrap().len(), 1);

@@ -2,20 +2,21 @@
 
 mod privacy;
 
-use crate::member::Member;
 use bytes::Bytes;
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::authpb::{Permission, UserAddOptions};
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{Authentication, Caller, Command, Entry, UserAdd, UserPassword};
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserDeleteRequest,
-    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, Compare, DeleteRangeRequest,
-    LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, DeleteRangeRequest, PutRequest,
 };
+use metastore_proto::requests::{self, IntoOp, delete_range, get, txn, unchanged_since};
 use metastore_state_machine::{ENTRY_FORMAT, Error, Outcome, Response};
+
+use crate::member::Member;
+use crate::requests::{grant, revoke};
 
 fn user_add(name: &str) -> Request {
     Request::UserAdd(UserAdd {
@@ -84,31 +85,12 @@ fn disable() -> Request {
     Request::AuthDisable(AuthDisableRequest {})
 }
 
-fn put(key: &str, lease: i64, prev_kv: bool) -> PutRequest {
-    PutRequest {
-        key: key.to_owned().into(),
-        value: "value".into(),
-        lease,
-        prev_kv,
-        ..Default::default()
-    }
+fn put(key: &str, lease: i64) -> Request {
+    crate::requests::put(key, "value", lease)
 }
 
-fn delete(key: &str, range_end: &str, prev_kv: bool) -> DeleteRangeRequest {
-    DeleteRangeRequest {
-        key: key.to_owned().into(),
-        range_end: range_end.to_owned().into(),
-        prev_kv,
-    }
-}
+const DENIED: Option<Error> = Some(Error::PermissionDenied);
 
-fn operation(request: Operation) -> RequestOp {
-    RequestOp {
-        request: Some(request),
-    }
-}
-
-/// A member with authentication enabled.
 struct MemberWithAuth(Member);
 
 impl MemberWithAuth {
@@ -128,7 +110,7 @@ impl MemberWithAuth {
             enable(),
         ];
         for request in requests {
-            member.apply(request).unwrap();
+            member.accept(request);
         }
         Self(member)
     }
@@ -136,6 +118,12 @@ impl MemberWithAuth {
     fn apply_as(&mut self, user: &str, request: Request) -> Outcome {
         let auth_revision = self.0.view().auth().revision();
         self.apply_at(user, auth_revision, request)
+    }
+
+    /// Applies a command of root that must succeed.
+    #[track_caller]
+    fn accept(&mut self, request: Request) {
+        self.apply_as("root", request).unwrap();
     }
 
     fn apply_at(&mut self, user: &str, auth_revision: u64, request: Request) -> Outcome {
@@ -167,8 +155,8 @@ fn users_and_roles_do_not_retain_their_log_entry() {
         password_hash: received.slice(..10),
         options: None,
     };
-    member.apply(Request::UserAdd(user)).unwrap();
-    member.apply(role_add("reader")).unwrap();
+    member.accept(Request::UserAdd(user));
+    member.accept(role_add("reader"));
     let permission = Permission {
         perm_type: Type::Read.into(),
         key: received.slice(..1),
@@ -178,7 +166,7 @@ fn users_and_roles_do_not_retain_their_log_entry() {
         name: "reader".to_owned(),
         perm: Some(permission),
     };
-    member.apply(Request::RoleGrantPermission(grant)).unwrap();
+    member.accept(Request::RoleGrantPermission(grant));
     assert!(received.is_unique());
 }
 
@@ -189,7 +177,7 @@ fn each_auth_change_increments_the_revision() {
     assert_eq!(revision(&member), 1);
     let mut expected = 1;
     let mut step = |request: Request, changes: bool| {
-        member.apply(request).unwrap();
+        member.accept(request);
         expected += u64::from(changes);
         assert_eq!(revision(&member), expected);
     };
@@ -202,51 +190,53 @@ fn each_auth_change_increments_the_revision() {
 #[test]
 fn invalid_auth_requests_are_rejected_as_by_etcd() {
     let mut member = Member::new();
-    let mut check_error = |request: Request, error: Error| {
-        assert_eq!(
-            member.apply(request.clone()).unwrap_err(),
-            error,
-            "{request:?}"
-        );
-    };
-    check_error(enable(), Error::RootUserNotFound);
-    check_error(user_add(""), Error::UserEmpty);
-    check_error(role_add(""), Error::RoleEmpty);
-    check_error(user_delete("ann"), Error::UserNotFound);
-    check_error(grant_role("ann", "keys"), Error::UserNotFound);
-    check_error(revoke_role("ann", "keys"), Error::UserNotFound);
-    check_error(role_delete("keys"), Error::RoleNotFound);
-    check_error(permit("keys", Type::Read, "a", ""), Error::RoleNotFound);
-    check_error(forbid("keys", "a", ""), Error::RoleNotFound);
+    assert_eq!(member.reject(enable()), Error::RootUserNotFound);
+    assert_eq!(member.reject(user_add("")), Error::UserEmpty);
+    assert_eq!(member.reject(role_add("")), Error::RoleEmpty);
+    assert_eq!(member.reject(user_delete("ann")), Error::UserNotFound);
+    assert_eq!(
+        member.reject(grant_role("ann", "keys")),
+        Error::UserNotFound
+    );
+    assert_eq!(
+        member.reject(revoke_role("ann", "keys")),
+        Error::UserNotFound
+    );
+    assert_eq!(member.reject(role_delete("keys")), Error::RoleNotFound);
+    assert_eq!(
+        member.reject(permit("keys", Type::Read, "a", "")),
+        Error::RoleNotFound
+    );
+    assert_eq!(member.reject(forbid("keys", "a", "")), Error::RoleNotFound);
     let without_permission = AuthRoleGrantPermissionRequest {
         name: "keys".to_owned(),
         perm: None,
     };
-    check_error(
-        Request::RoleGrantPermission(without_permission),
-        Error::PermissionNotGiven,
+    assert_eq!(
+        member.reject(Request::RoleGrantPermission(without_permission)),
+        Error::PermissionNotGiven
     );
     for (key, end) in [("", ""), ("b", "a"), ("b", "b")] {
-        check_error(
-            permit("keys", Type::Read, key, end),
-            Error::InvalidAuthManagement,
-        );
+        let error = member.reject(permit("keys", Type::Read, key, end));
+        assert_eq!(error, Error::InvalidAuthManagement, "{key:?} to {end:?}");
     }
-    member.apply(user_add("root")).unwrap();
-    member.apply(role_add("keys")).unwrap();
-    let mut check_error = |request: Request, error: Error| {
-        assert_eq!(
-            member.apply(request.clone()).unwrap_err(),
-            error,
-            "{request:?}"
-        );
-    };
-    check_error(enable(), Error::RootRoleNotFound);
-    check_error(user_add("root"), Error::UserExists);
-    check_error(role_add("keys"), Error::RoleExists);
-    check_error(grant_role("root", "other"), Error::RoleNotFound);
-    check_error(revoke_role("root", "keys"), Error::RoleNotGranted);
-    check_error(forbid("keys", "a", ""), Error::PermissionNotGranted);
+    member.accept(user_add("root"));
+    member.accept(role_add("keys"));
+    assert_eq!(member.reject(enable()), Error::RootRoleNotFound);
+    assert_eq!(member.reject(user_add("root")), Error::UserExists);
+    assert_eq!(member.reject(role_add("keys")), Error::RoleExists);
+    assert_eq!(
+        member.reject(grant_role("root", "other")),
+        Error::RoleNotFound
+    );
+    assert_eq!(
+        member.reject(revoke_role("root", "keys")),
+        Error::RoleNotGranted
+    );
+    assert_eq!(
+        member.reject(forbid("keys", "a", "")),
+        Error::PermissionNotGranted
+    );
 }
 
 #[test]
@@ -262,7 +252,7 @@ fn root_cannot_lock_itself_out() {
             Some(Error::InvalidAuthManagement)
         );
     }
-    member.apply_as("root", disable()).unwrap();
+    member.accept(disable());
     member.apply_as("nobody", user_delete("root")).unwrap();
 }
 
@@ -279,19 +269,10 @@ fn only_root_changes_users_and_roles() {
         permit("keys", Type::Read, "x", ""),
     ];
     for request in requests {
-        assert_eq!(
-            member.apply_error("ann", request.clone()),
-            Some(Error::PermissionDenied)
-        );
-        assert_eq!(
-            member.apply_error("bob", request.clone()),
-            Some(Error::UserNotFound)
-        );
-        assert_eq!(
-            member.0.apply(request).err(),
-            Some(Error::UserEmpty),
-            "nobody in particular"
-        );
+        assert_eq!(member.apply_error("ann", request.clone()), DENIED);
+        let unknown_user = member.apply_error("bob", request.clone());
+        assert_eq!(unknown_user, Some(Error::UserNotFound));
+        assert_eq!(member.0.reject(request), Error::UserEmpty);
     }
     assert_eq!(member.apply_error("root", user_add("bob")), None);
 }
@@ -299,70 +280,51 @@ fn only_root_changes_users_and_roles() {
 #[test]
 fn reads_and_writes_require_permissions() {
     let mut member = MemberWithAuth::new();
-    let denied = Some(Error::PermissionDenied);
-    let mut check = |request: Request, expected: &Option<Error>| {
-        assert_eq!(
-            member.apply_error("ann", request.clone()),
-            *expected,
-            "{request:?}"
-        );
+    let put = |key, prev_kv| {
+        Request::Put(PutRequest {
+            prev_kv,
+            ..requests::put(key, "value")
+        })
     };
-    check(Request::Put(put("a", 0, true)), &None);
-    check(Request::Put(put("c", 0, false)), &denied);
-    check(Request::Put(put("r", 0, false)), &denied);
-    check(Request::Put(put("w", 0, false)), &None);
-    check(Request::Put(put("w", 0, true)), &denied);
-    check(Request::DeleteRange(delete("w", "", false)), &None);
-    check(Request::DeleteRange(delete("w", "", true)), &denied);
-    check(Request::DeleteRange(delete("a", "c", true)), &None);
-    check(Request::DeleteRange(delete("a", "d", false)), &denied);
+    let delete = |key, end, prev_kv| {
+        Request::DeleteRange(DeleteRangeRequest {
+            prev_kv,
+            ..delete_range(key, end)
+        })
+    };
+    for (request, expected) in [
+        (put("a", true), None),
+        (put("c", false), DENIED),
+        (put("r", false), DENIED),
+        (put("w", false), None),
+        (put("w", true), DENIED),
+        (delete("w", "", false), None),
+        (delete("w", "", true), DENIED),
+        (delete("a", "c", true), None),
+        (delete("a", "d", false), DENIED),
+    ] {
+        let error = member.apply_error("ann", request.clone());
+        assert_eq!(error, expected, "{request:?}");
+    }
 }
 
 #[test]
 fn permissions_are_checked_for_all_operations_of_a_transaction() {
     let mut member = MemberWithAuth::new();
-    let range = |key: &str| {
-        operation(Operation::RequestRange(RangeRequest {
-            key: key.to_owned().into(),
-            ..Default::default()
-        }))
+    let range = |key| get(key).op();
+    let put = |key| requests::put(key, "value").op();
+    let delete = |key| requests::delete(key).op();
+    let nested = |operation| txn([], [], [operation]).op();
+    let mut error = |compared, failure| {
+        let request = txn([unchanged_since(compared, 0)], [], [failure]);
+        member.apply_error("ann", Request::Txn(request))
     };
-    let nested = |request: RequestOp| {
-        operation(Operation::RequestTxn(TxnRequest {
-            failure: vec![request],
-            ..Default::default()
-        }))
-    };
-    let compare = |key: &str| Compare {
-        key: key.to_owned().into(),
-        ..Default::default()
-    };
-    let txn = |compare, failure| {
-        Request::Txn(TxnRequest {
-            compare: vec![compare],
-            failure: vec![failure],
-            ..Default::default()
-        })
-    };
-    let put = |key| operation(Operation::RequestPut(put(key, 0, false)));
-    let delete = |key| operation(Operation::RequestDeleteRange(delete(key, "", false)));
     for allowed in [range("r"), put("w"), delete("b"), nested(nested(put("a")))] {
-        assert_eq!(
-            member.apply_error("ann", txn(compare("a"), allowed.clone())),
-            None
-        );
-        let request = txn(compare("w"), allowed);
-        assert_eq!(
-            member.apply_error("ann", request),
-            Some(Error::PermissionDenied)
-        );
+        assert_eq!(error("a", allowed.clone()), None);
+        assert_eq!(error("w", allowed), DENIED);
     }
     for forbidden in [range("w"), put("r"), delete("c"), nested(nested(put("z")))] {
-        let request = txn(compare("a"), forbidden);
-        assert_eq!(
-            member.apply_error("ann", request),
-            Some(Error::PermissionDenied)
-        );
+        assert_eq!(error("a", forbidden), DENIED);
     }
 }
 
@@ -370,36 +332,18 @@ fn permissions_are_checked_for_all_operations_of_a_transaction() {
 fn lease_requires_write_permission_for_all_its_keys() {
     let mut member = MemberWithAuth::new();
     for (id, key) in [(1, "a"), (2, "z")] {
-        let grant = LeaseGrantRequest { id, ttl: 60 };
-        member.apply_as("ann", Request::LeaseGrant(grant)).unwrap();
-        member
-            .apply_as("root", Request::Put(put(key, id, false)))
-            .unwrap();
+        member.apply_as("ann", grant(id, 60)).unwrap();
+        member.accept(put(key, id));
     }
-    let revoke = |id| Request::LeaseRevoke(LeaseRevokeRequest { id });
-    let denied = Some(Error::PermissionDenied);
-    assert_eq!(
-        member.apply_error("ann", Request::Put(put("b", 1, false))),
-        None
-    );
-    assert_eq!(
-        member.apply_error("ann", Request::Put(put("b", 2, false))),
-        denied
-    );
-    assert_eq!(member.apply_error("ann", revoke(2)), denied);
+
+    assert_eq!(member.apply_error("ann", put("b", 1)), None);
+    assert_eq!(member.apply_error("ann", put("b", 2)), DENIED);
+    assert_eq!(member.apply_error("ann", revoke(2)), DENIED);
     assert_eq!(member.apply_error("ann", revoke(1)), None);
     // The lease has a key without permission between two permitted ones.
-    member
-        .apply_as(
-            "ann",
-            Request::LeaseGrant(LeaseGrantRequest { id: 3, ttl: 60 }),
-        )
-        .unwrap();
+    member.apply_as("ann", grant(3, 60)).unwrap();
     for key in ["a", "w"] {
-        assert_eq!(
-            member.apply_error("ann", Request::Put(put(key, 3, false))),
-            None
-        );
+        assert_eq!(member.apply_error("ann", put(key, 3)), None);
     }
     let view = member.0.view();
     let caller = Caller {
@@ -412,28 +356,21 @@ fn lease_requires_write_permission_for_all_its_keys() {
         Err(Error::PermissionDenied)
     );
     assert_eq!(view.check_lease_read(None, 3), Err(Error::UserEmpty));
-    assert_eq!(
-        view.check_lease_read(None, 4),
-        Ok(()),
-        "no keys, nothing to ask"
-    );
+    assert_eq!(view.check_lease_read(None, 4), Ok(()), "it has no keys");
 }
 
 #[test]
 fn old_auth_revisions_are_rejected() {
     let mut member = MemberWithAuth::new();
     let old = member.0.view().auth().revision();
-    member.apply_as("root", forbid("keys", "a", "c")).unwrap();
-    let request = Request::Put(put("w", 0, false));
+    member.accept(forbid("keys", "a", "c"));
+    let request = put("w", 0);
     assert_eq!(
         member.apply_at("ann", old, request.clone()).unwrap_err(),
         Error::OldAuthRevision
     );
     assert_eq!(member.apply_error("ann", request), None);
-    assert_eq!(
-        member.apply_error("ann", Request::Put(put("a", 0, false))),
-        Some(Error::PermissionDenied)
-    );
+    assert_eq!(member.apply_error("ann", put("a", 0)), DENIED);
     // As in etcd, user management does not check the auth revision.
     assert!(member.apply_at("root", old, role_add("more")).is_ok());
 }
@@ -441,48 +378,35 @@ fn old_auth_revisions_are_rejected() {
 #[test]
 fn permissions_for_the_same_range_are_replaced_and_sorted() {
     let mut member = Member::new();
-    member.apply(role_add("keys")).unwrap();
+    member.accept(role_add("keys"));
     for (kind, key, end) in [
         (Type::Read, "b", ""),
         (Type::Readwrite, "a", "c"),
         (Type::Write, "a", ""),
         (Type::Read, "a", "c"),
     ] {
-        member.apply(permit("keys", kind, key, end)).unwrap();
+        member.accept(permit("keys", kind, key, end));
     }
     let auth = member.view().auth();
     let permissions = auth.role("keys").unwrap().key_permission.iter();
-    let actual: Vec<_> = permissions
-        .map(|permission| {
-            (
-                permission.perm_type(),
-                &*permission.key,
-                &*permission.range_end,
-            )
-        })
-        .collect();
+    let actual = permissions.map(|p| (p.perm_type(), &*p.key, &*p.range_end));
     let expected: [(_, &[u8], &[u8]); 3] = [
         (Type::Read, b"a", b"c"),
         (Type::Write, b"a", b""),
         (Type::Read, b"b", b""),
     ];
-    assert_eq!(actual, expected);
+    assert_eq!(actual.collect::<Vec<_>>(), expected);
 }
 
 #[test]
 fn deleted_role_is_revoked_from_its_users() {
     let mut member = MemberWithAuth::new();
-    member.apply_as("root", role_delete("keys")).unwrap();
+    member.accept(role_delete("keys"));
     assert!(member.0.view().auth().user("ann").unwrap().roles.is_empty());
     // A new role with the same name has its own permissions.
-    member.apply_as("root", role_add("keys")).unwrap();
-    member
-        .apply_as("root", permit("keys", Type::Write, "a", ""))
-        .unwrap();
-    assert_eq!(
-        member.apply_error("ann", Request::Put(put("a", 0, false))),
-        Some(Error::PermissionDenied)
-    );
+    member.accept(role_add("keys"));
+    member.accept(permit("keys", Type::Write, "a", ""));
+    assert_eq!(member.apply_error("ann", put("a", 0)), DENIED);
 }
 
 #[test]
@@ -493,27 +417,15 @@ fn authentication_requires_a_password_and_the_current_revision() {
         options: Some(UserAddOptions { no_password: true }),
         ..Default::default()
     };
-    member
-        .apply_as("root", Request::UserAdd(without_password))
-        .unwrap();
+    member.accept(Request::UserAdd(without_password));
     let password = UserPassword {
         name: "cert".to_owned(),
         password_hash: "hash".into(),
     };
-    member
-        .apply_as("root", Request::UserPassword(password))
-        .unwrap();
-    assert!(
-        member
-            .0
-            .view()
-            .auth()
-            .user("cert")
-            .unwrap()
-            .password
-            .is_empty()
-    );
-    let revision = member.0.view().auth().revision();
+    member.accept(Request::UserPassword(password));
+    let auth = member.0.view().auth();
+    assert!(auth.user("cert").unwrap().password.is_empty());
+    let revision = auth.revision();
     let mut authenticate = |user: &str, auth_revision| {
         let request = Authentication {
             user: user.to_owned(),
@@ -523,23 +435,18 @@ fn authentication_requires_a_password_and_the_current_revision() {
         };
         member.0.apply(Request::Authentication(request))
     };
-    assert_eq!(
-        authenticate("ann", revision - 1).unwrap_err(),
-        Error::OldAuthRevision
-    );
-    assert_eq!(
-        authenticate("cert", revision).unwrap_err(),
-        Error::AuthenticationFailed
-    );
-    assert_eq!(
-        authenticate("bob", revision).unwrap_err(),
-        Error::AuthenticationFailed
-    );
+    for (user, revision, error) in [
+        ("ann", revision - 1, Error::OldAuthRevision),
+        ("cert", revision, Error::AuthenticationFailed),
+        ("bob", revision, Error::AuthenticationFailed),
+    ] {
+        assert_eq!(authenticate(user, revision).unwrap_err(), error, "{user}");
+    }
     let Response::Authentication { index } = authenticate("ann", revision).unwrap().response else {
-        panic!("the answer to another request");
+        panic!("expected the response to an authentication");
     };
     assert_eq!(index, member.0.machine.applied().unwrap().index);
-    member.apply_as("root", disable()).unwrap();
+    member.accept(disable());
     let request = Request::Authentication(Authentication::default());
     assert_eq!(member.0.apply(request).unwrap_err(), Error::AuthNotEnabled);
 }
@@ -547,8 +454,8 @@ fn authentication_requires_a_password_and_the_current_revision() {
 #[test]
 fn users_and_roles_survive_a_restart() {
     let mut member = MemberWithAuth::new();
-    member.apply_as("root", user_add("bob")).unwrap();
-    member.apply_as("root", user_delete("bob")).unwrap();
+    member.accept(user_add("bob"));
+    member.accept(user_delete("bob"));
     member.0.flush();
     let before = member.0.view().auth();
     let mut member = MemberWithAuth(member.0.restart());
@@ -556,12 +463,6 @@ fn users_and_roles_survive_a_restart() {
     assert!(after.is_enabled());
     assert_eq!(after.revision(), before.revision());
     assert!(after.users().eq(before.users()) && after.roles().eq(before.roles()));
-    assert_eq!(
-        member.apply_error("ann", Request::Put(put("a", 0, false))),
-        None
-    );
-    assert_eq!(
-        member.apply_error("ann", Request::Put(put("z", 0, false))),
-        Some(Error::PermissionDenied)
-    );
+    assert_eq!(member.apply_error("ann", put("a", 0)), None);
+    assert_eq!(member.apply_error("ann", put("z", 0)), DENIED);
 }

@@ -1,27 +1,27 @@
 //! The same log creates the same state, with and without responses, and after a restart.
 
-use crate::member::{Member, entry};
 use metastore_proto::authpb::Permission;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{
-    Caller, ClusterVersion, Downgrade, Entry, MemberAdd, MemberAttributes, MemberPromote,
-    MemberRemove, MemberUpdate, UserAdd,
+    Caller, ClusterVersion, Downgrade, MemberAdd, MemberAttributes, MemberPromote, MemberRemove,
+    MemberUpdate, UserAdd,
 };
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::compare::TargetUnion;
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
-    AuthRoleGrantPermissionRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseCheckpoint, LeaseCheckpointRequest,
-    LeaseGrantRequest, LeaseRevokeRequest, Member as ClusterMember, PutRequest, RangeRequest,
-    RequestOp, TxnRequest,
+    AuthRoleGrantPermissionRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest, Compare,
+    DeleteRangeRequest, Member as ClusterMember, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use metastore_proto::requests;
 use metastore_state_machine::Outcome;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// An entry of the raft log.
+use crate::member::{Member, entry};
+use crate::requests::{checkpoint, compaction, grant, revoke};
+
 #[derive(Debug, Clone)]
 enum Logged {
     Commands(Vec<Request>),
@@ -101,12 +101,8 @@ prop_compose! {
 fn txn() -> impl Strategy<Value = TxnRequest> {
     let of = |operation: BoxedStrategy<Option<Operation>>| {
         let branch = vec(operation.prop_map(|request| RequestOp { request }), 0..4);
-        let compares = vec(compare(), 0..2);
-        (compares, branch.clone(), branch).prop_map(|(compare, success, failure)| TxnRequest {
-            compare,
-            success,
-            failure,
-        })
+        (vec(compare(), 0..2), branch.clone(), branch)
+            .prop_map(|(compare, success, failure)| requests::txn(compare, success, failure))
     };
     let leaf = prop_oneof![
         1 => Just(None),
@@ -139,8 +135,6 @@ fn auth() -> impl Strategy<Value = Request> {
 }
 
 fn request() -> impl Strategy<Value = Request> {
-    let checkpoint = (lease_id(), -1..50_i64)
-        .prop_map(|(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl });
     let alarm = (0..4, 0..2_u64, 0..4).prop_map(|(action, member_id, alarm)| AlarmRequest {
         action,
         member_id,
@@ -150,14 +144,10 @@ fn request() -> impl Strategy<Value = Request> {
         8 => put().prop_map(Request::Put),
         3 => delete_range().prop_map(Request::DeleteRange),
         8 => txn().prop_map(Request::Txn),
-        1 => (-2..40_i64, any::<bool>())
-            .prop_map(|(revision, physical)| CompactionRequest { revision, physical })
-            .prop_map(Request::Compaction),
-        3 => (lease_id(), prop_oneof![-1..50_i64, Just(9_000_000_001)])
-            .prop_map(|(id, ttl)| Request::LeaseGrant(LeaseGrantRequest { id, ttl })),
-        1 => lease_id().prop_map(|id| Request::LeaseRevoke(LeaseRevokeRequest { id })),
-        1 => vec(checkpoint, 0..3)
-            .prop_map(|checkpoints| Request::LeaseCheckpoint(LeaseCheckpointRequest { checkpoints })),
+        1 => (-2..40_i64, any::<bool>()).prop_map(|(revision, physical)| compaction(revision, physical)),
+        3 => (lease_id(), prop_oneof![-1..50_i64, Just(9_000_000_001)]).prop_map(|(id, ttl)| grant(id, ttl)),
+        1 => lease_id().prop_map(revoke),
+        1 => vec((lease_id(), -1..50_i64), 0..3).prop_map(|checkpoints| checkpoint(&checkpoints)),
         1 => alarm.prop_map(Request::Alarm),
         2 => auth(),
         1 => (0..4_u64, "[a-c]?").prop_map(|(member_id, name)| {
@@ -207,11 +197,10 @@ fn log() -> impl Strategy<Value = Vec<Logged>> {
     vec(logged, 1..30)
 }
 
-/// Applies the next entry of the log.
 fn apply(member: &mut Member, logged: &Logged, with_outcomes: bool) -> Vec<Outcome> {
     match logged {
         Logged::Commands(requests) => {
-            let entry: Entry = entry(requests.clone());
+            let entry = entry(requests.clone());
             return member.apply_entry(&entry, with_outcomes).unwrap();
         }
         Logged::Members(ids) => {
@@ -255,10 +244,7 @@ fn write_again(member: &mut Member) {
             alarm: alarm.alarm,
         })
     });
-    let put = Request::Put(PutRequest {
-        key: "last".into(),
-        ..Default::default()
-    });
+    let put = crate::requests::put("last", "", 0);
     let mut entry = entry(disarm.chain([put]).collect());
     for command in &mut entry.commands {
         command.caller = Some(Caller {
@@ -337,11 +323,7 @@ proptest! {
             let is_range = |op: &RequestOp| matches!(op.request, Some(Operation::RequestRange(_)));
             operations.into_iter().filter(is_range).collect::<Vec<_>>()
         };
-        let request = TxnRequest {
-            compare: request.compare,
-            success: reads(request.success),
-            failure: reads(request.failure),
-        };
+        let request = requests::txn(request.compare, reads(request.success), reads(request.failure));
         let read = metastore_state_machine::read_txn(member.store(), &request).unwrap();
         let applied = member.apply(Request::Txn(request));
         if member.view().alarms(AlarmType::Corrupt).is_empty() && !member.view().is_auth_enabled() {

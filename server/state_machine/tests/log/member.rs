@@ -5,10 +5,12 @@ use std::ops::ControlFlow;
 
 use metastore_engine::{Kind, Options as EngineOptions};
 use metastore_mvcc::{HashKv, Options as StoreOptions, Store};
+use metastore_proto::commandpb::Entry;
 use metastore_proto::commandpb::command::Request;
-use metastore_proto::commandpb::{Command, Entry};
+use metastore_proto::requests::command;
 use metastore_state_machine::{
-    ENTRY_FORMAT, FatalError, LogPosition, Options, Outcome, StateMachine, StateView,
+    AppliedCommand, ENTRY_FORMAT, Error, FatalError, LogPosition, Options, Outcome, StateMachine,
+    StateView,
 };
 use tempfile::TempDir;
 
@@ -82,6 +84,16 @@ impl Member {
         outcomes.remove(0)
     }
 
+    #[track_caller]
+    pub(crate) fn accept(&mut self, request: Request) -> AppliedCommand {
+        self.apply(request).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn reject(&mut self, request: Request) -> Error {
+        self.apply(request).unwrap_err()
+    }
+
     /// Returns etcd's hash of the keyspace at a revision; 0 stands for the newest.
     pub(crate) fn hash(&self, revision: i64) -> HashKv {
         self.store().hash_kv(revision).unwrap()
@@ -103,15 +115,11 @@ impl Member {
 }
 
 pub(crate) fn entry(requests: Vec<Request>) -> Entry {
-    let commands = requests.into_iter().map(|request| Command {
-        caller: None,
-        request: Some(request),
-    });
     Entry {
         format: ENTRY_FORMAT,
         origin: 1,
         sequence: 1,
-        commands: commands.collect(),
+        commands: requests.into_iter().map(command).collect(),
     }
 }
 

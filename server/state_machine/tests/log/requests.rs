@@ -1,38 +1,31 @@
-//! Commands for the tests, and what they leave behind.
+//! Commands for the tests, and reads of their effects.
 
 use metastore_proto::commandpb::Downgrade;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
 use metastore_proto::etcdserverpb::{
-    AlarmRequest, AlarmType, DeleteRangeRequest, LeaseCheckpoint, LeaseCheckpointRequest,
-    LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp, TxnRequest,
+    AlarmRequest, AlarmType, CompactionRequest, LeaseCheckpoint, LeaseCheckpointRequest,
+    LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp,
 };
 use metastore_proto::mvccpb::KeyValue;
-use metastore_state_machine::{Error, Outcome};
+use metastore_proto::requests;
 use prost::Message;
 
 use crate::member::Member;
 
 pub(crate) fn put(key: &str, value: &str, lease: i64) -> Request {
-    Request::Put(put_request(key, value, lease))
-}
-
-pub(crate) fn put_request(key: &str, value: &str, lease: i64) -> PutRequest {
-    PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_owned().into(),
+    Request::Put(PutRequest {
         lease,
-        ..Default::default()
-    }
+        ..requests::put(key.to_owned(), value.to_owned())
+    })
 }
 
-pub(crate) fn delete(key: &str, range_end: &str) -> Request {
-    Request::DeleteRange(DeleteRangeRequest {
-        key: key.to_owned().into(),
-        range_end: range_end.to_owned().into(),
-        prev_kv: false,
-    })
+pub(crate) fn delete(key: &'static str, end: &'static str) -> Request {
+    Request::DeleteRange(requests::delete_range(key, end))
+}
+
+pub(crate) fn compaction(revision: i64, physical: bool) -> Request {
+    Request::Compaction(CompactionRequest { revision, physical })
 }
 
 pub(crate) fn grant(id: i64, ttl: i64) -> Request {
@@ -67,14 +60,8 @@ pub(crate) fn alarm(action: AlarmAction, kind: AlarmType) -> Request {
     })
 }
 
-pub(crate) fn txn(success: Vec<Operation>) -> Request {
-    let operation = |request| RequestOp {
-        request: Some(request),
-    };
-    Request::Txn(TxnRequest {
-        success: success.into_iter().map(operation).collect(),
-        ..Default::default()
-    })
+pub(crate) fn txn(success: impl IntoIterator<Item = RequestOp>) -> Request {
+    Request::Txn(requests::txn([], success, []))
 }
 
 pub(crate) fn keys_of(member: &Member, lease: i64) -> Vec<String> {
@@ -88,8 +75,4 @@ pub(crate) fn value_of(member: &Member, key: &str) -> Option<KeyValue> {
     let page = member.store().range(&query).unwrap();
     let mut kvs = page.kvs.get(1..)?;
     Some(KeyValue::decode_length_delimited(&mut kvs).unwrap())
-}
-
-pub(crate) fn rejection(outcome: Outcome) -> Error {
-    outcome.expect_err("the command should be refused")
 }

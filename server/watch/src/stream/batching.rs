@@ -1,4 +1,4 @@
-//! Builds the next batch: from the revisions that the hub lists for the synced watches, or from older commits for
+//! Builds the next batch: from the revisions that the dispatcher lists for the synced watches, or from older commits for
 //! unsynced ones.
 //!
 //! Guarantees: there is one bounded batch at a time. Synced and unsynced watches take turns. Unsynced watches with
@@ -12,14 +12,14 @@ use metastore_mvcc::EventLimits;
 use super::WatchStream;
 use crate::event_batch::MAX_REUSED_CAPACITY;
 use crate::event_source::{Commit, History, HistoryError};
-use crate::hub::PendingRead;
-use crate::inbox::{InboxState, RevisionSpan};
-use crate::notice::Notice;
+use crate::response::WatchResponse;
+use crate::revision_queue::{QueueHead, RevisionSpan};
+use crate::watchable_store::PendingRead;
 use crate::watches::{Mode, WatchKey};
 
 /// Number of changes per read.
 const EVENTS_PER_READ: usize = 1000;
-/// Maximum number of changes in a batch, counted for each topic.
+/// Maximum number of changes in a batch, counted for each watcher set.
 const MAX_BATCH_CHANGES: usize = 1 << 14;
 /// Maximum number of unsynced watches that are checked for one that can continue while commits are read for another.
 const MAX_UNSYNCED_TRIED: usize = 16;
@@ -27,20 +27,19 @@ const MAX_UNSYNCED_TRIED: usize = 16;
 /// below the 4 MiB that gRPC clients accept by default.
 const LARGE_BATCH_FACTOR: usize = 6;
 
-/// The watches for which commits are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WatchGroup {
+enum Reader {
     Synced,
     Unsynced,
 }
 
 /// A read of commits, in progress or complete.
 pub(super) struct HistoryFetch {
-    reader: WatchGroup,
+    reader: Reader,
     from: i64,
     with_prev: bool,
-    /// If only the changes for the topics of the stream are read: the value of `topics_created` at the start.
-    topics_created: Option<u64>,
+    /// If only the changes for the watcher sets of the stream are read: the value of `sets_created` at the start.
+    sets_created: Option<u64>,
     state: FetchState,
 }
 
@@ -49,12 +48,10 @@ enum FetchState {
     Read(Result<History, HistoryError>),
 }
 
-/// The result of an attempt to build a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FetchStep {
     /// The state has changed; try again.
     Progressed,
-    /// There is nothing to deliver.
     Idle,
     /// Commits must be read first. The task will be woken.
     Pending,
@@ -70,7 +67,6 @@ impl WatchStream {
         step
     }
 
-    /// Returns the size at which a batch ends.
     fn batch_bytes(&self) -> usize {
         let bytes = self.options.response_bytes;
         match self.large_batches {
@@ -126,7 +122,7 @@ impl WatchStream {
     fn batch_for_synced(&mut self) -> FetchStep {
         if self.watches.synced() == 0 {
             let last = self
-                .inbox
+                .queue
                 .clear()
                 .or(self.pending_revisions.back().copied());
             self.pending_revisions.clear();
@@ -134,19 +130,18 @@ impl WatchStream {
             return FetchStep::Idle;
         }
         if self.pending_revisions.is_empty() {
-            match self.inbox.next() {
-                InboxState::Nothing => {
-                    self.inbox.unpin(self.consumed);
+            match self.queue.next() {
+                QueueHead::Nothing => {
+                    self.queue.unpin(self.consumed);
                     return FetchStep::Idle;
                 }
-                InboxState::Mark(_) => self.inbox.take_marks(&mut self.pending_revisions),
-                InboxState::Unlisted(span) => return self.read_span(span),
+                QueueHead::Mark(_) => self.queue.take_marks(&mut self.pending_revisions),
+                QueueHead::Unlisted(span) => return self.read_span(span),
             }
         }
         self.read_marks()
     }
 
-    /// Builds a batch from listed revisions.
     fn read_marks(&mut self) -> FetchStep {
         let mut commits = std::mem::take(&mut self.scratch);
         let mut bytes = 0;
@@ -170,8 +165,8 @@ impl WatchStream {
             self.pending_revisions.front(),
         ) {
             (Some(last), _) => {
-                let through = self.build_batch(WatchGroup::Synced, 0, last, &commits, false);
-                self.inbox.unpin(through);
+                let through = self.build_batch(Reader::Synced, 0, last, &commits, false);
+                self.queue.unpin(through);
                 let remaining = commits
                     .iter()
                     .rev()
@@ -180,7 +175,7 @@ impl WatchStream {
             }
             // The ring no longer contains the revision.
             (None, Some(&first)) => {
-                self.inbox
+                self.queue
                     .collapse_to_span(first, &mut self.pending_revisions);
             }
             (None, None) => {}
@@ -193,14 +188,13 @@ impl WatchStream {
     fn read_span(&mut self, span: RevisionSpan) -> FetchStep {
         if let Some(through) = self.collect_from_ring(span.first, span.last) {
             let commits = std::mem::take(&mut self.scratch);
-            let through =
-                self.build_batch(WatchGroup::Synced, span.first, through, &commits, false);
-            self.inbox.unpin(through);
-            self.inbox.span_scanned(through);
+            let through = self.build_batch(Reader::Synced, span.first, through, &commits, false);
+            self.queue.unpin(through);
+            self.queue.span_scanned(through);
             self.recycle_commits(commits);
             return FetchStep::Progressed;
         }
-        self.start_fetch(WatchGroup::Synced, span.first);
+        self.start_fetch(Reader::Synced, span.first);
         FetchStep::Pending
     }
 
@@ -234,11 +228,11 @@ impl WatchStream {
             self.unsynced.push_back(key);
             if let Some(through) = self.collect_from_ring(next, i64::MAX) {
                 let commits = std::mem::take(&mut self.scratch);
-                self.build_batch(WatchGroup::Unsynced, next, through, &commits, false);
+                self.build_batch(Reader::Unsynced, next, through, &commits, false);
                 self.recycle_commits(commits);
                 return FetchStep::Progressed;
             }
-            self.start_fetch(WatchGroup::Unsynced, next);
+            self.start_fetch(Reader::Unsynced, next);
             if step == FetchStep::Idle {
                 step = FetchStep::Pending;
             }
@@ -272,31 +266,31 @@ impl WatchStream {
     }
 
     /// Starts to read commits, unless a read is in progress.
-    fn start_fetch(&mut self, reader: WatchGroup, from: i64) {
+    fn start_fetch(&mut self, reader: Reader, from: i64) {
         if self.fetch.is_none() {
             let limits = EventLimits {
                 bytes: self.batch_bytes(),
                 events: EVENTS_PER_READ,
                 revision_events: self.core.commit_events,
                 with_prev: self.watches.need_prev_kv(),
-                compacted: reader == WatchGroup::Synced,
+                compacted: reader == Reader::Synced,
             };
             self.fetch = Some(HistoryFetch {
                 reader,
                 from,
                 with_prev: limits.with_prev,
-                topics_created: None,
+                sets_created: None,
                 state: FetchState::Reading(self.core.read_history(from, limits)),
             });
         }
     }
 
     /// Starts to read the changes of a large commit that the watches need.
-    fn fetch_large_commit(&mut self, reader: WatchGroup, revision: i64) {
-        let ranges = self.topics.ranges().cloned().collect();
+    fn fetch_large_commit(&mut self, reader: Reader, revision: i64) {
+        let ranges = self.group.ranges().cloned().collect();
         let limits = EventLimits {
             with_prev: self.watches.need_prev_kv(),
-            compacted: reader == WatchGroup::Synced,
+            compacted: reader == Reader::Synced,
             ..EventLimits::default()
         };
         let reading = self.core.read_large_commit(revision, ranges, limits);
@@ -304,12 +298,11 @@ impl WatchStream {
             reader,
             from: revision,
             with_prev: limits.with_prev,
-            topics_created: Some(self.topics_created),
+            sets_created: Some(self.sets_created),
             state: FetchState::Reading(reading),
         });
     }
 
-    /// Builds a batch from commits that were read.
     fn batch_from_history(&mut self) {
         let Some(fetch) = self.fetch.take() else {
             return;
@@ -319,9 +312,9 @@ impl WatchStream {
         };
         let (reader, from) = (fetch.reader, fetch.from);
         let mut to = i64::MAX;
-        if reader == WatchGroup::Synced {
-            match self.inbox.next() {
-                InboxState::Unlisted(span)
+        if reader == Reader::Synced {
+            match self.queue.next() {
+                QueueHead::Unlisted(span)
                     if span.first == from && self.pending_revisions.is_empty() =>
                 {
                     to = span.last
@@ -331,12 +324,12 @@ impl WatchStream {
             }
         }
         // Synced watches that were created meanwhile start after these commits.
-        let is_missing_topics = reader == WatchGroup::Unsynced
+        let is_missing_sets = reader == Reader::Unsynced
             && fetch
-                .topics_created
-                .is_some_and(|created| self.has_new_topic_at(from, created));
+                .sets_created
+                .is_some_and(|created| self.has_new_set_at(from, created));
         match read {
-            Ok(history) if is_missing_topics || self.watches.need_prev_kv() && !fetch.with_prev => {
+            Ok(history) if is_missing_sets || self.watches.need_prev_kv() && !fetch.with_prev => {
                 // Meanwhile a watch was created that needs earlier commits. They are read again.
                 drop(history);
             }
@@ -345,8 +338,8 @@ impl WatchStream {
                 history.commits.retain(|commit| commit.revision <= to);
                 let through = history.through.min(to);
                 let through = self.build_batch(reader, from, through, &history.commits, true);
-                if reader == WatchGroup::Synced {
-                    self.inbox.span_scanned(through);
+                if reader == Reader::Synced {
+                    self.queue.span_scanned(through);
                 }
             }
             Err(HistoryError::Compacted(revision)) => self.skip_compacted(reader, revision),
@@ -354,42 +347,42 @@ impl WatchStream {
                 for key in self.readers_at(reader, from) {
                     self.cancel_after_error(key, &error);
                 }
-                if reader == WatchGroup::Synced {
+                if reader == Reader::Synced {
                     self.consumed = self.consumed.max(to);
-                    self.inbox.span_scanned(to);
+                    self.queue.span_scanned(to);
                 }
             }
         }
     }
 
     /// Returns the watches that need the commits from `from` on to continue.
-    fn readers_at(&self, reader: WatchGroup, from: i64) -> Vec<WatchKey> {
+    fn readers_at(&self, reader: Reader, from: i64) -> Vec<WatchKey> {
         let select = |(key, watch): (WatchKey, &crate::watches::Watch)| {
             let is_waiting = match reader {
-                WatchGroup::Synced => watch.mode == Mode::Synced,
-                WatchGroup::Unsynced => watch.mode == Mode::Unsynced && watch.next == from,
+                Reader::Synced => watch.mode == Mode::Synced,
+                Reader::Unsynced => watch.mode == Mode::Unsynced && watch.next == from,
             };
             is_waiting.then_some(key)
         };
         self.watches.iter().filter_map(select).collect()
     }
 
-    /// Returns whether an unsynced watch that continues at `from` has a topic that the stream has created after the first
+    /// Returns whether an unsynced watch that continues at `from` has a watcher set that the stream has created after the first
     /// `created` ones.
-    fn has_new_topic_at(&mut self, from: i64, created: u64) -> bool {
-        let readers = self.readers_at(WatchGroup::Unsynced, from);
+    fn has_new_set_at(&mut self, from: i64, created: u64) -> bool {
+        let readers = self.readers_at(Reader::Unsynced, from);
         readers.into_iter().any(|key| {
-            let topic = self.watches.get(key).map(|watch| watch.topic);
-            let topic_watches = topic.and_then(|topic| self.topics.get_mut(topic));
-            topic_watches.is_some_and(|topic_watches| topic_watches.number > created)
+            let set_id = self.watches.get(key).map(|watch| watch.set_id);
+            let set = set_id.and_then(|set_id| self.group.get_mut(set_id));
+            set.is_some_and(|set| set.number > created)
         })
     }
 
     /// Handles a read that failed because the commits are compacted at `revision`.
-    fn skip_compacted(&mut self, reader: WatchGroup, revision: i64) {
+    fn skip_compacted(&mut self, reader: Reader, revision: i64) {
         let mode = match reader {
-            WatchGroup::Synced => Mode::Synced,
-            WatchGroup::Unsynced => Mode::Unsynced,
+            Reader::Synced => Mode::Synced,
+            Reader::Unsynced => Mode::Unsynced,
         };
         let compacted: Vec<_> = self
             .watches
@@ -400,17 +393,17 @@ impl WatchStream {
         for key in compacted {
             self.end_compacted(key, revision);
         }
-        if reader == WatchGroup::Synced {
+        if reader == Reader::Synced {
             self.consumed = self.consumed.max(revision - 1);
-            self.inbox.span_scanned(revision - 1);
+            self.queue.span_scanned(revision - 1);
         }
     }
 
     fn end_compacted(&mut self, key: WatchKey, compact_revision: i64) {
-        self.leave_topic(key);
+        self.leave_set(key);
         self.watches.set_mode(key, Mode::Compacted);
         if let Some(watch) = self.watches.get(key) {
-            self.end_notices.push_back(Notice::Compacted {
+            self.end_responses.push_back(WatchResponse::Compacted {
                 watch_id: watch.id,
                 compact_revision,
             });
@@ -421,7 +414,7 @@ impl WatchStream {
     /// interested. Uses as many as fit into a batch, and returns its last revision.
     fn build_batch(
         &mut self,
-        reader: WatchGroup,
+        reader: Reader,
         from: i64,
         mut through: i64,
         commits: &[Arc<Commit>],
@@ -430,26 +423,26 @@ impl WatchStream {
         self.resize_next_batch(commits);
         let Self {
             batch,
-            topics,
+            group,
             watches,
             ..
         } = self;
         batch.begin(retain_commits);
         for commit in commits {
-            batch.match_commit(commit, topics);
+            batch.match_commit(commit, group);
             if batch.change_count() >= MAX_BATCH_CHANGES {
                 through = commit.revision;
                 break;
             }
         }
         let events = match reader {
-            WatchGroup::Synced => batch.seal(through, topics, |key| {
+            Reader::Synced => batch.seal(through, group, |key| {
                 let watch = watches.get(key)?;
                 (watch.mode == Mode::Synced && watch.next <= through).then_some(watch.next)
             }),
-            WatchGroup::Unsynced => {
+            Reader::Unsynced => {
                 let positions = from..=through;
-                let events = batch.seal(through, topics, |key| {
+                let events = batch.seal(through, group, |key| {
                     let watch = watches.get(key)?;
                     (watch.mode == Mode::Unsynced && positions.contains(&watch.next))
                         .then_some(watch.next)
@@ -466,7 +459,7 @@ impl WatchStream {
             }
         };
         self.tally_pending(events as i64);
-        if reader == WatchGroup::Synced {
+        if reader == Reader::Synced {
             self.consumed = self.consumed.max(through);
         }
         through

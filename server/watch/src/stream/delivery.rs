@@ -1,17 +1,13 @@
 //! Delivers a batch, one watch after the other.
 
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use super::WatchStream;
 use crate::event_batch::{MissingData, NextWatch};
-use crate::event_encoding::Payload;
-use crate::event_source::{Commit, HistoryError};
-use crate::notice::Notice;
+use crate::event_encoding::EventList;
+use crate::event_source::HistoryError;
+use crate::response::WatchResponse;
 use crate::watches::{Mode, WatchKey};
-
-/// Maximum size of a watch response without its events: the header with four numbers, the watch id and a flag.
-const RESPONSE_OVERHEAD: usize = 64;
 
 /// The rest of a response that is sent in fragments.
 #[derive(Debug)]
@@ -19,12 +15,15 @@ pub(super) struct Fragments {
     pub(super) watch: WatchKey,
     watch_id: i64,
     revision: i64,
-    remaining: Payload,
+    remaining: EventList,
 }
 
 impl WatchStream {
-    /// Returns the next notice of the batch, or `None` if all were delivered.
-    pub(super) fn poll_next_notice(&mut self, cx: &mut Context<'_>) -> Poll<Option<Notice>> {
+    /// Returns the next response of the batch, or `None` if all were delivered.
+    pub(super) fn poll_next_response(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<WatchResponse>> {
         if let Some(fragments) = self.fragments.take() {
             return Poll::Ready(Some(self.next_fragment(fragments)));
         }
@@ -38,12 +37,12 @@ impl WatchStream {
             }
         }
         while let Some(ready) = self.batch.next_watch() {
-            match self.payload(ready) {
-                Ok(payload) => {
+            match self.event_list(ready) {
+                Ok(event_list) => {
                     let pending = self.batch.finish_watch();
                     self.tally_pending(-(pending as i64));
-                    if let Some(payload) = payload {
-                        return Poll::Ready(self.events(ready.watch, payload));
+                    if let Some(event_list) = event_list {
+                        return Poll::Ready(self.events(ready.watch, event_list));
                     }
                 }
                 Err(MissingData::CommitsEvicted(revision)) => {
@@ -52,38 +51,30 @@ impl WatchStream {
                     self.mark_unsynced(ready.watch, revision);
                 }
                 Err(MissingData::PrevKvsNotLoaded(changes)) => {
-                    return self.look_up_prevs(changes, cx);
+                    self.prevs = Some(self.core.load_prev_kvs(changes));
+                    return self.poll_next_response(cx);
                 }
             }
         }
         Poll::Ready(None)
     }
 
-    fn payload(&mut self, ready: NextWatch) -> Result<Option<Payload>, MissingData> {
+    fn event_list(&mut self, ready: NextWatch) -> Result<Option<EventList>, MissingData> {
         let Some(watch) = self.watches.get(ready.watch) else {
             return Ok(None);
         };
         if watch.mode == Mode::Compacted {
             return Ok(None);
         }
-        if let Some(shared) = self.batch.shared_payload(ready, watch) {
+        if let Some(shared) = self.batch.shared_event_list(ready, watch) {
             return Ok(shared);
         }
         let compact_revision = self.core.source.compact_revision();
         self.batch
-            .make_payload(ready, watch, compact_revision, &self.core.ring())
+            .make_event_list(ready, watch, compact_revision, &self.core.ring())
     }
 
-    fn look_up_prevs(
-        &mut self,
-        changes: Vec<(Arc<Commit>, u32)>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Notice>> {
-        self.prevs = Some(self.core.load_prev_kvs(changes));
-        self.poll_next_notice(cx)
-    }
-
-    fn events(&mut self, key: WatchKey, payload: Payload) -> Option<Notice> {
+    fn events(&mut self, key: WatchKey, event_list: EventList) -> Option<WatchResponse> {
         let revision = self.batch.last_revision();
         self.progress.record_sent_revision(revision);
         let watch = self.watches.get_mut(key)?;
@@ -91,32 +82,26 @@ impl WatchStream {
             *is_due = false;
         }
         let watch_id = watch.id;
-        let limit = self
-            .options
-            .fragment_bytes
-            .saturating_sub(RESPONSE_OVERHEAD);
-        if watch.fragment && payload.encoded_len() >= limit {
+        let limit = self.options.fragment_limit();
+        if watch.fragment && event_list.encoded_len() >= limit {
             return Some(self.next_fragment(Fragments {
                 watch: key,
                 watch_id,
                 revision,
-                remaining: payload,
+                remaining: event_list,
             }));
         }
-        self.tally_events(payload.count());
-        Some(Notice::Events {
+        self.tally_events(event_list.count());
+        Some(WatchResponse::Events {
             watch_id,
             revision,
-            events: payload,
+            events: event_list,
             fragment: false,
         })
     }
 
-    fn next_fragment(&mut self, fragments: Fragments) -> Notice {
-        let limit = self
-            .options
-            .fragment_bytes
-            .saturating_sub(RESPONSE_OVERHEAD);
+    fn next_fragment(&mut self, fragments: Fragments) -> WatchResponse {
+        let limit = self.options.fragment_limit();
         let (events, remaining) = fragments.remaining.split(limit);
         let (watch_id, revision) = (fragments.watch_id, fragments.revision);
         let fragment = remaining.is_some();
@@ -125,7 +110,7 @@ impl WatchStream {
             ..fragments
         });
         self.tally_events(events.count());
-        Notice::Events {
+        WatchResponse::Events {
             watch_id,
             revision,
             events,
@@ -145,7 +130,6 @@ impl WatchStream {
         }
     }
 
-    /// Cancels a watch because the store failed.
     pub(super) fn cancel_after_error(&mut self, key: WatchKey, error: &HistoryError) {
         let Some(watch_id) = self.watches.get(key).map(|watch| watch.id) else {
             return;
@@ -156,7 +140,7 @@ impl WatchStream {
             HistoryError::Compacted(revision) => format!("compacted at revision {revision}"),
         };
         self.remove(key);
-        self.end_notices.push_back(Notice::Cancelled {
+        self.end_responses.push_back(WatchResponse::Cancelled {
             watch_id,
             revision: self.core.source.revision(),
             reason,

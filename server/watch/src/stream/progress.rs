@@ -1,8 +1,8 @@
 //! Progress notifications: the revision up to which a watch has received all events.
 //!
-//! Guarantees: the revision in a notice is never 0, never greater than that of an undelivered event, and never lower
+//! Guarantees: the revision in a notification is never 0, never greater than that of an undelivered event, and never lower
 //! than one that any watch of the stream has reported. A request is answered as soon as all watches of the stream have
-//! reached its revision; several pending requests get one notice. Follows `progressIfSync` in
+//! reached its revision; several pending requests get one notification. Follows `progressIfSync` in
 //! `server/storage/mvcc/watchable_store.go` and the ticker in `v3rpc/watch.go`.
 
 use std::collections::VecDeque;
@@ -13,19 +13,18 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep};
 
 use super::WatchStream;
-use crate::inbox::InboxState;
-use crate::notice::{ALL_WATCHES, Notice};
+use crate::response::{ALL_WATCHES, WatchResponse};
+use crate::revision_queue::QueueHead;
 use crate::watches::{Mode, WatchKey};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Pending progress notifications of a stream.
 #[derive(Debug)]
 pub(super) struct ProgressReporter {
     requested: Option<ProgressRequest>,
-    /// The greatest revision in any notice so far.
+    /// The greatest revision in any notification so far.
     last_sent: i64,
-    /// The hub wakes the stream when this revision is matched.
+    /// The dispatcher wakes the stream when this revision is matched.
     wake_revision: i64,
     /// Watches that were created with a start revision in the future.
     future: Vec<WatchKey>,
@@ -67,17 +66,15 @@ impl ProgressReporter {
         }
     }
 
-    /// Starts the timer when a watch requests progress notifications.
     pub(super) fn start_ticker(&mut self) {
         self.ticker.start();
     }
 
-    /// Adds a watch with a start revision in the future.
     pub(super) fn add_future_watch(&mut self, key: WatchKey) {
         self.future.push(key);
     }
 
-    /// Records a revision that was sent to the client. Later notices for all watches must not be lower.
+    /// Records a revision that was sent to the client. Later notifications for all watches must not be lower.
     pub(super) fn record_sent_revision(&mut self, revision: i64) {
         self.last_sent = self.last_sent.max(revision);
     }
@@ -117,7 +114,10 @@ impl Ticker {
 
 impl WatchStream {
     /// Returns a progress notification if there is one. Call it only after everything that was matched is delivered.
-    pub(super) fn next_progress_notice(&mut self, cx: &mut Context<'_>) -> Option<Notice> {
+    pub(super) fn next_progress_notification(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Option<WatchResponse> {
         if self.progress.ticker.tick(cx) {
             self.mark_watches_due();
         }
@@ -134,7 +134,7 @@ impl WatchStream {
                 // A watch that has just caught up can be ahead of the others.
                 let revision = live.max(watch.next - 1);
                 self.progress.record_sent_revision(revision);
-                return Some(Notice::Progress { watch_id, revision });
+                return Some(WatchResponse::Progress { watch_id, revision });
             }
         }
         self.answer_request(live)
@@ -154,10 +154,10 @@ impl WatchStream {
         }
     }
 
-    fn answer_request(&mut self, live: i64) -> Option<Notice> {
+    fn answer_request(&mut self, live: i64) -> Option<WatchResponse> {
         let requested = self.progress.requested?;
         if self.watches.synced() + self.watches.unsynced() == 0 {
-            // As in etcd, a stream without watches sends no notice.
+            // As in etcd, a stream without watches sends no notification.
             self.progress.requested = None;
             return None;
         }
@@ -185,7 +185,7 @@ impl WatchStream {
             first: requested.last,
             last: requested.last,
         });
-        Some(Notice::Progress {
+        Some(WatchResponse::Progress {
             watch_id: ALL_WATCHES,
             revision,
         })
@@ -206,19 +206,19 @@ impl WatchStream {
     /// Returns the revision up to which the synced watches have received all events. Call it only after everything that
     /// was matched is delivered.
     fn synced_revision(&self) -> i64 {
-        // Read it before the inbox, because the hub updates the inbox first.
+        // Read it before the queue, because the dispatcher updates the queue first.
         let matched = self.core.matched();
         if let Some(mark) = self.pending_revisions.front() {
             return mark - 1;
         }
-        match self.inbox.next() {
-            InboxState::Mark(mark) => mark - 1,
-            InboxState::Unlisted(span) => span.first - 1,
-            InboxState::Nothing => matched.max(self.consumed),
+        match self.queue.next() {
+            QueueHead::Mark(mark) => mark - 1,
+            QueueHead::Unlisted(span) => span.first - 1,
+            QueueHead::Nothing => matched.max(self.consumed),
         }
     }
 
-    /// Lets the hub wake the stream when a pending request can be answered. Returns false if it can be answered now.
+    /// Lets the dispatcher wake the stream when a pending request can be answered. Returns false if it can be answered now.
     pub(super) fn wait_for_progress(&mut self) -> bool {
         let Some(requested) = self.progress.requested else {
             return true;
@@ -234,6 +234,6 @@ impl WatchStream {
             return true;
         }
         self.progress.wake_revision = target;
-        self.core.wake_when_matched(target, &self.inbox)
+        self.core.wake_when_matched(target, &self.queue)
     }
 }

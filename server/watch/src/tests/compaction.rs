@@ -4,32 +4,29 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::real_store::{Member, member_with_pin_timeout, summary};
+use super::real_store::{Member, member_with_pin_timeout, put_keys, summary};
 use super::*;
 
-/// More than the hub matches in one step.
+/// More than the dispatcher matches in one step.
 const KEYS: usize = 2500;
 
-/// Deletes many keys at revision 3 and writes another one at revision 4. The hub has not matched them.
-fn delete_keys(pin_timeout: Duration) -> (Member, Hub, WatchStream) {
+/// Deletes many keys at revision 3 and writes another one at revision 4. The dispatcher has not matched them.
+fn delete_keys(pin_timeout: Duration) -> (Member, WatchableStore, WatchStream) {
     let mut member = member_with_pin_timeout(pin_timeout);
-    let mut txn = member.writer.begin();
-    for number in 0..KEYS {
-        txn.put(format!("a{number:04}"), "1", 0);
-    }
-    txn.commit();
+    put_keys(
+        &mut member.writer,
+        (0..KEYS).map(|number| format!("a{number:04}")),
+    );
     let options = Options {
         commit_events: 3,
         ..Options::default()
     };
-    let hub = Hub::with_source(Arc::new(member.store.clone()), options);
-    let mut stream = hub.stream(StreamOptions::default());
+    let watchable = WatchableStore::with_source(Arc::new(member.store.clone()), options);
+    let mut stream = watchable.stream(StreamOptions::default());
     stream.create(range("a", "c")).unwrap();
-    let mut txn = member.writer.begin();
-    txn.delete_range("a", "b", false).unwrap();
-    txn.commit();
+    member.writer.begin().delete_range("a", "b", false).unwrap();
     member.writer.begin().put("b", "1", 0);
-    (member, hub, stream)
+    (member, watchable, stream)
 }
 
 /// Compacts the store. The result is available when the old revisions are removed.
@@ -48,8 +45,8 @@ async fn wait_for(removed: oneshot::Receiver<()>) {
 }
 
 async fn expect_all_events(stream: &mut WatchStream) {
-    match DecodedNotice::of(stream.next().await) {
-        DecodedNotice::Events {
+    match Decoded::of(stream.next().await) {
+        Decoded::Events {
             revision, events, ..
         } => {
             assert_eq!((revision, events.len()), (3, KEYS));
@@ -62,10 +59,10 @@ async fn expect_all_events(stream: &mut WatchStream) {
 
 #[tokio::test]
 async fn compaction_waits_for_unread_deletions() {
-    let (mut member, hub, mut stream) = delete_keys(Duration::from_secs(3600));
-    assert!(hub.core().match_step(), "there are more parts");
+    let (mut member, watchable, mut stream) = delete_keys(Duration::from_secs(3600));
+    assert!(watchable.core.match_step(), "there are more parts");
     let removed = compact(&mut member, 4);
-    hub.match_pending();
+    watchable.match_pending();
     expect_all_events(&mut stream).await;
     // The stream still exists, but does not need the old revisions any more.
     wait_for(removed).await;
@@ -73,8 +70,8 @@ async fn compaction_waits_for_unread_deletions() {
 
 #[tokio::test]
 async fn compaction_does_not_wait_for_cancelled_watches() {
-    let (mut member, hub, mut stream) = delete_keys(Duration::from_secs(3600));
-    hub.match_pending();
+    let (mut member, watchable, mut stream) = delete_keys(Duration::from_secs(3600));
+    watchable.match_pending();
     let removed = compact(&mut member, 4);
     stream.cancel(0).unwrap();
     let next = std::future::poll_fn(|cx| Poll::Ready(stream.poll_next(cx))).await;
@@ -84,18 +81,18 @@ async fn compaction_does_not_wait_for_cancelled_watches() {
 
 #[tokio::test]
 async fn unread_stream_delays_compaction_only_until_the_timeout() {
-    let (mut member, hub, mut stream) = delete_keys(Duration::ZERO);
-    hub.match_pending();
+    let (mut member, watchable, mut stream) = delete_keys(Duration::ZERO);
+    watchable.match_pending();
     wait_for(compact(&mut member, 4)).await;
     assert_eq!(summary(&mut stream).await, "0 compacted 4");
 }
 
 #[tokio::test]
 async fn new_watch_cannot_start_at_a_pinned_compacted_revision() {
-    let (mut member, hub, mut stream) = delete_keys(Duration::from_secs(3600));
-    hub.match_pending();
+    let (mut member, watchable, mut stream) = delete_keys(Duration::from_secs(3600));
+    watchable.match_pending();
     let removed = compact(&mut member, 4);
-    let mut new_stream = hub.stream(StreamOptions::default());
+    let mut new_stream = watchable.stream(StreamOptions::default());
     new_stream.create(from(3, range("a", "c"))).unwrap();
     assert_eq!(summary(&mut new_stream).await, "0 compacted 4");
     expect_all_events(&mut stream).await;
@@ -105,14 +102,14 @@ async fn new_watch_cannot_start_at_a_pinned_compacted_revision() {
 #[tokio::test]
 async fn compaction_waits_until_commits_are_matched() {
     let mut member = member_with_pin_timeout(Duration::from_secs(3600));
-    let hub = Hub::with_source(Arc::new(member.store.clone()), Options::default());
-    let mut stream = hub.stream(StreamOptions::default());
+    let watchable = WatchableStore::with_source(Arc::new(member.store.clone()), Options::default());
+    let mut stream = watchable.stream(StreamOptions::default());
     stream.create(on("a")).unwrap();
     for value in ["1", "2", "3"] {
         member.writer.begin().put("a", value, 0);
     }
     let removed = compact(&mut member, 4);
-    hub.match_pending();
+    watchable.match_pending();
     assert_eq!(summary(&mut stream).await, "0@4: a=1 a=2 a=3");
     wait_for(removed).await;
 }

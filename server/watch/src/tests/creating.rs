@@ -5,58 +5,45 @@ use crate::{Cancelled, CreateError, Created};
 
 #[test]
 fn create_returns_the_requested_id_and_the_newest_revision() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
+    let (fixture, mut stream) = watching([]);
     let created = |watch_id, revision| Ok(Created { watch_id, revision });
     assert_eq!(stream.create(on("a")), created(0, 1));
     fixture.put("a", "1");
     assert_eq!(stream.create(on("a")), created(1, 2));
-    let with_id = Subscription {
-        id: Some(7),
-        ..on("b")
-    };
-    assert_eq!(stream.create(with_id.clone()), created(7, 2));
-    assert_eq!(stream.create(with_id), Err(CreateError::DuplicateId));
+
+    assert_eq!(stream.create(with_id(7, on("b"))), created(7, 2));
+    assert_eq!(
+        stream.create(with_id(7, on("b"))),
+        Err(CreateError::DuplicateId)
+    );
     assert_eq!(stream.watches(), 3);
 }
 
 #[test]
 fn invalid_watches_are_rejected_with_the_errors_of_etcd() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    let text = |result: Result<Created, CreateError>| result.unwrap_err().to_string();
-    let error = text(stream.create(from(-1, on("a"))));
-    assert_eq!(
-        error,
-        "etcdserver: mvcc: required revision has been compacted"
-    );
-    let error = text(stream.create(range("b", "a")));
-    assert_eq!(error, "mvcc: watcher range is empty");
-    let error = text(stream.create(range("b", "b")));
-    assert_eq!(error, "mvcc: watcher range is empty");
-    let chosen = |id, watch| Subscription {
-        id: Some(id),
-        ..watch
-    };
-    stream.create(chosen(3, on("a"))).unwrap();
-    let error = text(stream.create(chosen(3, on("b"))));
-    assert_eq!(
-        error,
-        "mvcc: duplicate watch ID provided on the WatchStream"
-    );
-    // The checks are in the same order as in etcd.
-    let error = stream.create(from(-1, range("b", "a"))).unwrap_err();
-    assert_eq!(error, CreateError::Compacted);
-    let error = stream.create(chosen(3, range("b", "a"))).unwrap_err();
-    assert_eq!(error, CreateError::EmptyRange);
+    let (fixture, mut stream) = watching([with_id(3, on("a"))]);
+    let compacted = "etcdserver: mvcc: required revision has been compacted";
+    let empty = "mvcc: watcher range is empty";
+    let duplicate = "mvcc: duplicate watch ID provided on the WatchStream";
+    for (request, expected) in [
+        (from(-1, on("a")), compacted),
+        (range("b", "a"), empty),
+        (range("b", "b"), empty),
+        (with_id(3, on("b")), duplicate),
+        // The checks are in the same order as in etcd.
+        (from(-1, range("b", "a")), compacted),
+        (with_id(3, range("b", "a")), empty),
+    ] {
+        let error = stream.create(request.clone()).unwrap_err();
+        assert_eq!(error.to_string(), expected, "{request:?}");
+    }
     assert_eq!(stream.watches(), 1);
-    assert_eq!(fixture.hub.counts().watchers, 1);
+    assert_eq!(fixture.watchable.counts().watchers, 1);
 }
 
 #[test]
 fn watch_without_start_revision_receives_later_commits() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
+    let (fixture, mut stream) = watching([]);
     fixture.put("a", "1");
     stream.create(on("a")).unwrap();
     assert!(fixture.summary(&mut stream).is_empty());
@@ -66,20 +53,17 @@ fn watch_without_start_revision_receives_later_commits() {
 
 #[test]
 fn watch_without_start_revision_skips_unmatched_commits() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     fixture.store.commit(&[store::put("a", "1")]);
     stream.create(on("a")).unwrap();
     fixture.store.commit(&[store::put("a", "2")]);
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     assert_eq!(fixture.summary(&mut stream), ["0@3: a=1 a=2", "1@3: a=2"]);
 }
 
 #[test]
 fn watch_with_past_start_revision_receives_history_first() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
+    let (fixture, mut stream) = watching([]);
     fixture.put("a", "1");
     fixture.put("b", "2");
     fixture.put("a", "3");
@@ -91,8 +75,7 @@ fn watch_with_past_start_revision_receives_history_first() {
 
 #[test]
 fn watch_with_newest_start_revision_receives_it() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
+    let (fixture, mut stream) = watching([]);
     let revision = fixture.put("a", "1");
     stream.create(from(revision, on("a"))).unwrap();
     stream.create(from(revision + 1, on("a"))).unwrap();
@@ -103,11 +86,8 @@ fn watch_with_newest_start_revision_receives_it() {
 
 #[test]
 fn watch_with_future_start_revision_skips_earlier_commits() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(from(4, on("a"))).unwrap();
-    fixture.put("a", "1");
-    fixture.put("a", "2");
+    let (fixture, mut stream) = watching([from(4, on("a"))]);
+    fixture.put_all(["1", "2"]);
     assert!(fixture.summary(&mut stream).is_empty());
     fixture.put("a", "3");
     assert_eq!(fixture.summary(&mut stream), ["0@4: a=3"]);
@@ -115,14 +95,11 @@ fn watch_with_future_start_revision_skips_earlier_commits() {
 
 #[test]
 fn future_watch_misses_no_event_of_a_batch() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(from(4, on("a"))).unwrap();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([from(4, on("a")), on("a")]);
     for value in ["1", "2", "3", "4"] {
         fixture.store.commit(&[store::put("a", value)]);
     }
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     assert_eq!(
         fixture.summary(&mut stream),
         ["0@5: a=3 a=4", "1@5: a=1 a=2 a=3 a=4"]
@@ -131,11 +108,8 @@ fn future_watch_misses_no_event_of_a_batch() {
 
 #[test]
 fn watch_with_compacted_start_revision_is_created_and_cancelled() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    for value in ["1", "2", "3", "4"] {
-        fixture.put("a", value);
-    }
+    let (fixture, mut stream) = watching([]);
+    fixture.put_all(["1", "2", "3", "4"]);
     fixture.store.compact(4);
     assert_eq!(stream.create(from(3, on("a"))).unwrap().revision, 5);
     assert_eq!(stream.create(from(4, on("a"))).unwrap().watch_id, 1);
@@ -144,15 +118,12 @@ fn watch_with_compacted_start_revision_is_created_and_cancelled() {
         ["0 compacted 4", "1@5: a=3 a=4"]
     );
     // As in etcd, the id stays in use until the client cancels the watch.
-    let same_id = Subscription {
-        id: Some(1),
-        ..on("a")
-    };
+    let same_id = with_id(1, on("a"));
     assert_eq!(
         stream.create(same_id.clone()),
         Err(CreateError::DuplicateId)
     );
-    assert_eq!(fixture.hub.counts().watchers, 2);
+    assert_eq!(fixture.watchable.counts().watchers, 2);
     assert!(stream.cancel(0).is_some());
     assert!(stream.cancel(1).is_some());
     assert_eq!(stream.create(same_id).unwrap().watch_id, 1);
@@ -160,10 +131,7 @@ fn watch_with_compacted_start_revision_is_created_and_cancelled() {
 
 #[test]
 fn compaction_does_not_affect_synced_watches() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    stream.create(from(9, on("a"))).unwrap();
+    let (fixture, mut stream) = watching([on("a"), from(9, on("a"))]);
     fixture.put("a", "1");
     fixture.put("b", "1");
     fixture.store.compact(3);
@@ -172,19 +140,10 @@ fn compaction_does_not_affect_synced_watches() {
 
 #[test]
 fn cancelled_watch_sends_no_events_and_unknown_ids_are_ignored() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a"), on("a")]);
     fixture.put("a", "1");
-    let cancelled = stream.cancel(0);
-    assert_eq!(
-        cancelled,
-        Some(Cancelled {
-            watch_id: 0,
-            revision: 2
-        })
-    );
+    let Cancelled { watch_id, revision } = stream.cancel(0).unwrap();
+    assert_eq!((watch_id, revision), (0, 2));
     assert_eq!(stream.cancel(0), None);
     assert_eq!(stream.cancel(42), None);
     assert_eq!(fixture.summary(&mut stream), ["1@2: a=1"]);
@@ -192,26 +151,21 @@ fn cancelled_watch_sends_no_events_and_unknown_ids_are_ignored() {
 
 #[test]
 fn watch_cancelled_during_delivery_sends_no_further_events() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    for _ in 0..3 {
-        stream.create(on("a")).unwrap();
-    }
+    let (fixture, mut stream) = watching([on("a"), on("a"), on("a")]);
+
     fixture.put("a", "1");
     assert_eq!(fixture.poll(&mut stream).unwrap().summary(), "0@2: a=1");
     stream.cancel(1).unwrap();
     // A new watch reuses the slot of the cancelled one, and must not receive its events.
     stream.create(on("b")).unwrap();
     assert_eq!(fixture.summary(&mut stream), ["2@2: a=1"]);
-    assert_eq!(fixture.hub.counts().pending_events, 0);
+    assert_eq!(fixture.watchable.counts().pending_events, 0);
 }
 
 #[test]
-fn cancelled_watch_sends_no_compaction_notice() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    fixture.put("a", "1");
-    fixture.put("a", "2");
+fn cancelled_watch_sends_no_compacted_response() {
+    let (fixture, mut stream) = watching([]);
+    fixture.put_all(["1", "2"]);
     fixture.store.compact(3);
     stream.create(from(2, on("a"))).unwrap();
     stream.create(from(2, on("b"))).unwrap();
@@ -225,8 +179,7 @@ fn cancelled_watch_sends_no_compaction_notice() {
 
 #[test]
 fn dropping_a_stream_removes_its_watches_and_counts() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
+    let (fixture, mut stream) = watching([]);
     let mut other = fixture.stream();
     other.create(on("a")).unwrap();
     for _ in 0..10 {
@@ -235,18 +188,18 @@ fn dropping_a_stream_removes_its_watches_and_counts() {
         stream.create(all_keys()).unwrap();
     }
     fixture.put("a", "1");
-    assert_eq!(fixture.notices(&mut stream).len(), 30);
-    let counts = fixture.hub.counts();
+    assert_eq!(fixture.responses(&mut stream).len(), 30);
+    let counts = fixture.watchable.counts();
     assert_eq!(
         (counts.streams, counts.watchers, counts.events),
         (2, 31, 30)
     );
     drop(stream);
-    let counts = fixture.hub.counts();
+    let counts = fixture.watchable.counts();
     assert_eq!((counts.streams, counts.watchers, counts.events), (1, 1, 30));
     assert_eq!(fixture.summary(&mut other), ["0@2: a=1"]);
     drop(other);
-    let counts = fixture.hub.counts();
+    let counts = fixture.watchable.counts();
     assert_eq!((counts.streams, counts.watchers, counts.events), (0, 0, 31));
     let reads = fixture.store.reads.load(Ordering::Relaxed);
     fixture.put("a", "2");

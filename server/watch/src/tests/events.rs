@@ -2,28 +2,26 @@
 
 use super::store::{delete, put};
 use super::*;
-use crate::inbox::MAX_MARKS;
+use crate::revision_queue::MAX_MARKS;
 
 #[test]
 fn event_is_sent_to_all_watches_whose_range_contains_the_key() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("b")).unwrap();
-    stream.create(range("a", "c")).unwrap();
-    stream.create(range("b", "\0")).unwrap();
-    stream.create(all_keys()).unwrap();
-    stream.create(range("c", "d")).unwrap();
+    let (fixture, mut stream) = watching([
+        on("b"),
+        range("a", "c"),
+        range("b", "\0"),
+        all_keys(),
+        range("c", "d"),
+    ]);
     fixture.put("b", "1");
-    let mut notices = fixture.summary(&mut stream);
-    notices.sort();
-    assert_eq!(notices, ["0@2: b=1", "1@2: b=1", "2@2: b=1", "3@2: b=1"]);
+    let mut responses = fixture.summary(&mut stream);
+    responses.sort();
+    assert_eq!(responses, ["0@2: b=1", "1@2: b=1", "2@2: b=1", "3@2: b=1"]);
 }
 
 #[test]
 fn streams_are_woken_only_by_matching_keys() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     assert!(fixture.poll(&mut stream).is_none());
     let wake_count = fixture.wake_count();
     fixture.put("b", "1");
@@ -37,10 +35,7 @@ fn streams_are_woken_only_by_matching_keys() {
 
 #[test]
 fn available_revisions_are_sent_in_one_response() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(range("a", "c")).unwrap();
-    stream.create(on("b")).unwrap();
+    let (fixture, mut stream) = watching([range("a", "c"), on("b")]);
     fixture.put("a", "1");
     fixture.commit(&[put("a", "2"), put("b", "2"), delete("c")]);
     fixture.commit(&[delete("a")]);
@@ -56,26 +51,17 @@ fn responses_are_limited_in_size_but_contain_whole_revisions() {
         large_batch_streams: 0,
         ..Options::default()
     });
-    let options = StreamOptions {
-        response_bytes: 1000,
-        ..StreamOptions::default()
-    };
-    let mut stream = fixture.hub.stream(options);
+    let mut stream = fixture.stream_with_response_bytes(1000);
     stream.create(all_keys()).unwrap();
     let large = "x".repeat(400);
     for _ in 0..4 {
         fixture.commit(&[put("a", &large), put("b", &large), put("c", &large)]);
     }
     fixture.put("a", "1");
-    let notices = fixture.notices(&mut stream);
-    let counts: Vec<_> = notices
-        .iter()
-        .map(|notice| match notice {
-            DecodedNotice::Events {
-                events, revision, ..
-            } => (*revision, events.len()),
-            other => panic!("{other:?}"),
-        })
+    let responses = fixture.responses(&mut stream);
+    let shapes = responses.iter().map(Decoded::shape);
+    let counts: Vec<_> = shapes
+        .map(|(_, revision, count, _)| (revision, count))
         .collect();
     assert_eq!(counts, [(2, 3), (3, 3), (4, 3), (5, 3), (6, 1)]);
 }
@@ -87,20 +73,17 @@ fn a_limited_number_of_streams_that_are_behind_get_larger_responses() {
         ..Options::default()
     });
     let [mut first, mut second] = [(); 2].map(|()| {
-        let mut stream = fixture.hub.stream(StreamOptions {
-            response_bytes: 10_000,
-            ..StreamOptions::default()
-        });
+        let mut stream = fixture.stream_with_response_bytes(10_000);
         stream.create(all_keys()).unwrap();
         stream
     });
     for number in 0..10 {
         fixture.put(&number.to_string(), &"x".repeat(10_000));
     }
-    let next_count = |stream: &mut WatchStream| match fixture.poll(stream) {
-        Some(DecodedNotice::Events { events, .. }) => events.len(),
-        None => 0,
-        other => panic!("{other:?}"),
+    let next_count = |stream: &mut WatchStream| {
+        fixture
+            .poll(stream)
+            .map_or(0, |response| response.shape().2)
     };
     assert_eq!([(); 2].map(|()| next_count(&mut first)), [1, 6]);
     assert_eq!([(); 2].map(|()| next_count(&mut second)), [1, 1]);
@@ -111,19 +94,16 @@ fn a_limited_number_of_streams_that_are_behind_get_larger_responses() {
 
 #[test]
 fn filtered_events_and_empty_responses_are_not_sent() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    let filtered = |filters| Subscription {
-        filters,
+    let filtered = |filters: &[i32]| WatchCreateRequest {
+        filters: filters.to_vec(),
         ..all_keys()
     };
-    stream.create(filtered(NO_PUT)).unwrap();
-    stream.create(filtered(NO_DELETE)).unwrap();
-    let both = Filters {
-        no_put: true,
-        no_delete: true,
-    };
-    stream.create(filtered(both)).unwrap();
+    let (no_put, no_delete, unknown) = (FilterType::Noput as i32, FilterType::Nodelete as i32, 17);
+    let (fixture, mut stream) = watching([
+        filtered(&[no_put]),
+        filtered(&[no_delete, unknown]),
+        filtered(&[no_put, no_delete]),
+    ]);
     fixture.put("a", "1");
     assert_eq!(fixture.summary(&mut stream), ["1@2: a=1"]);
     fixture.commit(&[delete("a"), put("b", "2")]);
@@ -142,8 +122,7 @@ fn previous_key_values_are_sent_only_on_request() {
         stream.create(with_prev(on("a"))).unwrap();
         stream.create(on("a")).unwrap();
         stream.create(with_prev(on("a"))).unwrap();
-        fixture.put("a", "1");
-        fixture.put("a", "2");
+        fixture.put_all(["1", "2"]);
         fixture.commit(&[delete("a")]);
         fixture.put("a", "4");
         assert_eq!(
@@ -158,7 +137,7 @@ fn previous_key_values_are_sent_only_on_request() {
         assert_eq!(
             reads,
             if hide_prevs { 2 } else { 0 },
-            "looked up once for all"
+            "loaded once for all watches"
         );
     }
 }
@@ -173,9 +152,7 @@ fn compacted_previous_key_values_are_omitted() {
             .store(hide_prevs, Ordering::Relaxed);
         let mut stream = fixture.stream();
         stream.create(with_prev(on("a"))).unwrap();
-        for value in ["1", "2", "3", "4"] {
-            fixture.put("a", value);
-        }
+        fixture.put_all(["1", "2", "3", "4"]);
         // etcd reads the previous value at the revision before the event: 3 is compacted here, 4 is not.
         fixture.store.compact(4);
         assert_eq!(fixture.summary(&mut stream), ["0@5: a=1 a=2 a=3 a=4(3)"]);
@@ -192,30 +169,21 @@ fn large_revisions_are_fragmented_only_on_request() {
         fragment_bytes: 1000,
         ..StreamOptions::default()
     };
-    let mut stream = fixture.hub.stream(options);
-    let fragmenting = Subscription {
-        fragment: true,
-        ..all_keys()
-    };
-    stream.create(fragmenting.clone()).unwrap();
+    let mut stream = fixture.watchable.stream(options);
+
+    stream.create(fragmenting()).unwrap();
     stream.create(all_keys()).unwrap();
     let value = "x".repeat(300);
     fixture.commit(&["a", "b", "c", "d", "e"].map(|key| put(key, &value)));
-    let responses: Vec<_> = fixture
-        .notices(&mut stream)
-        .into_iter()
-        .map(|notice| match notice {
-            DecodedNotice::Events {
-                watch,
-                revision,
-                events,
-                fragment,
-            } => (watch, revision, events.len(), fragment),
-            other => panic!("{other:?}"),
-        })
-        .collect();
+    let shapes = |stream: &mut WatchStream| -> Vec<_> {
+        fixture
+            .responses(stream)
+            .iter()
+            .map(Decoded::shape)
+            .collect()
+    };
     assert_eq!(
-        responses,
+        shapes(&mut stream),
         [
             (0, 2, 2, true),
             (0, 2, 2, true),
@@ -227,16 +195,7 @@ fn large_revisions_are_fragmented_only_on_request() {
     fixture.put("a", &"x".repeat(3000));
     stream.cancel(1).unwrap();
     fixture.put("a", "1");
-    let fragments = fixture
-        .notices(&mut stream)
-        .into_iter()
-        .map(|notice| match notice {
-            DecodedNotice::Events {
-                events, fragment, ..
-            } => (events.len(), fragment),
-            other => panic!("{other:?}"),
-        });
-    assert_eq!(fragments.collect::<Vec<_>>(), [(1, true), (1, false)]);
+    assert_eq!(shapes(&mut stream), [(0, 4, 1, true), (0, 4, 1, false)]);
 }
 
 #[test]
@@ -246,56 +205,49 @@ fn watch_cancelled_between_fragments_sends_no_more() {
         fragment_bytes: 300,
         ..StreamOptions::default()
     };
-    let mut stream = fixture.hub.stream(options);
-    let fragmenting = Subscription {
-        fragment: true,
-        ..all_keys()
-    };
-    stream.create(fragmenting).unwrap();
+    let mut stream = fixture.watchable.stream(options);
+
+    stream.create(fragmenting()).unwrap();
     let value = "x".repeat(300);
     fixture.commit(&["a", "b", "c"].map(|key| put(key, &value)));
-    assert!(matches!(
-        fixture.poll(&mut stream),
-        Some(DecodedNotice::Events { fragment: true, .. })
-    ));
+    let (.., is_fragment) = fixture.poll(&mut stream).unwrap().shape();
+    assert!(is_fragment);
     stream.cancel(0).unwrap();
-    assert!(fixture.notices(&mut stream).is_empty());
+    assert!(fixture.responses(&mut stream).is_empty());
 }
 
 #[test]
 fn watch_of_an_unread_stream_is_counted_as_slow() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    assert!(fixture.notices(&mut stream).is_empty());
+    let (fixture, mut stream) = watching([on("a")]);
+    assert!(fixture.responses(&mut stream).is_empty());
     for number in 0..=MAX_MARKS {
-        assert_eq!(fixture.hub.counts().slow_watchers, 0, "after {number}");
+        assert_eq!(
+            fixture.watchable.counts().slow_watchers,
+            0,
+            "after {number}"
+        );
         fixture.put("a", "1");
-        fixture.hub.match_pending();
+        fixture.watchable.match_pending();
     }
-    assert_eq!(fixture.hub.counts().slow_watchers, 1);
+    assert_eq!(fixture.watchable.counts().slow_watchers, 1);
     while fixture.poll(&mut stream).is_some() {}
-    assert_eq!(fixture.hub.counts().slow_watchers, 0);
+    assert_eq!(fixture.watchable.counts().slow_watchers, 0);
 }
 
 #[test]
 fn metrics_count_streams_watches_and_events() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    stream.create(on("a")).unwrap();
-    fixture.put("a", "1");
-    fixture.put("a", "2");
+    let (fixture, mut stream) = watching([on("a"), on("a")]);
+    fixture.put_all(["1", "2"]);
     assert!(fixture.poll(&mut stream).is_some());
-    let counts = fixture.hub.counts();
+    let counts = fixture.watchable.counts();
     assert_eq!((counts.events, counts.pending_events), (2, 2));
     assert!(fixture.poll(&mut stream).is_some());
-    let counts = fixture.hub.counts();
+    let counts = fixture.watchable.counts();
     assert_eq!((counts.events, counts.pending_events), (4, 0));
     stream.create(from(2, on("a"))).unwrap();
-    assert_eq!(fixture.hub.counts().slow_watchers, 1);
+    assert_eq!(fixture.watchable.counts().slow_watchers, 1);
     assert!(fixture.poll(&mut stream).is_some());
     assert!(fixture.poll(&mut stream).is_none());
-    assert_eq!(fixture.hub.counts().slow_watchers, 0);
-    assert_eq!(fixture.hub.counts().watchers, 3);
+    assert_eq!(fixture.watchable.counts().slow_watchers, 0);
+    assert_eq!(fixture.watchable.counts().watchers, 3);
 }

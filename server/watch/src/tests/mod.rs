@@ -1,4 +1,4 @@
-//! Tests the guarantees of the crate, with a store that does nothing in the background and a hub that matches only on
+//! Tests the guarantees of the crate, with a store that does nothing in the background and a dispatcher that matches only on
 //! request.
 
 mod compaction;
@@ -15,12 +15,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use metastore_mvcc::EventKind;
-use metastore_proto::etcdserverpb::WatchResponse;
+use metastore_proto::etcdserverpb::watch_create_request::FilterType;
+use metastore_proto::etcdserverpb::{self, WatchCreateRequest};
 use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::requests::watch;
 use prost::Message;
 
 use self::store::{Op, TestStore};
-use crate::{Filters, Hub, Notice, Options, StreamOptions, Subscription, WatchStream};
+use crate::options::Options;
+use crate::{StreamOptions, WatchResponse, WatchStream, WatchableStore};
 
 /// Returns the seeds to test, from `METASTORE_SEED` on. `WATCH_SEED=<seed>` selects a single one.
 fn seeds(count: u64) -> Vec<u64> {
@@ -35,7 +38,7 @@ fn seeds(count: u64) -> Vec<u64> {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-enum DecodedNotice {
+enum Decoded {
     Events {
         watch: i64,
         revision: i64,
@@ -54,10 +57,10 @@ struct Event {
     prev: Option<KeyValue>,
 }
 
-impl DecodedNotice {
-    fn of(notice: Notice) -> Self {
-        match notice {
-            Notice::Events {
+impl Decoded {
+    fn of(response: WatchResponse) -> Self {
+        match response {
+            WatchResponse::Events {
                 watch_id,
                 revision,
                 events,
@@ -65,7 +68,9 @@ impl DecodedNotice {
             } => {
                 let bytes = events.to_vec();
                 assert_eq!(bytes.len(), events.encoded_len());
-                let decoded = WatchResponse::decode(&bytes[..]).unwrap().events;
+                let decoded = etcdserverpb::WatchResponse::decode(&bytes[..])
+                    .unwrap()
+                    .events;
                 assert_eq!(decoded.len(), events.count());
                 let event = |event: metastore_proto::mvccpb::Event| Event {
                     kind: if event.r#type == 0 {
@@ -83,14 +88,27 @@ impl DecodedNotice {
                     fragment,
                 }
             }
-            Notice::Progress { watch_id, revision } => Self::Progress(watch_id, revision),
-            Notice::Compacted {
+            WatchResponse::Progress { watch_id, revision } => Self::Progress(watch_id, revision),
+            WatchResponse::Compacted {
                 watch_id,
                 compact_revision,
             } => Self::Compacted(watch_id, compact_revision),
-            Notice::Cancelled {
+            WatchResponse::Cancelled {
                 watch_id, reason, ..
             } => Self::Cancelled(watch_id, reason),
+        }
+    }
+
+    /// Returns the watch, the revision, the number of events, and whether more fragments follow.
+    fn shape(&self) -> (i64, i64, usize, bool) {
+        match self {
+            Self::Events {
+                watch,
+                revision,
+                events,
+                fragment,
+            } => (*watch, *revision, events.len(), *fragment),
+            other => panic!("{other:?}"),
         }
     }
 
@@ -106,7 +124,6 @@ impl DecodedNotice {
                 let mut summary =
                     format!("{watch}@{revision}{}:", if *fragment { "~" } else { "" });
                 for event in events {
-                    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
                     let value = match event.kind {
                         EventKind::Put => format!("={}", text(&event.kv.value)),
                         EventKind::Delete => "-".into(),
@@ -126,21 +143,19 @@ impl DecodedNotice {
     }
 }
 
-/// Counts its wake-ups.
 #[derive(Debug, Default)]
-struct Alarm(AtomicUsize);
+struct WakeCounter(AtomicUsize);
 
-impl Wake for Alarm {
+impl Wake for WakeCounter {
     fn wake(self: Arc<Self>) {
         self.0.fetch_add(1, Ordering::SeqCst);
     }
 }
 
-/// A store, a hub, and a waker.
 struct Fixture {
     store: Arc<TestStore>,
-    hub: Hub,
-    alarm: Arc<Alarm>,
+    watchable: WatchableStore,
+    wakes: Arc<WakeCounter>,
 }
 
 impl Fixture {
@@ -149,22 +164,29 @@ impl Fixture {
     }
 
     fn with_options(options: Options) -> Self {
-        let store = TestStore::new();
+        let store = Arc::<TestStore>::default();
         Self {
-            hub: Hub::with_source(store.clone(), options),
+            watchable: WatchableStore::with_source(store.clone(), options),
             store,
-            alarm: Arc::default(),
+            wakes: Arc::default(),
         }
     }
 
     fn stream(&self) -> WatchStream {
-        self.hub.stream(StreamOptions::default())
+        self.watchable.stream(StreamOptions::default())
     }
 
-    /// Commits a transaction and lets the hub match it.
+    fn stream_with_response_bytes(&self, response_bytes: usize) -> WatchStream {
+        self.watchable.stream(StreamOptions {
+            response_bytes,
+            ..StreamOptions::default()
+        })
+    }
+
+    /// Commits a transaction and lets the dispatcher match it.
     fn commit(&self, ops: &[Op]) -> i64 {
         let revision = self.store.commit(ops);
-        self.hub.match_pending();
+        self.watchable.match_pending();
         revision
     }
 
@@ -172,75 +194,97 @@ impl Fixture {
         self.commit(&[store::put(key, value)])
     }
 
-    /// Returns the next notice, or `None` if the stream is pending.
-    fn poll(&self, stream: &mut WatchStream) -> Option<DecodedNotice> {
-        let waker = Waker::from(self.alarm.clone());
+    /// Puts each value to the key `a`, with one revision for each.
+    fn put_all(&self, values: impl IntoIterator<Item = impl ToString>) {
+        for value in values {
+            self.put("a", &value.to_string());
+        }
+    }
+
+    /// Returns the next response, or `None` if the stream is pending.
+    fn poll(&self, stream: &mut WatchStream) -> Option<Decoded> {
+        let waker = Waker::from(self.wakes.clone());
         let mut cx = Context::from_waker(&waker);
         loop {
             let wake_count = self.wake_count();
             match stream.poll_next(&mut cx) {
-                Poll::Ready(notice) => return Some(DecodedNotice::of(notice)),
+                Poll::Ready(response) => return Some(Decoded::of(response)),
                 Poll::Pending if self.wake_count() == wake_count => return None,
                 Poll::Pending => {}
             }
         }
     }
 
-    /// Returns all available notices of a stream.
-    fn notices(&self, stream: &mut WatchStream) -> Vec<DecodedNotice> {
+    /// Returns all available responses of a stream.
+    fn responses(&self, stream: &mut WatchStream) -> Vec<Decoded> {
         std::iter::from_fn(|| self.poll(stream)).collect()
     }
 
     fn summary(&self, stream: &mut WatchStream) -> Vec<String> {
-        self.notices(stream)
+        self.responses(stream)
             .iter()
-            .map(DecodedNotice::summary)
+            .map(Decoded::summary)
             .collect()
     }
 
-    /// Returns the number of wake-ups so far.
     fn wake_count(&self) -> usize {
-        self.alarm.0.load(Ordering::SeqCst)
+        self.wakes.0.load(Ordering::SeqCst)
     }
 }
 
-fn on(key: &str) -> Subscription {
-    Subscription {
-        key: key.as_bytes().to_vec().into(),
-        ..Subscription::default()
+/// Returns a fixture and a stream with these watches.
+fn watching<const N: usize>(requests: [WatchCreateRequest; N]) -> (Fixture, WatchStream) {
+    let fixture = Fixture::new();
+    let mut stream = fixture.stream();
+    for request in requests {
+        stream.create(request).unwrap();
     }
+    (fixture, stream)
 }
 
-fn range(key: &str, end: &str) -> Subscription {
-    Subscription {
-        end: end.as_bytes().to_vec().into(),
+fn on(key: &str) -> WatchCreateRequest {
+    watch(key.to_owned())
+}
+
+fn range(key: &str, end: &str) -> WatchCreateRequest {
+    WatchCreateRequest {
+        range_end: end.to_owned().into(),
         ..on(key)
     }
 }
 
-fn all_keys() -> Subscription {
+fn all_keys() -> WatchCreateRequest {
     range("", "\0")
 }
 
-fn from(start_revision: i64, subscription: Subscription) -> Subscription {
-    Subscription {
+fn from(start_revision: i64, request: WatchCreateRequest) -> WatchCreateRequest {
+    WatchCreateRequest {
         start_revision,
-        ..subscription
+        ..request
     }
 }
 
-fn with_prev(subscription: Subscription) -> Subscription {
-    Subscription {
+fn with_prev(request: WatchCreateRequest) -> WatchCreateRequest {
+    WatchCreateRequest {
         prev_kv: true,
-        ..subscription
+        ..request
     }
 }
 
-const NO_PUT: Filters = Filters {
-    no_put: true,
-    no_delete: false,
-};
-const NO_DELETE: Filters = Filters {
-    no_put: false,
-    no_delete: true,
-};
+fn with_id(watch_id: i64, request: WatchCreateRequest) -> WatchCreateRequest {
+    WatchCreateRequest {
+        watch_id,
+        ..request
+    }
+}
+
+fn fragmenting() -> WatchCreateRequest {
+    WatchCreateRequest {
+        fragment: true,
+        ..all_keys()
+    }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8(bytes.to_vec()).unwrap()
+}

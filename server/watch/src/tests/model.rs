@@ -16,34 +16,30 @@ const KEYS: [&str; 6] = ["a", "b", "ba", "bb", "c", "d"];
 #[derive(Debug)]
 struct Client {
     stream: WatchStream,
-    alarm: Arc<Alarm>,
+    wakes: Arc<WakeCounter>,
     watches: BTreeMap<i64, Expected>,
-    /// Number of watches that were created so far.
     created: usize,
-    /// Number of wake-ups when the stream last had no notice; `None` if it may have one.
+    /// Number of wake-ups when the stream last had no response; `None` if it may have one.
     idle_wake_count: Option<usize>,
-    /// The pending progress requests.
-    requested: Vec<Request>,
+    requested: Vec<ProgressRequest>,
     /// Whether there are requests that may remain unanswered, because there were no watches for a while.
     has_dropped_requests: bool,
     progress_sent: i64,
 }
 
-/// A progress request.
 #[derive(Debug)]
-struct Request {
+struct ProgressRequest {
     /// The newest revision at the time of the request.
     revision: i64,
     /// Number of watches that were created before it.
     watches: usize,
 }
 
-/// The expected events of a watch.
 #[derive(Debug)]
 struct Expected {
     /// Number of watches that were created before it.
     number: usize,
-    subscription: Subscription,
+    request: WatchCreateRequest,
     /// The first revision that it receives.
     from: i64,
     start: i64,
@@ -58,21 +54,17 @@ struct Expected {
 impl Expected {
     fn matches(&self, logged: &Logged) -> bool {
         let key = &logged.kv.key[..];
-        let Subscription {
-            key: from,
-            end,
-            filters,
-            ..
-        } = &self.subscription;
+        let (from, end) = (&self.request.key, &self.request.range_end);
         let is_in_range = match &end[..] {
             b"" => key == from,
             b"\0" => key >= &from[..],
             end => key >= &from[..] && key < end,
         };
-        let filtered = match logged.kind {
-            EventKind::Put => filters.no_put,
-            EventKind::Delete => filters.no_delete,
+        let filter = match logged.kind {
+            EventKind::Put => FilterType::Noput,
+            EventKind::Delete => FilterType::Nodelete,
         };
+        let filtered = self.request.filters.contains(&filter.into());
         is_in_range && !filtered && logged.kv.mod_revision >= self.from
     }
 
@@ -106,11 +98,11 @@ impl Expected {
     fn check_events(&mut self, log: &[Logged], events: &[Event], compacted: i64) {
         assert!(!events.is_empty());
         for event in events {
-            let expected = self.next(log).expect("an event that never was");
+            let expected = self.next(log).expect("an unexpected event");
             assert_eq!((event.kind, &event.kv), (expected.kind, &expected.kv));
             match &event.prev {
-                Some(_) => assert!(self.subscription.prev_kv && event.prev == expected.prev_kv),
-                None if self.subscription.prev_kv && expected.kv.mod_revision > compacted => {
+                Some(_) => assert!(self.request.prev_kv && event.prev == expected.prev_kv),
+                None if self.request.prev_kv && expected.kv.mod_revision > compacted => {
                     assert_eq!(expected.prev_kv, None);
                 }
                 None => {}
@@ -121,15 +113,15 @@ impl Expected {
 }
 
 impl Client {
-    fn new(hub: &Hub, rng: &mut StdRng) -> Self {
+    fn new(watchable: &WatchableStore, rng: &mut StdRng) -> Self {
         let options = StreamOptions {
             response_bytes: *[1, 300, 1000, 100_000].choose(rng).unwrap(),
             fragment_bytes: *[200, 2 << 20].choose(rng).unwrap(),
             ..StreamOptions::default()
         };
         Self {
-            stream: hub.stream(options),
-            alarm: Arc::default(),
+            stream: watchable.stream(options),
+            wakes: Arc::default(),
             watches: BTreeMap::new(),
             created: 0,
             idle_wake_count: None,
@@ -147,19 +139,24 @@ impl Client {
             3 => newest + rng.random_range(0..5),
             _ => rng.random_range(1..=newest),
         };
-        let subscription = Subscription {
-            id: rng.random_bool(0.2).then(|| rng.random_range(0..8)),
+        let filters = [FilterType::Noput as i32, FilterType::Nodelete as i32];
+        let request = WatchCreateRequest {
+            watch_id: if rng.random_bool(0.2) {
+                rng.random_range(0..8)
+            } else {
+                0
+            },
             prev_kv: rng.random_bool(0.3),
             fragment: rng.random_bool(0.3),
-            filters: Filters {
-                no_put: rng.random_bool(0.1),
-                no_delete: rng.random_bool(0.1),
-            },
+            filters: filters
+                .into_iter()
+                .filter(|_| rng.random_bool(0.1))
+                .collect(),
             ..from(start, range(key, end))
         };
         self.idle_wake_count = None;
-        let id = subscription.id.unwrap_or(0);
-        match self.stream.create(subscription.clone()) {
+        let id = request.watch_id;
+        match self.stream.create(request.clone()) {
             Ok(created) => {
                 assert_eq!(created.revision, newest);
                 assert!(id == 0 || id == created.watch_id);
@@ -171,7 +168,7 @@ impl Client {
                     complete: 0,
                     in_fragments: false,
                     is_ended: false,
-                    subscription,
+                    request,
                 };
                 self.created += 1;
                 assert!(self.watches.insert(created.watch_id, expected).is_none());
@@ -198,7 +195,7 @@ impl Client {
         let open = self.watches.values().filter(|watch| !watch.is_ended);
         let oldest = open.map(|watch| watch.number).min();
         let is_answerable =
-            |request: &Request| oldest.is_some_and(|oldest| oldest < request.watches);
+            |request: &ProgressRequest| oldest.is_some_and(|oldest| oldest < request.watches);
         let count = self.requested.len();
         self.requested.retain(is_answerable);
         self.has_dropped_requests |= self.requested.len() < count;
@@ -208,37 +205,37 @@ impl Client {
         self.stream.request_progress();
         self.idle_wake_count = None;
         if self.watches.values().any(|watch| !watch.is_ended) {
-            self.requested.push(Request {
+            self.requested.push(ProgressRequest {
                 revision: newest,
                 watches: self.created,
             });
         }
     }
 
-    /// Reads and checks one notice. Returns whether there was one.
+    /// Reads and checks one response. Returns whether there was one.
     fn read(&mut self, store: &TestStore) -> bool {
-        let waker = Waker::from(self.alarm.clone());
-        let wake_count = self.alarm.0.load(Ordering::SeqCst);
+        let waker = Waker::from(self.wakes.clone());
+        let wake_count = self.wakes.0.load(Ordering::SeqCst);
         let is_asleep = self.idle_wake_count == Some(wake_count) && store.is_in_memory();
         match self.stream.poll_next(&mut Context::from_waker(&waker)) {
             Poll::Pending => {
                 self.idle_wake_count = Some(wake_count);
                 false
             }
-            Poll::Ready(notice) => {
-                assert!(!is_asleep, "{notice:?} came without a wake");
+            Poll::Ready(response) => {
+                assert!(!is_asleep, "{response:?} came without a wake");
                 self.idle_wake_count = None;
-                self.check(DecodedNotice::of(notice), store);
+                self.check(Decoded::of(response), store);
                 true
             }
         }
     }
 
-    fn check(&mut self, notice: DecodedNotice, store: &TestStore) {
+    fn check(&mut self, response: Decoded, store: &TestStore) {
         let log = store.log();
         let compacted = store.compact_revision();
-        match notice {
-            DecodedNotice::Events {
+        match response {
+            Decoded::Events {
                 watch,
                 revision,
                 events,
@@ -253,7 +250,7 @@ impl Client {
                 );
                 let expected = self.watches.get_mut(&watch).expect("an unknown watch");
                 assert!(!expected.is_ended);
-                assert!(!fragment || expected.subscription.fragment);
+                assert!(!fragment || expected.request.fragment);
                 expected.check_events(&log, &events, compacted);
                 expected.in_fragments = fragment;
                 assert!(revision <= store.revision());
@@ -263,7 +260,7 @@ impl Client {
                     self.progress_sent = self.progress_sent.max(revision);
                 }
             }
-            DecodedNotice::Progress(-1, revision) => {
+            Decoded::Progress(-1, revision) => {
                 let dropped = std::mem::take(&mut self.has_dropped_requests).then_some(0);
                 let first = dropped.or(self.requested.first().map(|first| first.revision));
                 let first = first.expect("a progress notification without a request");
@@ -277,7 +274,7 @@ impl Client {
                     watch.check_complete(&log, revision);
                 }
             }
-            DecodedNotice::Compacted(watch, revision) => {
+            Decoded::Compacted(watch, revision) => {
                 let expected = self.watches.get_mut(&watch).expect("an unknown watch");
                 assert!(revision <= compacted);
                 assert!(!expected.is_ended && !expected.in_fragments);
@@ -322,7 +319,7 @@ impl Client {
     }
 
     fn is_woken(&self) -> bool {
-        self.idle_wake_count != Some(self.alarm.0.load(Ordering::SeqCst))
+        self.idle_wake_count != Some(self.wakes.0.load(Ordering::SeqCst))
     }
 }
 
@@ -360,11 +357,11 @@ fn run_clients(seed: u64, slow: bool, steps: usize) {
                     store.commit(&transaction(rng, number));
                 }
             }
-            30..40 => fixture.hub.match_pending(),
+            30..40 => fixture.watchable.match_pending(),
             40..50 => {
-                fixture.hub.core().match_step();
+                fixture.watchable.core.match_step();
             }
-            50..52 if clients.len() < 4 => clients.push(Client::new(&fixture.hub, rng)),
+            50..52 if clients.len() < 4 => clients.push(Client::new(&fixture.watchable, rng)),
             52 if !clients.is_empty() => {
                 clients.swap_remove(rng.random_range(0..clients.len()));
             }
@@ -391,18 +388,18 @@ fn run_clients(seed: u64, slow: bool, steps: usize) {
             }
         }
     }
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     for client in &mut clients {
         client.finish(store);
     }
-    let counts = fixture.hub.counts();
+    let counts = fixture.watchable.counts();
     if !slow {
         assert_eq!((counts.pending_events, counts.slow_watchers), (0, 0));
     }
     let watches: usize = clients.iter().map(|client| client.watches.len()).sum();
     assert_eq!(counts.watchers, watches as i64);
     drop(clients);
-    assert_eq!(fixture.hub.counts().watchers, 0);
+    assert_eq!(fixture.watchable.counts().watchers, 0);
 }
 
 #[test]

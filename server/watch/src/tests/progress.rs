@@ -6,15 +6,15 @@ use tokio::time::advance;
 
 use super::*;
 
-fn idle_watch(start: i64, key: &str) -> Subscription {
-    Subscription {
+fn idle_watch(start: i64, key: &str) -> WatchCreateRequest {
+    WatchCreateRequest {
         progress_notify: true,
         ..from(start, on(key))
     }
 }
 
 fn with_interval(fixture: &Fixture, interval: Duration) -> WatchStream {
-    fixture.hub.stream(StreamOptions {
+    fixture.watchable.stream(StreamOptions {
         progress_interval: interval,
         ..StreamOptions::default()
     })
@@ -22,10 +22,7 @@ fn with_interval(fixture: &Fixture, interval: Duration) -> WatchStream {
 
 #[test]
 fn progress_request_reports_the_newest_revision() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    stream.create(on("b")).unwrap();
+    let (fixture, mut stream) = watching([on("a"), on("b")]);
     stream.request_progress();
     assert_eq!(fixture.summary(&mut stream), ["-1@1"], "never revision 0");
     fixture.put("other", "1");
@@ -36,8 +33,7 @@ fn progress_request_reports_the_newest_revision() {
 
 #[test]
 fn stream_without_watches_sends_no_progress() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
+    let (fixture, mut stream) = watching([]);
     stream.request_progress();
     assert!(fixture.summary(&mut stream).is_empty());
     stream.create(on("a")).unwrap();
@@ -49,9 +45,7 @@ fn stream_without_watches_sends_no_progress() {
 
 #[test]
 fn events_precede_requested_progress() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     fixture.put("a", "1");
     fixture.put("b", "1");
     stream.request_progress();
@@ -60,43 +54,37 @@ fn events_precede_requested_progress() {
 
 #[test]
 fn progress_request_waits_until_earlier_commits_are_matched() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     fixture.store.commit(&[store::put("a", "1")]);
     fixture.store.commit(&[store::put("b", "1")]);
     stream.request_progress();
     assert!(fixture.poll(&mut stream).is_none());
     let wake_count = fixture.wake_count();
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     assert!(fixture.wake_count() > wake_count);
     assert_eq!(fixture.summary(&mut stream), ["0@2: a=1", "-1@3"]);
 }
 
 #[test]
 fn progress_request_completes_without_matching_events() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     fixture.store.commit(&[store::put("b", "1")]);
     stream.request_progress();
     assert!(fixture.poll(&mut stream).is_none());
     let wake_count = fixture.wake_count();
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     assert_eq!(fixture.wake_count(), wake_count + 1);
     assert_eq!(fixture.summary(&mut stream), ["-1@2"]);
 }
 
 #[test]
 fn pending_progress_requests_are_answered_together() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     fixture.store.commit(&[store::put("b", "1")]);
     stream.request_progress();
     stream.request_progress();
     assert!(fixture.poll(&mut stream).is_none());
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     fixture.store.commit(&[store::put("b", "2")]);
     stream.request_progress();
     assert_eq!(
@@ -104,7 +92,7 @@ fn pending_progress_requests_are_answered_together() {
         ["-1@2"],
         "the first two are answered"
     );
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     assert_eq!(fixture.summary(&mut stream), ["-1@3"], "and the third");
     assert!(fixture.summary(&mut stream).is_empty());
 }
@@ -112,14 +100,8 @@ fn pending_progress_requests_are_answered_together() {
 #[test]
 fn progress_request_waits_for_unsynced_watches() {
     let fixture = Fixture::new();
-    let options = StreamOptions {
-        response_bytes: 1,
-        ..StreamOptions::default()
-    };
-    let mut stream = fixture.hub.stream(options);
-    for value in ["1", "2", "3"] {
-        fixture.put("a", value);
-    }
+    let mut stream = fixture.stream_with_response_bytes(1);
+    fixture.put_all(["1", "2", "3"]);
     stream.create(from(2, on("a"))).unwrap();
     stream.create(on("b")).unwrap();
     stream.request_progress();
@@ -132,30 +114,21 @@ fn progress_request_waits_for_unsynced_watches() {
 #[test]
 fn progress_request_is_answered_under_constant_load() {
     let fixture = Fixture::new();
-    let options = StreamOptions {
-        response_bytes: 1,
-        ..StreamOptions::default()
-    };
-    let mut stream = fixture.hub.stream(options);
+    let mut stream = fixture.stream_with_response_bytes(1);
     stream.create(on("a")).unwrap();
-    for value in ["1", "2", "3"] {
-        fixture.put("a", value);
-    }
+    fixture.put_all(["1", "2", "3"]);
     stream.request_progress();
-    let mut notices = Vec::new();
-    while !notices.contains(&"-1@4".to_string()) {
-        assert!(notices.len() < 5, "{notices:?}");
+    let mut responses = Vec::new();
+    while !responses.contains(&"-1@4".to_string()) {
+        assert!(responses.len() < 5, "{responses:?}");
         fixture.put("a", "more");
-        notices.push(fixture.poll(&mut stream).unwrap().summary());
+        responses.push(fixture.poll(&mut stream).unwrap().summary());
     }
 }
 
 #[test]
 fn progress_request_waits_for_future_start_revisions() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    stream.create(from(4, on("b"))).unwrap();
+    let (fixture, mut stream) = watching([on("a"), from(4, on("b"))]);
     stream.request_progress();
     assert!(fixture.summary(&mut stream).is_empty());
     fixture.put("other", "1");
@@ -175,11 +148,8 @@ fn progress_request_waits_for_future_start_revisions() {
 
 #[test]
 fn compacted_watch_does_not_block_progress() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    for value in ["1", "2", "3"] {
-        fixture.put("a", value);
-    }
+    let (fixture, mut stream) = watching([]);
+    fixture.put_all(["1", "2", "3"]);
     fixture.store.compact(4);
     stream.create(from(2, on("a"))).unwrap();
     stream.create(on("a")).unwrap();
@@ -259,7 +229,7 @@ async fn only_synced_watches_receive_periodic_progress() {
     advance(Duration::from_millis(70)).await;
     assert!(
         fixture.summary(&mut stream).is_empty(),
-        "one is in the future, one was just told"
+        "one starts in the future, the other has just received events"
     );
     advance(Duration::from_millis(110)).await;
     assert_eq!(fixture.summary(&mut stream), ["1@2"]);
@@ -276,12 +246,12 @@ async fn events_precede_periodic_progress() {
     advance(2 * interval).await;
     fixture.put("a", "1");
     fixture.put("b", "1");
-    // Both watches are due and both have events. The order does not matter, but no notice may be ahead of an event.
+    // Both watches are due and both have events. The order does not matter, but no notification may be ahead of an event.
     let mut delivered = 1;
-    for notice in fixture.notices(&mut stream) {
-        match notice {
-            DecodedNotice::Events { .. } => delivered += 1,
-            DecodedNotice::Progress(_, revision) => {
+    for response in fixture.responses(&mut stream) {
+        match response {
+            Decoded::Events { .. } => delivered += 1,
+            Decoded::Progress(_, revision) => {
                 assert!(revision <= delivered, "{revision} is ahead of {delivered}")
             }
             other => panic!("{other:?}"),

@@ -44,23 +44,38 @@ pub(super) fn member_with_pin_timeout(pin_timeout: Duration) -> Member {
     }
 }
 
+/// Starts a member for which a commit with more than `commit_events` events is large.
+fn start(commit_events: usize) -> (WatchableStore, Writer, tempfile::TempDir) {
+    let member = member();
+    let options = Options {
+        commit_events,
+        ..Options::default()
+    };
+    (
+        WatchableStore::with_options(member.store, options),
+        member.writer,
+        member._directory,
+    )
+}
+
+/// Puts the value `1` to all keys in one transaction.
+pub(super) fn put_keys(writer: &mut Writer, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+    let mut txn = writer.begin();
+    for key in keys {
+        txn.put(key, "1", 0);
+    }
+}
+
 pub(super) async fn summary(stream: &mut WatchStream) -> String {
-    DecodedNotice::of(stream.next().await).summary()
+    Decoded::of(stream.next().await).summary()
 }
 
 #[tokio::test]
 async fn events_of_the_store_are_delivered() {
-    let Member {
-        store, mut writer, ..
-    } = member();
-    let hub = Hub::new(store);
-    let mut stream = hub.stream(StreamOptions::default());
+    let (watchable, mut writer, _directory) = start(Options::default().commit_events);
+    let mut stream = watchable.stream(StreamOptions::default());
     stream.create(with_prev(range("a", "c"))).unwrap();
-    let mut txn = writer.begin();
-    txn.put("a", "1", 0);
-    txn.put("b", "1", 0);
-    txn.put("c", "1", 0);
-    txn.commit();
+    put_keys(&mut writer, ["a", "b", "c"]);
     assert_eq!(summary(&mut stream).await, "0@2: a=1 b=1");
     let mut txn = writer.begin();
     txn.put("a", "2", 0);
@@ -81,23 +96,12 @@ async fn events_of_the_store_are_delivered() {
 
 #[tokio::test]
 async fn watches_receive_only_matching_events_of_a_large_commit() {
-    let Member {
-        store, mut writer, ..
-    } = member();
-    let options = Options {
-        commit_events: 3,
-        ..Options::default()
-    };
-    let hub = Hub::with_options(store, options);
-    let mut all = hub.stream(StreamOptions::default());
+    let (watchable, mut writer, _directory) = start(3);
+    let mut all = watchable.stream(StreamOptions::default());
     all.create(with_prev(range("a", "b"))).unwrap();
-    let mut single = hub.stream(StreamOptions::default());
+    let mut single = watchable.stream(StreamOptions::default());
     single.create(on("a3")).unwrap();
-    let mut txn = writer.begin();
-    for number in 0..5 {
-        txn.put(format!("a{number}"), "1", 0);
-    }
-    txn.commit();
+    put_keys(&mut writer, ["a0", "a1", "a2", "a3", "a4"]);
     writer.begin().delete_range("a", "b", false).unwrap();
     assert_eq!(summary(&mut all).await, "0@2: a0=1 a1=1 a2=1 a3=1 a4=1");
     let deleted = "0@3: a0-(1) a1-(1) a2-(1) a3-(1) a4-(1)";
@@ -108,30 +112,20 @@ async fn watches_receive_only_matching_events_of_a_large_commit() {
 
 /// Receives a large commit while the stream gets new watches. The watch is created before or after the commit.
 async fn receive_while_watches_are_created(creates_watch_after_commit: bool) -> Option<String> {
-    let Member {
-        store, mut writer, ..
-    } = member();
-    let options = Options {
-        commit_events: 1,
-        ..Options::default()
-    };
-    let hub = Hub::with_options(store, options);
-    let mut stream = hub.stream(StreamOptions::default());
+    let (watchable, mut writer, _directory) = start(1);
+    let mut stream = watchable.stream(StreamOptions::default());
     if !creates_watch_after_commit {
         stream.create(range("a", "b")).unwrap();
     }
-    let mut txn = writer.begin();
-    txn.put("a1", "1", 0);
-    txn.put("a2", "1", 0);
-    txn.commit();
+    put_keys(&mut writer, ["a1", "a2"]);
     if creates_watch_after_commit {
         stream.create(from(2, range("a", "b"))).unwrap();
     }
     let deadline = Instant::now() + Duration::from_secs(60);
     for number in (0..).take_while(|_| Instant::now() < deadline) {
         let next = std::future::poll_fn(|cx| Poll::Ready(stream.poll_next(cx))).await;
-        if let Poll::Ready(notice) = next {
-            return Some(DecodedNotice::of(notice).summary());
+        if let Poll::Ready(response) = next {
+            return Some(Decoded::of(response).summary());
         }
         // There is a new watch whenever a read ends.
         stream.create(on(&format!("b{number}"))).unwrap();
@@ -150,22 +144,15 @@ async fn new_watches_do_not_delay_the_events_of_a_large_commit() {
 
 #[tokio::test]
 async fn streams_with_the_same_ranges_share_the_events_of_a_large_commit() {
-    let Member {
-        store, mut writer, ..
-    } = member();
-    let hub = Hub::new(store);
-    let mut txn = writer.begin();
-    for key in ["a1", "a2", "b"] {
-        txn.put(key, "1", 0);
-    }
-    txn.commit();
+    let (watchable, mut writer, _directory) = start(Options::default().commit_events);
+    put_keys(&mut writer, ["a1", "a2", "b"]);
     let read = async |end: &str, with_prev| {
         let range = decode_key_range(b"a", end.as_bytes()).unwrap();
         let limits = EventLimits {
             with_prev,
             ..EventLimits::default()
         };
-        let read = hub.core().read_large_commit(2, vec![range], limits);
+        let read = watchable.core.read_large_commit(2, vec![range], limits);
         read.await.unwrap().commits.remove(0)
     };
     let first = read("b", true).await;
@@ -179,11 +166,11 @@ async fn streams_with_the_same_ranges_share_the_events_of_a_large_commit() {
 }
 
 #[tokio::test]
-async fn task_of_the_hub_ends_with_the_last_stream() {
+async fn task_of_the_dispatcher_ends_with_the_last_stream() {
     let Member { store, .. } = member();
-    let hub = Hub::new(store);
-    let stream = hub.stream(StreamOptions::default());
-    drop(hub);
+    let watchable = WatchableStore::new(store);
+    let stream = watchable.stream(StreamOptions::default());
+    drop(watchable);
     let metrics = tokio::runtime::Handle::current().metrics();
     tokio::task::yield_now().await;
     assert_eq!(metrics.num_alive_tasks(), 1, "the stream needs it");
@@ -262,14 +249,14 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(hub: &Hub, seed: u64, compacted: Arc<AtomicI64>) -> Self {
+    fn new(watchable: &WatchableStore, seed: u64, compacted: Arc<AtomicI64>) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let options = StreamOptions {
             response_bytes: [200, 2000, 100_000][rng.random_range(0..3)],
             ..StreamOptions::default()
         };
         Self {
-            stream: hub.stream(options),
+            stream: watchable.stream(options),
             rng,
             received: BTreeMap::new(),
             end: 0,
@@ -283,13 +270,13 @@ impl Reader {
             if self.end == 0 {
                 self.end = newest.load(Ordering::SeqCst);
                 match self.end {
-                    0 => self.subscribe(),
+                    0 => self.create_watch(),
                     _ => self.request_progress(),
                 }
             }
             let next = tokio::time::timeout(Duration::from_millis(20), self.stream.next());
-            if let Ok(notice) = next.await
-                && self.record(DecodedNotice::of(notice))
+            if let Ok(response) = next.await
+                && self.record(Decoded::of(response))
             {
                 return self.received.into_values().collect();
             }
@@ -300,8 +287,7 @@ impl Reader {
         }
     }
 
-    /// Sometimes creates a new watch.
-    fn subscribe(&mut self) {
+    fn create_watch(&mut self) {
         let rng = &mut self.rng;
         if !self.received.is_empty() && (self.received.len() == 12 || rng.random_bool(0.95)) {
             return;
@@ -340,7 +326,7 @@ impl Reader {
 
     /// Requests the last progress notification.
     fn request_progress(&mut self) {
-        // Without a watch, or with one that waits for a future revision, there would be no notice.
+        // Without a watch, or with one that waits for a future revision, there would be no response.
         self.stream.create(on("nothing")).unwrap();
         let Self {
             received,
@@ -352,10 +338,10 @@ impl Reader {
         stream.request_progress();
     }
 
-    /// Records a notice. Returns whether it was the last one.
-    fn record(&mut self, notice: DecodedNotice) -> bool {
-        match notice {
-            DecodedNotice::Events {
+    /// Records a response. Returns whether it was the last one.
+    fn record(&mut self, response: Decoded) -> bool {
+        match response {
+            Decoded::Events {
                 watch,
                 events,
                 revision,
@@ -367,7 +353,7 @@ impl Reader {
                         assert_eq!(prev.key, event.kv.key);
                         assert!(prev.mod_revision < event.kv.mod_revision);
                     }
-                    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+
                     (
                         event.kv.mod_revision,
                         text(&event.kv.key),
@@ -378,7 +364,7 @@ impl Reader {
                 received.complete = revision;
                 false
             }
-            DecodedNotice::Progress(-1, revision) => {
+            Decoded::Progress(-1, revision) => {
                 assert!(revision >= self.end && self.end > 0);
                 for received in self
                     .received
@@ -389,7 +375,7 @@ impl Reader {
                 }
                 true
             }
-            DecodedNotice::Compacted(watch, revision) => {
+            Decoded::Compacted(watch, revision) => {
                 let received = self.received.get_mut(&watch).unwrap();
                 assert!(received.from.max(received.complete) < revision);
                 assert!(revision <= self.compacted.load(Ordering::SeqCst));
@@ -417,11 +403,11 @@ async fn concurrent_readers_receive_all_events_once() {
             ring_bytes,
             ..Options::default()
         };
-        let hub = Hub::with_options(store.clone(), options);
+        let watchable = WatchableStore::with_options(store.clone(), options);
         let newest = Arc::<AtomicI64>::default();
         let compacted = Arc::<AtomicI64>::default();
         let reader = |number| {
-            let reader = Reader::new(&hub, seed.wrapping_add(number), compacted.clone());
+            let reader = Reader::new(&watchable, seed.wrapping_add(number), compacted.clone());
             tokio::spawn(reader.run(newest.clone()))
         };
         let readers: Vec<_> = (1..25).map(reader).collect();
@@ -457,9 +443,9 @@ async fn concurrent_readers_receive_all_events_once() {
         }
         eprintln!("{watches} watches, {events} events, {compacted_watches} compacted");
         assert_eq!(
-            hub.counts(),
+            watchable.counts(),
             crate::Counts {
-                events: hub.counts().events,
+                events: watchable.counts().events,
                 ..Default::default()
             }
         );

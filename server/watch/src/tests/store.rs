@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use metastore_mvcc::{EventKind, EventLimits, PrevKv, Revision};
 use metastore_proto::mvccpb::KeyValue;
 use parking_lot::Mutex;
@@ -14,7 +13,6 @@ use crate::event_source::{
     Change, Commit, CommitPart, CommitPin, EventSource, History, HistoryError,
 };
 
-/// An operation of a transaction.
 #[derive(Debug, Clone)]
 pub(super) enum Op {
     Put(String, String),
@@ -36,27 +34,21 @@ pub(super) struct TestStore {
     pub(super) slow: AtomicBool,
     /// Makes previous key-values of following commits available only by their revision.
     pub(super) hide_prevs: AtomicBool,
-    /// Makes reads fail.
     pub(super) broken: AtomicBool,
     /// Number of reads of commits.
     pub(super) reads: AtomicUsize,
-    /// Number of reads of single values.
     pub(super) value_reads: AtomicUsize,
 }
 
 #[derive(Default)]
 struct StoreContent {
     /// The commits from revision 2 on.
-    commits: Vec<Written>,
+    commits: Vec<Vec<Logged>>,
     log: Arc<Vec<Logged>>,
     /// The newest version of each key.
     newest: BTreeMap<String, (Revision, KeyValue)>,
     values: BTreeMap<Revision, KeyValue>,
     compact_revision: Option<i64>,
-}
-
-struct Written {
-    changes: Vec<Logged>,
 }
 
 /// A change with its previous value.
@@ -81,8 +73,11 @@ impl Logged {
 }
 
 impl TestStore {
-    pub(super) fn new() -> Arc<Self> {
-        Arc::default()
+    fn check_disk(&self) -> Result<(), HistoryError> {
+        if self.broken.load(Ordering::Relaxed) {
+            return Err(HistoryError::Failed("the disk has failed".into()));
+        }
+        Ok(())
     }
 
     /// Commits a transaction. Deletions of keys that do not exist are ignored.
@@ -108,37 +103,29 @@ impl TestStore {
                 }
                 Some((_, kv)) => PrevKv::InMemory(kv.encode_to_vec().into()),
             };
-            let key_bytes = Bytes::copy_from_slice(key.as_bytes());
-            let Some(value) = value else {
-                if prev_kv.is_some() {
-                    let kv = KeyValue {
-                        key: key_bytes,
-                        mod_revision: main,
-                        ..Default::default()
-                    };
-                    changes.push(Logged {
-                        kind: EventKind::Delete,
-                        kv,
-                        prev_kv: prev_kv.map(|(_, kv)| kv),
-                        prev,
-                    });
-                }
-                continue;
-            };
-            let kv = KeyValue {
-                key: key_bytes,
-                value: Bytes::copy_from_slice(value.as_bytes()),
-                create_revision: prev_kv.as_ref().map_or(main, |(_, kv)| kv.create_revision),
+
+            let prev_kv = prev_kv.map(|(_, kv)| kv);
+            let mut kv = KeyValue {
+                key: key.clone().into(),
                 mod_revision: main,
-                version: prev_kv.as_ref().map_or(1, |(_, kv)| kv.version + 1),
-                lease: 0,
+                ..KeyValue::default()
             };
-            state.newest.insert(key.clone(), (at, kv.clone()));
-            state.values.insert(at, kv.clone());
+            let kind = match value {
+                None if prev_kv.is_none() => continue,
+                None => EventKind::Delete,
+                Some(value) => {
+                    kv.value = value.clone().into();
+                    kv.create_revision = prev_kv.as_ref().map_or(main, |kv| kv.create_revision);
+                    kv.version = prev_kv.as_ref().map_or(1, |kv| kv.version + 1);
+                    state.newest.insert(key.clone(), (at, kv.clone()));
+                    state.values.insert(at, kv.clone());
+                    EventKind::Put
+                }
+            };
             changes.push(Logged {
-                kind: EventKind::Put,
+                kind,
                 kv,
-                prev_kv: prev_kv.map(|(_, kv)| kv),
+                prev_kv,
                 prev,
             });
         }
@@ -146,7 +133,7 @@ impl TestStore {
             return main - 1;
         }
         Arc::make_mut(&mut state.log).extend(changes.iter().cloned());
-        state.commits.push(Written { changes });
+        state.commits.push(changes);
         main
     }
 
@@ -181,9 +168,7 @@ impl EventSource for TestStore {
 
     fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        if self.broken.load(Ordering::Relaxed) {
-            return Err(HistoryError::Failed("the disk is gone".into()));
-        }
+        self.check_disk()?;
         let state = self.state.lock();
         if let Some(revision) = state.compact_revision.filter(|revision| from < *revision) {
             return Err(HistoryError::Compacted(revision));
@@ -195,14 +180,14 @@ impl EventSource for TestStore {
         let (mut bytes, mut events) = (0, 0);
         let first = usize::try_from(from.max(2) - 2).unwrap();
         for (commit, at) in state.commits.iter().skip(first).zip(first as i64 + 2..) {
-            if commit.changes.len() > limits.revision_events {
+            if commit.len() > limits.revision_events {
                 if at == from {
                     return Err(HistoryError::LargeCommit);
                 }
                 history.through = at - 1;
                 break;
             }
-            let changes = commit.changes.iter().map(|logged| {
+            let changes = commit.iter().map(|logged| {
                 bytes += logged.kv.encoded_len();
                 events += 1;
                 logged.change(limits.with_prev)
@@ -222,16 +207,14 @@ impl EventSource for TestStore {
         from: Revision,
         limits: &EventLimits,
     ) -> Result<CommitPart, HistoryError> {
-        if self.broken.load(Ordering::Relaxed) {
-            return Err(HistoryError::Failed("the disk is gone".into()));
-        }
+        self.check_disk()?;
         let state = self.state.lock();
         if let Some(revision) = state.compact_revision
             && from.main < revision
         {
             return Err(HistoryError::Compacted(revision));
         }
-        let commit_changes = &state.commits[usize::try_from(from.main - 2).unwrap()].changes;
+        let commit_changes = &state.commits[usize::try_from(from.main - 2).unwrap()];
         // Parts of two changes are enough to interrupt a commit anywhere.
         let start = from.sub as usize;
         let end = commit_changes.len().min(start + 2);
@@ -255,9 +238,7 @@ impl EventSource for TestStore {
 
     fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, HistoryError> {
         self.value_reads.fetch_add(1, Ordering::Relaxed);
-        if self.broken.load(Ordering::Relaxed) {
-            return Err(HistoryError::Failed("the disk is gone".into()));
-        }
+        self.check_disk()?;
         let state = self.state.lock();
         Ok(state
             .values

@@ -4,7 +4,7 @@ use std::sync::Weak;
 
 use super::*;
 use crate::event_source::Commit;
-use crate::inbox::MAX_MARKS;
+use crate::revision_queue::MAX_MARKS;
 
 fn tiny_ring() -> Fixture {
     Fixture::with_options(Options {
@@ -14,14 +14,12 @@ fn tiny_ring() -> Fixture {
 }
 
 /// Returns the values of all events of a watch.
-fn values(notices: &[DecodedNotice], watch_id: i64) -> Vec<String> {
-    let events = notices.iter().flat_map(|notice| match notice {
-        DecodedNotice::Events { watch, events, .. } if *watch == watch_id => events.clone(),
+fn values(responses: &[Decoded], watch_id: i64) -> Vec<String> {
+    let events = responses.iter().flat_map(|response| match response {
+        Decoded::Events { watch, events, .. } if *watch == watch_id => events.clone(),
         _ => Vec::new(),
     });
-    events
-        .map(|event| String::from_utf8(event.kv.value.to_vec()).unwrap())
-        .collect()
+    events.map(|event| text(&event.kv.value)).collect()
 }
 
 fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
@@ -40,12 +38,12 @@ fn slow_client_receives_all_events_later() {
             fixture.put("other", "");
         }
         fixture.put("b", "1");
-        let notices = fixture.notices(&mut stream);
-        assert_eq!(values(&notices, 0), numbers(0..count));
-        assert_eq!(values(&notices, 1), ["1"]);
+        let responses = fixture.responses(&mut stream);
+        assert_eq!(values(&responses, 0), numbers(0..count));
+        assert_eq!(values(&responses, 1), ["1"]);
         fixture.put("a", "last");
-        assert_eq!(values(&fixture.notices(&mut stream), 0), ["last"]);
-        assert_eq!(fixture.hub.counts().slow_watchers, 0);
+        assert_eq!(values(&fixture.responses(&mut stream), 0), ["last"]);
+        assert_eq!(fixture.watchable.counts().slow_watchers, 0);
     }
 }
 
@@ -56,16 +54,16 @@ fn no_event_is_lost_with_a_tiny_ring() {
     for _ in 0..3 {
         stream.create(on("a")).unwrap();
     }
-    let mut notices = Vec::new();
+    let mut responses = Vec::new();
     for number in 0..500 {
         fixture.put("a", &number.to_string());
         if number % 3 == 0 {
-            notices.extend(fixture.poll(&mut stream));
+            responses.extend(fixture.poll(&mut stream));
         }
     }
-    notices.extend(fixture.notices(&mut stream));
+    responses.extend(fixture.responses(&mut stream));
     for watch in 0..3 {
-        assert_eq!(values(&notices, watch), numbers(0..500));
+        assert_eq!(values(&responses, watch), numbers(0..500));
     }
 }
 
@@ -83,11 +81,11 @@ fn unread_stream_retains_no_commits() {
     let commits: Vec<Weak<Commit>> = ["a", "b", "c"]
         .map(|key| {
             let revision = fixture.put(key, "1");
-            let ring = fixture.hub.core().ring();
+            let ring = fixture.watchable.core.ring();
             Arc::downgrade(ring.get(revision).unwrap())
         })
         .into();
-    // The first topic is only partly delivered, so its payload is kept, but nothing else.
+    // The first watcher set is only partly delivered, so its event list is kept, but nothing else.
     assert_eq!(fixture.poll(&mut stream).unwrap().summary(), "0@4: a=1");
     for _ in 0..100 {
         fixture.put("other", "");
@@ -102,26 +100,24 @@ fn unread_stream_retains_no_commits() {
     assert_eq!(fixture.poll(&mut stream).unwrap().summary(), "1@4: a=1");
     assert_eq!(retained(&commits), 0);
     // The other events are read from the store.
-    let notices = fixture.notices(&mut stream);
+    let responses = fixture.responses(&mut stream);
     for (watch, value) in [(0, 0), (1, 0), (2, 1), (3, 1), (4, 1), (5, 1)] {
-        assert_eq!(values(&notices, watch).len(), value, "watch {watch}");
+        assert_eq!(values(&responses, watch).len(), value, "watch {watch}");
     }
 }
 
 #[test]
 fn unsynced_watches_with_similar_positions_share_reads() {
     let fixture = tiny_ring();
-    for number in 0..100 {
-        fixture.put("a", &number.to_string());
-    }
+    fixture.put_all(0..100);
     let mut stream = fixture.stream();
     for number in 0..50 {
         stream.create(from(2 + number, on("a"))).unwrap();
     }
     let reads = fixture.store.reads.load(Ordering::Relaxed);
-    let notices = fixture.notices(&mut stream);
+    let responses = fixture.responses(&mut stream);
     for watch in 0..50 {
-        assert_eq!(values(&notices, watch as i64), numbers(watch..100));
+        assert_eq!(values(&responses, watch as i64), numbers(watch..100));
     }
     assert_eq!(fixture.store.reads.load(Ordering::Relaxed), reads + 1);
 }
@@ -129,45 +125,33 @@ fn unsynced_watches_with_similar_positions_share_reads() {
 #[test]
 fn lagging_watch_does_not_delay_others() {
     let fixture = Fixture::new();
-    let options = StreamOptions {
-        response_bytes: 1,
-        ..StreamOptions::default()
-    };
-    let mut stream = fixture.hub.stream(options);
-    for number in 0..50 {
-        fixture.put("a", &number.to_string());
-    }
+    let mut stream = fixture.stream_with_response_bytes(1);
+    fixture.put_all(0..50);
     stream.create(on("a")).unwrap();
     stream.create(from(2, on("a"))).unwrap();
     fixture.put("a", "now");
-    let notices = fixture.notices(&mut stream);
-    let at = notices
+    let responses = fixture.responses(&mut stream);
+    let at = responses
         .iter()
-        .position(|notice| notice.summary() == "0@52: a=now")
+        .position(|response| response.summary() == "0@52: a=now")
         .unwrap();
-    assert!(at < 3, "the live watch was told at place {at}");
-    assert_eq!(notices.len(), 52);
+    assert!(at < 3, "the event of the synced watch was in response {at}");
+    assert_eq!(responses.len(), 52);
 }
 
 #[test]
 fn compaction_cancels_watches_that_need_compacted_events() {
     let fixture = tiny_ring();
-    let options = StreamOptions {
-        response_bytes: 1,
-        ..StreamOptions::default()
-    };
-    let mut stream = fixture.hub.stream(options);
-    for number in 0..10 {
-        fixture.put("a", &number.to_string());
-    }
+    let mut stream = fixture.stream_with_response_bytes(1);
+    fixture.put_all(0..10);
     stream.create(from(2, on("a"))).unwrap();
     stream.create(from(9, on("a"))).unwrap();
     assert_eq!(fixture.poll(&mut stream).unwrap().summary(), "0@2: a=0");
     fixture.store.compact(8);
-    let mut notices = fixture.summary(&mut stream);
-    notices.sort();
+    let mut responses = fixture.summary(&mut stream);
+    responses.sort();
     assert_eq!(
-        notices,
+        responses,
         ["0 compacted 8", "1@10: a=8", "1@11: a=9", "1@9: a=7"]
     );
 }
@@ -179,13 +163,11 @@ fn compaction_cancels_synced_watches_that_were_not_read() {
     stream.create(on("a")).unwrap();
     let newest = 2 * MAX_MARKS as i64;
     stream.create(from(newest, on("a"))).unwrap();
-    for number in 2..=newest {
-        fixture.put("a", &number.to_string());
-    }
+    fixture.put_all(2..=newest);
     fixture.store.compact(newest - 3);
-    let notices = fixture.summary(&mut stream);
-    assert_eq!(notices[0], format!("0 compacted {}", newest - 3));
-    assert_eq!(notices[1..], [format!("1@{newest}: a={newest}")]);
+    let responses = fixture.summary(&mut stream);
+    assert_eq!(responses[0], format!("0 compacted {}", newest - 3));
+    assert_eq!(responses[1..], [format!("1@{newest}: a={newest}")]);
     fixture.put("a", "more");
     assert_eq!(
         fixture.summary(&mut stream),
@@ -195,17 +177,14 @@ fn compaction_cancels_synced_watches_that_were_not_read() {
 
 #[test]
 fn watches_that_need_compacted_events_are_cancelled() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
-    stream.create(from(6, on("a"))).unwrap();
+    let (fixture, mut stream) = watching([on("a"), from(6, on("a"))]);
     for number in 2..=8 {
         fixture
             .store
             .commit(&[store::put("a", &number.to_string())]);
     }
     fixture.store.compact(5);
-    fixture.hub.match_pending();
+    fixture.watchable.match_pending();
     assert_eq!(
         fixture.summary(&mut stream),
         ["0 compacted 5", "1@8: a=6 a=7 a=8"]
@@ -215,16 +194,14 @@ fn watches_that_need_compacted_events_are_cancelled() {
 #[test]
 fn store_failure_cancels_only_watches_that_read_from_it() {
     let fixture = tiny_ring();
-    for number in 0..10 {
-        fixture.put("a", &number.to_string());
-    }
+    fixture.put_all(0..10);
     let mut stream = fixture.stream();
     stream.create(on("a")).unwrap();
     stream.create(from(2, on("a"))).unwrap();
     fixture.store.broken.store(true, Ordering::Relaxed);
     assert_eq!(
         fixture.summary(&mut stream),
-        ["1 cancelled: the disk is gone"]
+        ["1 cancelled: the disk has failed"]
     );
     assert_eq!(stream.watches(), 1);
     assert_eq!(stream.cancel(1), None);
@@ -240,18 +217,18 @@ fn unreadable_previous_value_cancels_only_watches_that_need_it() {
     let mut stream = fixture.stream();
     stream.create(with_prev(on("a"))).unwrap();
     stream.create(on("a")).unwrap();
-    fixture.put("a", "1");
-    fixture.put("a", "2");
+    fixture.put_all(["1", "2"]);
     fixture.store.broken.store(true, Ordering::Relaxed);
-    let notices = fixture.summary(&mut stream);
-    assert_eq!(notices, ["1@3: a=1 a=2", "0 cancelled: the disk is gone"]);
+    let responses = fixture.summary(&mut stream);
+    assert_eq!(
+        responses,
+        ["1@3: a=1 a=2", "0 cancelled: the disk has failed"]
+    );
 }
 
 #[test]
 fn unmatched_commits_are_scanned_later() {
-    let fixture = Fixture::new();
-    let mut stream = fixture.stream();
-    stream.create(on("a")).unwrap();
+    let (fixture, mut stream) = watching([on("a")]);
     assert!(fixture.poll(&mut stream).is_none());
     fixture.store.broken.store(true, Ordering::Relaxed);
     let wake_count = fixture.wake_count();
@@ -273,9 +250,7 @@ async fn unpolled_streams_do_not_block_history_reads_of_others() {
         ..Options::default()
     });
     fixture.store.slow.store(true, Ordering::Relaxed);
-    for number in 0..10 {
-        fixture.put("a", &number.to_string());
-    }
+    fixture.put_all(0..10);
     let mut unpolled: Vec<WatchStream> = (0..5).map(|_| fixture.stream()).collect();
     for stream in &mut unpolled {
         stream.create(from(2, on("a"))).unwrap();
@@ -283,41 +258,28 @@ async fn unpolled_streams_do_not_block_history_reads_of_others() {
     }
     let mut stream = fixture.stream();
     stream.create(from(2, on("a"))).unwrap();
-    assert_eq!(
-        values(&[DecodedNotice::of(stream.next().await)], 0),
-        numbers(0..10)
-    );
-    for stream in &mut unpolled {
+    for stream in std::iter::once(&mut stream).chain(&mut unpolled) {
         assert_eq!(
-            values(&[DecodedNotice::of(stream.next().await)], 0),
+            values(&[Decoded::of(stream.next().await)], 0),
             numbers(0..10)
         );
     }
 }
 
 #[tokio::test]
-async fn dropping_the_future_of_next_loses_no_notice() {
-    let fixture = Fixture::with_options(Options {
-        ring_bytes: 1,
-        ..Options::default()
-    });
+async fn dropping_the_future_of_next_loses_no_response() {
+    let fixture = tiny_ring();
     fixture.store.slow.store(true, Ordering::Relaxed);
-    for number in 0..200 {
-        fixture.put("a", &number.to_string());
-    }
-    let options = StreamOptions {
-        response_bytes: 300,
-        ..StreamOptions::default()
-    };
-    let mut stream = fixture.hub.stream(options);
+    fixture.put_all(0..200);
+    let mut stream = fixture.stream_with_response_bytes(300);
     stream.create(from(2, on("a"))).unwrap();
-    let mut notices = Vec::new();
-    while values(&notices, 0).len() < 200 {
+    let mut responses = Vec::new();
+    while values(&responses, 0).len() < 200 {
         tokio::select! {
             biased;
-            notice = stream.next() => notices.push(DecodedNotice::of(notice)),
+            response = stream.next() => responses.push(Decoded::of(response)),
             () = tokio::task::yield_now() => {}
         }
     }
-    assert_eq!(values(&notices, 0), numbers(0..200));
+    assert_eq!(values(&responses, 0), numbers(0..200));
 }

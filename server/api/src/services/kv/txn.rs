@@ -111,27 +111,19 @@ fn is_serializable(txn: &TxnRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use metastore_proto::etcdserverpb::RangeRequest;
+    use metastore_proto::requests::{IntoOp, get, txn};
 
     use super::*;
 
     #[test]
     fn transactions_with_only_serializable_reads_are_serializable() {
-        let range = |serializable| RequestOp {
-            request: Some(Operation::RequestRange(RangeRequest {
-                serializable,
-                ..Default::default()
-            })),
+        let range = |serializable| RangeRequest {
+            serializable,
+            ..get("k")
         };
-        let txn = |success, failure| TxnRequest {
-            success,
-            failure,
-            ..Default::default()
-        };
-        assert!(is_serializable(&txn(vec![], vec![])));
-        assert!(is_serializable(&txn(vec![range(true)], vec![range(true)])));
-        assert!(!is_serializable(&txn(
-            vec![range(true)],
-            vec![range(false)]
-        )));
+        let reads = |success, failure| txn([], [range(success).op()], [range(failure).op()]);
+        assert!(is_serializable(&txn([], [], [])));
+        assert!(is_serializable(&reads(true, true)));
+        assert!(!is_serializable(&reads(true, false)));
     }
 }

@@ -2,21 +2,19 @@
 
 use metastore_proto::authpb::permission::Type;
 use metastore_proto::commandpb::command::Request;
-use metastore_proto::etcdserverpb::request_op::Request as Operation;
-use metastore_proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, TxnRequest,
-};
+use metastore_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
+use metastore_proto::requests::{self, IntoOp, delete_range, range, txn};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{MemberWithAuth, delete, grant_role, operation, permit, put, role_add, user_add};
+use super::{MemberWithAuth, grant_role, permit, role_add, user_add};
+use crate::requests::{grant, put, revoke};
 
 /// Generates keys; the user has permissions for some of them.
 fn key() -> impl Strategy<Value = String> {
     "[a-f]"
 }
 
-/// Generates ranges and single keys.
 fn key_range() -> impl Strategy<Value = (String, String)> {
     (
         key(),
@@ -36,23 +34,25 @@ fn request() -> impl Strategy<Value = Request> {
     let lease = || 0..3_i64;
     let put = (key(), lease(), any::<bool>(), any::<bool>()).prop_map(
         |(key, lease, prev_kv, ignore_value)| {
-            let mut put = put(&key, lease, prev_kv);
-            if ignore_value {
-                put.value = bytes::Bytes::new();
-                put.ignore_value = true;
+            let value = if ignore_value { "" } else { "value" };
+            PutRequest {
+                lease,
+                prev_kv,
+                ignore_value,
+                ..requests::put(key, value)
             }
-            put
         },
     );
     let put = put.boxed();
     let delete =
-        (key_range(), any::<bool>()).prop_map(|((key, end), prev_kv)| delete(&key, &end, prev_kv));
+        (key_range(), any::<bool>()).prop_map(|((key, end), prev_kv)| DeleteRangeRequest {
+            prev_kv,
+            ..delete_range(key, end)
+        });
     let delete = delete.boxed();
     let range = (key_range(), any::<bool>()).prop_map(|((key, end), count_only)| RangeRequest {
-        key: key.into(),
-        range_end: end.into(),
         count_only,
-        ..Default::default()
+        ..range(key, end)
     });
     let compare = (key_range(), 0..5, 0..4).prop_map(|((key, end), target, result)| Compare {
         key: key.into(),
@@ -62,29 +62,20 @@ fn request() -> impl Strategy<Value = Request> {
         target_union: None,
     });
     let any_operation = prop_oneof![
-        put.clone().prop_map(Operation::RequestPut),
-        delete.clone().prop_map(Operation::RequestDeleteRange),
-        range.prop_map(Operation::RequestRange),
+        put.clone().prop_map(IntoOp::op),
+        delete.clone().prop_map(IntoOp::op),
+        range.prop_map(IntoOp::op),
     ];
-    let branch = vec(any_operation.prop_map(operation), 0..3);
-    let txn =
-        (vec(compare, 0..2), branch.clone(), branch).prop_map(|(compare, success, failure)| {
-            TxnRequest {
-                compare,
-                success,
-                failure,
-            }
-        });
-    let txn = txn.boxed();
+    let branch = vec(any_operation, 0..3);
+    let any_txn = (vec(compare, 0..2), branch.clone(), branch)
+        .prop_map(|(compare, success, failure)| txn(compare, success, failure))
+        .boxed();
     prop_oneof![
         2 => put.prop_map(Request::Put),
         1 => delete.prop_map(Request::DeleteRange),
-        4 => txn.clone().prop_map(Request::Txn),
-        1 => txn.prop_map(|inner| Request::Txn(TxnRequest {
-            success: vec![operation(Operation::RequestTxn(inner))],
-            ..Default::default()
-        })),
-        1 => lease().prop_map(|id| Request::LeaseRevoke(LeaseRevokeRequest { id })),
+        4 => any_txn.clone().prop_map(Request::Txn),
+        1 => any_txn.prop_map(|inner| Request::Txn(txn([], [inner.op()], []))),
+        1 => lease().prop_map(revoke),
     ]
 }
 
@@ -104,19 +95,19 @@ proptest! {
         let is_permitted = |key: &str| permissions.iter().any(|(range, _)| may_use(range, key));
         let mut members = [MemberWithAuth::new(), MemberWithAuth::new()];
         for member in &mut members {
-            member.apply_as("root", role_add("own")).unwrap();
-            member.apply_as("root", user_add("eve")).unwrap();
-            member.apply_as("root", grant_role("eve", "own")).unwrap();
+            member.accept(role_add("own"));
+            member.accept(user_add("eve"));
+            member.accept(grant_role("eve", "own"));
             for ((key, end), kind) in &permissions {
-                member.apply_as("root", permit("own", Type::try_from(*kind).unwrap(), key, end)).unwrap();
+                member.accept(permit("own", Type::try_from(*kind).unwrap(), key, end));
             }
             for id in [1, 2] {
-                member.apply_as("root", Request::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })).unwrap();
+                member.accept(grant(id, 60));
             }
-            member.apply_as("root", Request::Put(put("A", 2, false))).unwrap();
+            member.accept(put("A", "value", 2));
             for (key, lease) in &permitted_keys {
                 if is_permitted(key) {
-                    member.apply_as("root", Request::Put(put(key, *lease, false))).unwrap();
+                    member.accept(put(key, "value", *lease));
                 }
             }
         }
@@ -125,10 +116,8 @@ proptest! {
                 continue;
             }
             let [left, right] = &mut members;
-            left.apply_as("root", Request::Put(put(left_key, 0, false))).unwrap();
-            let mut request = put(right_key, 2, false);
-            request.value = "another".into();
-            right.apply_as("root", Request::Put(request)).unwrap();
+            left.accept(put(left_key, "value", 0));
+            right.accept(put(right_key, "another", 2));
         }
         for request in requests {
             let [left, right] = members.each_mut().map(|member| format!("{:?}", member.apply_as("eve", request.clone())));

@@ -1,40 +1,8 @@
-//! The requests of a client to its stream, and the notices that it receives.
+//! The responses of a stream to its client.
 
-use bytes::Bytes;
+use crate::event_encoding::EventList;
 
-use crate::event_encoding::Payload;
-
-/// A create request, with etcd's encoding of ranges.
-#[derive(Debug, Clone, Default)]
-pub struct Subscription {
-    /// The requested id. For `None` and 0, the stream assigns one.
-    pub id: Option<i64>,
-    /// The first key. An empty one stands for the smallest key, one zero byte.
-    pub key: Bytes,
-    /// Empty for only `key`, `"\0"` for all keys from `key` on, otherwise the first key after the range.
-    pub end: Bytes,
-    /// The first revision to deliver; 0 for the next one. It can be in the past or in the future.
-    pub start_revision: i64,
-    /// The excluded events.
-    pub filters: Filters,
-    /// Whether events include the previous key-value.
-    pub prev_kv: bool,
-    /// Whether large responses can be split.
-    pub fragment: bool,
-    /// Whether the watch receives progress notifications while it has no events.
-    pub progress_notify: bool,
-}
-
-/// The excluded event types (`WatchCreateRequest.FilterType`).
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Filters {
-    /// `NOPUT`.
-    pub no_put: bool,
-    /// `NODELETE`.
-    pub no_delete: bool,
-}
-
-/// A watch was created. Send it to the client before any notice of this watch.
+/// A watch was created. Send it to the client before any response of this watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Created {
     pub watch_id: i64,
@@ -69,13 +37,13 @@ pub const ALL_WATCHES: i64 = -1;
 
 /// A watch response without its header.
 #[derive(Debug, Clone)]
-pub enum Notice {
+pub enum WatchResponse {
     Events {
         watch_id: i64,
         /// The revision for the header. With this response, the watch has received all events up to it.
         revision: i64,
         /// The events in order. All events of a revision are in one response, unless it is split into fragments.
-        events: Payload,
+        events: EventList,
         /// Whether more fragments of this response follow.
         fragment: bool,
     },
@@ -101,8 +69,7 @@ pub enum Notice {
     },
 }
 
-impl Notice {
-    /// Returns the id of the watch, or [`ALL_WATCHES`].
+impl WatchResponse {
     pub fn watch_id(&self) -> i64 {
         match self {
             Self::Events { watch_id, .. }

@@ -1,29 +1,24 @@
 //! Compares the store with a naive model in random histories of writes, reads, compactions and restarts.
 
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the verdict")]
-
-mod naive;
-#[path = "../recording/mod.rs"]
-mod recording;
-
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metastore_engine::Engine;
 use metastore_mvcc::{
     Error, Event, EventKind, EventLimits, KeyValue, Options, PrevKv, Query, RangeResult, Revision,
     SortOrder, SortTarget, Store, Txn, Writer,
 };
-use naive::{Answer, Change, Naive, ReadError, contains};
+
 use proptest::prelude::*;
-use recording::Recording;
+
+use crate::naive::{Answer, Change, Naive, ReadError, contains};
+use crate::recording::Recording;
+use crate::support::{KVS, PREV_KVS, elements, wait_for_compaction};
 
 #[derive(Debug, Clone)]
 enum Write {
     Put(Vec<u8>, Vec<u8>, i64),
     Delete(Vec<u8>, Vec<u8>, bool),
-    /// Deletes the keys of a lease.
     Revoke(i64),
     Read(Query),
 }
@@ -154,8 +149,8 @@ impl Run {
 
     /// Returns an older revision, or the one after the newest.
     fn back(&self, back: u8) -> i64 {
-        let key_range = self.model.revision - self.model.compacted.max(0) + 4;
-        (self.model.revision + 1 - i64::from(back) % key_range).max(1)
+        let span = self.model.revision - self.model.compacted.max(0) + 4;
+        (self.model.revision + 1 - i64::from(back) % span).max(1)
     }
 
     fn step(&mut self, step: Step) {
@@ -215,7 +210,7 @@ impl Run {
                     assert_eq!(deleted.count, expected.len() as i64);
                     if *prev {
                         let kvs: Vec<_> = expected.iter().map(Change::encoded).collect();
-                        assert_eq!(elements(&deleted.kvs.concat(), 0x1a), kvs);
+                        assert_eq!(elements(&deleted.kvs.concat(), PREV_KVS), kvs);
                     }
                     let leased = expected
                         .iter()
@@ -273,27 +268,20 @@ impl Run {
     }
 
     fn read(&self, query: &Query) {
-        compare(
-            self.store.range(query),
-            self.model.range(query, self.model.revision),
-        );
-        let cursor = self
-            .store
-            .range_cursor(query.clone())
-            .and_then(|mut cursor| {
-                let mut result = RangeResult::default();
-                while let Some(page) = cursor.next(20)? {
-                    result.kvs.extend_from_slice(&page.kvs);
-                    result.kv_count += page.kv_count;
-                    result = RangeResult {
-                        kvs: result.kvs,
-                        kv_count: result.kv_count,
-                        ..page
-                    };
-                }
-                Ok(result)
-            });
-        compare(cursor, self.model.range(query, self.model.revision));
+        let expected = || self.model.range(query, self.model.revision);
+        compare(self.store.range(query), expected());
+        compare(self.read_with_cursor(query), expected());
+    }
+
+    fn read_with_cursor(&self, query: &Query) -> Result<RangeResult, Error> {
+        let mut cursor = self.store.range_cursor(query.clone())?;
+        let mut result = RangeResult::default();
+        while let Some(mut page) = cursor.next(20)? {
+            page.kvs = [result.kvs, page.kvs].concat();
+            page.kv_count += result.kv_count;
+            result = page;
+        }
+        Ok(result)
     }
 
     fn events(&self, from: i64, limit: usize) {
@@ -425,10 +413,7 @@ impl Run {
 
     fn settle(&mut self) {
         self.mark();
-        let (sender, receiver) = std::sync::mpsc::channel();
-        let callback = Box::new(move || sender.send(()).unwrap());
-        self.store.on_compacted(self.model.compacted, callback);
-        receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+        wait_for_compaction(&self.store, self.model.compacted);
         let bytes = |change: &Change| change.record().len() as u64 + 33;
         let logical: u64 = self.model.retained().into_iter().map(bytes).sum();
         let in_use: u64 = self.model.live_now().into_iter().map(bytes).sum();
@@ -466,8 +451,7 @@ impl Run {
         self.writer = None;
         self.has_uncheckpointed_compaction = false;
         self.engine = engine;
-        let engine: Arc<dyn Engine> = self.engine.clone();
-        let (store, writer) = Store::open(engine, self.options.clone()).unwrap();
+        let (store, writer) = Store::open(self.engine.clone(), self.options.clone()).unwrap();
         self.store = store;
         self.writer = Some(writer);
         let mut leased = Vec::new();
@@ -505,22 +489,10 @@ fn check_reads(txn: &mut Txn<'_>, model: &Naive, query: &Query, revision: i64) {
     assert_eq!(value.as_deref(), live.map(Change::encoded).as_deref());
 }
 
-fn elements(mut kvs: &[u8], tag: u8) -> Vec<Vec<u8>> {
-    let mut elements = Vec::new();
-    while let Some((first, mut rest)) = kvs.split_first() {
-        assert_eq!(*first, tag);
-        let len = prost::encoding::decode_varint(&mut rest).unwrap() as usize;
-        let (kv, rest) = rest.split_at(len);
-        elements.push(kv.to_vec());
-        kvs = rest;
-    }
-    elements
-}
-
 fn compare(actual: Result<RangeResult, Error>, expected: Result<Answer, ReadError>) {
     let actual = match actual {
         Ok(page) => {
-            let kvs = elements(&page.kvs, 0x12);
+            let kvs = elements(&page.kvs, KVS);
             assert_eq!(kvs.len(), page.kv_count);
             Ok(Answer {
                 kvs,

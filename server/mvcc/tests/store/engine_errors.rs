@@ -1,9 +1,5 @@
 //! If the engine cannot write, commits and reads continue up to the limit, and no data is lost.
 
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the verdict")]
-
-mod recording;
-
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -13,19 +9,15 @@ use metastore_engine::{Batch, Engine};
 use metastore_mvcc::{
     CompactionState, Error, Health, Options, Query, Store, Writer, put_compaction_state,
 };
-use recording::Recording;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
-struct Broken {
-    engine: Arc<Recording>,
-    store: Store,
-    writer: Writer,
-    health: Receiver<Health>,
-}
+use crate::recording::Recording;
+use crate::support::{TIMEOUT, wait_for_compaction};
 
 /// Creates a store whose engine fails with `failure` from the first write on.
-fn broken(failure: ErrorKind, pending_bytes: usize) -> Broken {
+fn broken(
+    failure: ErrorKind,
+    pending_bytes: usize,
+) -> (Arc<Recording>, Store, Writer, Receiver<Health>) {
     let engine = Arc::new(Recording::new());
     engine.fail(Some(failure));
     let options = Options {
@@ -34,16 +26,10 @@ fn broken(failure: ErrorKind, pending_bytes: usize) -> Broken {
         value_cache_bytes: 0,
         ..Options::default()
     };
-    let shared: Arc<dyn Engine> = engine.clone();
-    let (store, writer) = Store::open(shared, options).unwrap();
+    let (store, writer) = Store::open(engine.clone(), options).unwrap();
     let (sender, health) = channel();
     store.on_health(Arc::new(move |health| drop(sender.send(health.clone()))));
-    Broken {
-        engine,
-        store,
-        writer,
-        health,
-    }
+    (engine, store, writer, health)
 }
 
 fn put(writer: &mut Writer, number: u32) {
@@ -55,16 +41,11 @@ fn put(writer: &mut Writer, number: u32) {
 
 #[test]
 fn writes_wait_on_a_full_disk_only_above_the_limit() {
-    let Broken {
-        engine,
-        store,
-        mut writer,
-        health,
-    } = broken(ErrorKind::StorageFull, 20_000);
+    let (engine, store, mut writer, health) = broken(ErrorKind::StorageFull, 20_000);
     for number in 0..10 {
         put(&mut writer, number);
     }
-    let no_space = health.recv_timeout(PATIENCE).unwrap();
+    let no_space = health.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(no_space, Health::NoSpace(_)), "{no_space:?}");
     assert_eq!(store.health(), no_space);
     assert!(matches!(store.flush(), Err(Error::Engine(_))));
@@ -88,13 +69,12 @@ fn writes_wait_on_a_full_disk_only_above_the_limit() {
     assert!(store.counters().pending_bytes < 23_000);
     assert!(store.range(&Query::range("k", "l")).unwrap().kv_count < 40);
     engine.fail(None);
-    receiver.recv_timeout(PATIENCE).unwrap();
-    assert_eq!(health.recv_timeout(PATIENCE).unwrap(), Health::Healthy);
+    receiver.recv_timeout(TIMEOUT).unwrap();
+    assert_eq!(health.recv_timeout(TIMEOUT).unwrap(), Health::Healthy);
     assert_eq!(store.flush().unwrap().unwrap(), 39u32.to_be_bytes());
     let hash = store.hash_kv(0).unwrap();
     drop((writer_thread.join().unwrap(), store));
 
-    let engine: Arc<dyn Engine> = engine;
     let (store, _writer) = Store::open(engine, Options::default()).unwrap();
     assert_eq!(store.range(&Query::range("k", "l")).unwrap().kv_count, 40);
     assert_eq!(store.hash_kv(0).unwrap(), hash);
@@ -102,14 +82,9 @@ fn writes_wait_on_a_full_disk_only_above_the_limit() {
 
 #[test]
 fn permanent_engine_failure_is_reported_and_does_not_block_writes() {
-    let Broken {
-        store,
-        mut writer,
-        health,
-        ..
-    } = broken(ErrorKind::PermissionDenied, 2_000);
+    let (_, store, mut writer, health) = broken(ErrorKind::PermissionDenied, 2_000);
     put(&mut writer, 0);
-    let failed = health.recv_timeout(PATIENCE).unwrap();
+    let failed = health.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(failed, Health::Failed(_)), "{failed:?}");
     for number in 1..10 {
         put(&mut writer, number);
@@ -144,17 +119,13 @@ fn failed_compaction_reports_its_error_and_is_retried() {
     let error = store.last_compaction_error();
     assert!(matches!(error, Some(Error::Engine(_))), "{error:?}");
     recording.fail(None);
-    let (sender, receiver) = channel();
-    store.on_compacted(4, Box::new(move || sender.send(()).unwrap()));
-    receiver.recv_timeout(PATIENCE).unwrap();
+    wait_for_compaction(&store, 4);
     assert!(store.last_compaction_error().is_none());
 }
 
 #[test]
 fn stop_wakes_a_writer_that_waits_for_disk_space() {
-    let Broken {
-        store, mut writer, ..
-    } = broken(ErrorKind::StorageFull, 2_000);
+    let (_, store, mut writer, _) = broken(ErrorKind::StorageFull, 2_000);
     let writer_thread = std::thread::spawn(move || {
         for number in 0..10 {
             put(&mut writer, number);

@@ -1,36 +1,26 @@
 //! Reads while compactions and writes are running: each result must belong to one revision.
 
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the verdict")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use metastore_engine::{Kind, open};
 use metastore_mvcc::{Error, EventLimits, KeyValue, Options, Query, SortOrder, SortTarget, Store};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+
+use crate::support::{KVS, TIMEOUT, elements, open_store};
 
 /// Number of keys that exist at every revision. Each transaction sets all of them to its own number.
 const KEYS: usize = 300;
 const TRANSACTIONS: i64 = 600;
 
-fn values(mut kvs: &[u8]) -> Vec<(Vec<u8>, i64)> {
-    let mut values = Vec::new();
-    while let Some((_, mut rest)) = kvs.split_first() {
-        let len = prost::encoding::decode_varint(&mut rest).unwrap() as usize;
-        let (kv, rest) = rest.split_at(len);
+fn values(kvs: &[u8]) -> Vec<(Vec<u8>, i64)> {
+    let decode = |kv: &Vec<u8>| {
         let kv = KeyValue::decode(kv).unwrap();
-        values.push((
-            kv.key.to_vec(),
-            String::from_utf8(kv.value.to_vec())
-                .unwrap()
-                .parse()
-                .unwrap(),
-        ));
-        kvs = rest;
-    }
-    values
+        let value = std::str::from_utf8(kv.value).unwrap().parse().unwrap();
+        (kv.key.to_vec(), value)
+    };
+    elements(kvs, KVS).iter().map(decode).collect()
 }
 
 /// Each transaction also moves one key: at revision r there is `moving-r` and no other such key.
@@ -56,19 +46,16 @@ fn read(store: &Store, random: &mut SmallRng) -> Result<(), Error> {
         0 => 0,
         _ => random.random_range(oldest..=newest),
     };
-    let sorted = random.random_bool(0.2);
+    let (order, target) = if random.random_bool(0.2) {
+        (SortOrder::Descend, SortTarget::Create)
+    } else {
+        (SortOrder::None, SortTarget::Key)
+    };
+    let read_at = |current| if revision == 0 { current } else { revision };
     let query = Query {
         revision,
-        order: if sorted {
-            SortOrder::Descend
-        } else {
-            SortOrder::None
-        },
-        target: if sorted {
-            SortTarget::Create
-        } else {
-            SortTarget::Key
-        },
+        order,
+        target,
         ..Query::range("a", "z")
     };
     if random.random_bool(0.3) {
@@ -77,24 +64,12 @@ fn read(store: &Store, random: &mut SmallRng) -> Result<(), Error> {
         while let Some(page) = cursor.next(2000)? {
             kvs.extend_from_slice(&page.kvs);
             count = page.count;
-            at = if revision == 0 {
-                page.revision
-            } else {
-                revision
-            };
+            at = read_at(page.revision);
         }
         check(&kvs, count, at);
     } else {
         let page = store.range(&query)?;
-        check(
-            &page.kvs,
-            page.count,
-            if revision == 0 {
-                page.revision
-            } else {
-                revision
-            },
-        );
+        check(&page.kvs, page.count, read_at(page.revision));
     }
     let counted = store.range(&Query {
         revision,
@@ -120,8 +95,7 @@ fn read(store: &Store, random: &mut SmallRng) -> Result<(), Error> {
 
 fn run(options: Options) {
     let directory = tempfile::tempdir().unwrap();
-    let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
-    let (store, mut writer) = Store::open(engine, options).unwrap();
+    let (store, mut writer) = open_store(&directory, options);
     let stop = Arc::new(AtomicBool::new(false));
     let (reads, compacted_reads) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let write = |writer: &mut metastore_mvcc::Writer, revision: i64| {
@@ -156,7 +130,7 @@ fn run(options: Options) {
         })
         .collect();
     // On a busy machine the readers may need longer than the transactions.
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + TIMEOUT;
     let needs_reads = || reads.load(Ordering::Relaxed) <= 10 && Instant::now() < deadline;
     for revision in (3..).take_while(|revision| *revision < TRANSACTIONS || needs_reads()) {
         write(&mut writer, revision);

@@ -1,18 +1,17 @@
 //! An engine that records all batches, so that tests can simulate a crash after any of them. It can also fail on
 //! request.
 
-// Each test uses only some of its functions.
-#![allow(dead_code)]
-
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_engine::{
-    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, ReadRows, ReclaimProgress, open,
+    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, ReadRows, ReclaimProgress,
 };
 use parking_lot::Mutex;
+
+use crate::support::open_engine;
 
 pub(crate) struct Recording {
     directory: tempfile::TempDir,
@@ -29,7 +28,7 @@ enum Written {
 impl Recording {
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
+        let engine = open_engine(&directory);
         Self {
             directory,
             engine,
@@ -54,14 +53,8 @@ impl Recording {
         }
     }
 
-    /// Returns the number of written batches.
     pub(crate) fn len(&self) -> usize {
         self.batches.lock().len()
-    }
-
-    /// Returns whether this batch was a part of a transaction.
-    pub(crate) fn is_part(&self, number: usize) -> bool {
-        matches!(self.batches.lock()[number], Written::Part(..))
     }
 
     /// Returns the state of the engine after a crash that followed the first `batches` batches.
@@ -91,8 +84,7 @@ impl Recording {
         self.engine.flush().unwrap();
         let other = Self::new();
         drop(std::mem::replace(&mut self.engine, other.engine));
-        let path = self.directory.path();
-        self.engine = open(Kind::Memory, path, Default::default()).unwrap();
+        self.engine = open_engine(&self.directory);
     }
 }
 

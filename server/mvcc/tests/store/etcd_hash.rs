@@ -1,11 +1,8 @@
 //! Compares the hash with that of etcd 3.7.3 (`etcdctl endpoint hashkv --rev`) for the same history.
 
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the verdict")]
-
-use std::time::Duration;
-
-use metastore_engine::{Kind, open};
 use metastore_mvcc::{Error, Options, Store, Writer};
+
+use crate::support::{create_store, open_store, wait_for_compaction};
 
 /// Writes the history: one transaction for each revision from 2 on.
 fn write(writer: &mut Writer, revision: i64) {
@@ -53,9 +50,7 @@ fn check(store: &Store, expected: &[(i64, u32, i64)]) {
 fn compact(store: &Store, writer: &mut Writer, revision: i64) {
     writer.compact(revision).unwrap();
     writer.set_applied(b"");
-    let (sender, receiver) = std::sync::mpsc::channel();
-    store.on_compacted(revision, Box::new(move || sender.send(()).unwrap()));
-    receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+    wait_for_compaction(store, revision);
     let previous = revision - 1;
     let has_hash = store.compactions_with_hash().contains(&previous);
     let result = store.hash_kv(previous);
@@ -64,9 +59,7 @@ fn compact(store: &Store, writer: &mut Writer, revision: i64) {
 
 #[test]
 fn hashes_match_etcd_across_compactions_and_restarts() {
-    let directory = tempfile::tempdir().unwrap();
-    let engine = || open(Kind::Memory, directory.path(), Default::default()).unwrap();
-    let (store, mut writer) = Store::open(engine(), Options::default()).unwrap();
+    let (directory, store, mut writer) = create_store();
     check(&store, &[(1, 1084519789, -1)]);
     for revision in 2..=14 {
         write(&mut writer, revision);
@@ -109,14 +102,8 @@ fn hashes_match_etcd_across_compactions_and_restarts() {
     write(&mut writer, 15);
     check(&store, &[(14, 1978761029, 12), (15, 3374795242, 12)]);
     write(&mut writer, 16);
-    check(
-        &store,
-        &[
-            (13, 270349537, 12),
-            (15, 3374795242, 12),
-            (16, 2634751856, 12),
-        ],
-    );
+    check(&store, &[(13, 270349537, 12), (15, 3374795242, 12)]);
+    check(&store, &[(16, 2634751856, 12)]);
     compact(&store, &mut writer, 15);
     check(&store, &[(15, 1101876996, 12), (16, 3071599686, 15)]);
     compact(&store, &mut writer, 16);
@@ -131,7 +118,7 @@ fn hashes_match_etcd_across_compactions_and_restarts() {
     assert_eq!(store.compactions_with_hash(), [16, 15, 12, 9]);
     store.flush().unwrap();
     drop((store, writer));
-    let (store, _writer) = Store::open(engine(), Options::default()).unwrap();
+    let (store, _writer) = open_store(&directory, Options::default());
     check(&store, &[(16, 3071599686, 16)]);
 }
 
@@ -139,13 +126,9 @@ fn hashes_match_etcd_across_compactions_and_restarts() {
 /// everything that the compaction kept.
 #[test]
 fn key_recreated_in_the_transaction_that_deletes_it_is_hashed_as_deleted() {
-    let directory = tempfile::tempdir().unwrap();
-    let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
-    let (store, mut writer) = Store::open(engine, Options::default()).unwrap();
+    let (_directory, store, mut writer) = create_store();
     for (key, value) in [("a", "1"), ("b", "2"), ("a", "3")] {
-        let mut txn = writer.begin();
-        txn.put(key, value, 0);
-        txn.commit();
+        writer.begin().put(key, value, 0);
         writer.set_applied(b"");
     }
     compact(&store, &mut writer, 4);
@@ -159,9 +142,7 @@ fn key_recreated_in_the_transaction_that_deletes_it_is_hashed_as_deleted() {
     // The result is the same when the engine has the data.
     store.flush().unwrap();
     check(&store, &[expected]);
-    let mut txn = writer.begin();
-    txn.put("c", "5", 0);
-    txn.commit();
+    writer.begin().put("c", "5", 0);
     writer.set_applied(b"");
     check(&store, &[expected, (6, 3793862210, 4)]);
 }

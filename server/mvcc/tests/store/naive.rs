@@ -147,7 +147,6 @@ impl Naive {
         });
     }
 
-    /// Deletes a range and returns the deleted key-values.
     pub(crate) fn delete(&mut self, main: i64, sub: u32, key: &[u8], end: &[u8]) -> Vec<Change> {
         let live = self.live_now().into_iter();
         let deleted: Vec<Change> = live

@@ -1,4 +1,4 @@
-//! The hub: follows the store's commits and notifies the streams with matching watches.
+//! Follows the store's commits and notifies the streams with matching watches (etcd: `watchableStore`).
 //!
 //! Guarantees: the apply path needs one atomic load per commit, and one wake-up if there are watches. Each change is
 //! matched once. The newest commits are cached for all streams. A compaction does not remove commits that are not matched
@@ -19,11 +19,11 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 
 use self::large_commit::SharedCommits;
-use crate::event_source::{Change, Commit, EventSource, History, HistoryError, check_compaction};
-use crate::inbox::{Inbox, RevisionSpan};
+use crate::event_source::{Commit, EventSource, History, HistoryError, check_compaction};
 use crate::key_range::KeyRange;
 use crate::options::Options;
 use crate::registry::{Registry, StreamId};
+use crate::revision_queue::{RevisionQueue, RevisionSpan};
 use crate::ring::Ring;
 
 /// Maximum number of events that are matched before other tasks can run.
@@ -37,8 +37,8 @@ const MATCH_BATCH_LIMITS: EventLimits = EventLimits {
 
 /// All watches of a member. Cheap to clone.
 #[derive(Clone)]
-pub struct Hub {
-    pub(crate) core: Arc<HubInner>,
+pub struct WatchableStore {
+    pub(crate) core: Arc<Dispatcher>,
 }
 
 /// Values for the metrics. Each field has the name of etcd's metric.
@@ -60,11 +60,11 @@ pub struct Counts {
 /// A read from the store in progress.
 pub(crate) type PendingRead<T> = Pin<Box<dyn Future<Output = Result<T, HistoryError>> + Send>>;
 
-/// The state that streams share with the hub.
-pub(crate) struct HubInner {
+/// Matches commits with the watched ranges, and notifies the streams, which share it.
+pub(crate) struct Dispatcher {
     pub(crate) source: Arc<dyn EventSource>,
     ring: RwLock<Ring>,
-    /// The inboxes of all streams are complete up to this revision.
+    /// The queues of all streams are complete up to this revision.
     matched: AtomicI64,
     registry: Mutex<Registry>,
     /// Held while commits are matched. Contains the position in a large commit of which some parts are matched.
@@ -84,32 +84,29 @@ pub(crate) struct HubInner {
 #[derive(Default)]
 struct CommitNotifier {
     notify: Notify,
-    /// Whether there are any watches.
     has_watches: AtomicBool,
 }
 
-impl Hub {
-    /// Creates a hub with default limits. Must be called in a tokio runtime. The hub's task exits when the hub and all
-    /// streams are dropped.
+impl WatchableStore {
+    /// Must be called in a tokio runtime. The dispatcher's task exits when this value and all streams are dropped.
     pub fn new(store: Store) -> Self {
         Self::with_options(store, Options::default())
     }
 
-    /// Creates a hub like [`Hub::new`], with other limits.
-    pub fn with_options(store: Store, options: Options) -> Self {
-        let hub = Self::with_source(Arc::new(store.clone()), options);
-        store.on_commit(hub.commit_callback());
-        hub.start();
-        hub
+    pub(crate) fn with_options(store: Store, options: Options) -> Self {
+        let watchable = Self::with_source(Arc::new(store.clone()), options);
+        store.on_commit(watchable.commit_callback());
+        watchable.start();
+        watchable
     }
 
-    /// Creates a hub without a task, which matches commits only on request.
+    /// Starts no task, so commits are matched only on request.
     pub(crate) fn with_source(source: Arc<dyn EventSource>, options: Options) -> Self {
         let revision = source.revision();
-        let core = HubInner {
+        let core = Dispatcher {
             ring: RwLock::new(Ring::new(revision + 1, options.ring_bytes)),
             matched: AtomicI64::new(revision),
-            registry: Mutex::new(Registry::new()),
+            registry: Mutex::new(Registry::default()),
             match_position: Mutex::new(None),
             commit_events: options.commit_events,
             shared_commits: Arc::default(),
@@ -128,8 +125,8 @@ impl Hub {
     pub(crate) fn commit_callback(&self) -> Arc<dyn Fn(i64) + Send + Sync> {
         let notifier = self.core.notifier.clone();
         Arc::new(move |_| {
-            // This fence pairs with the one in `subscribe`: either this function sees the subscription, or the
-            // subscriber sees the new revision.
+            // This fence pairs with the one in `add_range`: either this function sees the watch, or the
+            // stream sees the new revision.
             fence(Ordering::SeqCst);
             if notifier.has_watches.load(Ordering::Relaxed) {
                 notifier.notify.notify_one();
@@ -162,13 +159,13 @@ impl Hub {
             events: self.core.retired_events.load(Ordering::Relaxed),
             ..Counts::default()
         };
-        for inbox in self.core.registry.lock().inboxes() {
-            let counters = &inbox.counters;
+        for queue in self.core.registry.lock().queues() {
+            let counters = &queue.counters;
             counts.streams += 1;
             counts.watchers += counters.watchers.load(Ordering::Relaxed);
             counts.slow_watchers += counters.unsynced.load(Ordering::Relaxed);
             // Checked here, because a stream cannot do it while its client does not read.
-            if inbox.has_unlisted() {
+            if queue.has_unlisted() {
                 counts.slow_watchers += counters.live.load(Ordering::Relaxed);
             }
             counts.events += counters.events.load(Ordering::Relaxed);
@@ -177,20 +174,14 @@ impl Hub {
         counts
     }
 
-    /// Matches all commits.
     #[cfg(test)]
     pub(crate) fn match_pending(&self) {
         while self.core.match_step() {}
     }
-
-    #[cfg(test)]
-    pub(crate) fn core(&self) -> &HubInner {
-        &self.core
-    }
 }
 
-/// Matches all commits in steps. Returns false if the hub was dropped.
-async fn match_all(core: &Weak<HubInner>) -> bool {
+/// Matches all commits in steps. Returns false if the dispatcher was dropped.
+async fn match_all(core: &Weak<Dispatcher>) -> bool {
     loop {
         let Some(core) = core.upgrade() else {
             return false;
@@ -203,29 +194,28 @@ async fn match_all(core: &Weak<HubInner>) -> bool {
     }
 }
 
-impl Drop for HubInner {
+impl Drop for Dispatcher {
     fn drop(&mut self) {
         // Wakes the task, so that it can exit.
         self.notifier.notify.notify_one();
     }
 }
 
-impl HubInner {
-    /// Returns the revision up to which the inboxes of all streams are complete.
+impl Dispatcher {
+    /// Returns the revision up to which the queues of all streams are complete.
     pub(crate) fn matched(&self) -> i64 {
         self.matched.load(Ordering::Acquire)
     }
 
-    /// Returns the cached commits. Release the lock soon, because the hub waits for it.
+    /// Returns the cached commits. Release the lock soon, because the dispatcher waits for it.
     pub(crate) fn ring(&self) -> RwLockReadGuard<'_, Ring> {
         self.ring.read()
     }
 
-    pub(crate) fn add_stream(&self, inbox: Arc<Inbox>) -> StreamId {
-        self.registry.lock().add_stream(inbox)
+    pub(crate) fn add_stream(&self, queue: Arc<RevisionQueue>) -> StreamId {
+        self.registry.lock().add_stream(queue)
     }
 
-    /// Removes a stream and its subscriptions.
     pub(crate) fn remove_stream<'a>(
         &self,
         id: StreamId,
@@ -234,16 +224,16 @@ impl HubInner {
     ) {
         let mut registry = self.registry.lock();
         for range in ranges {
-            registry.unsubscribe(id, range);
+            registry.remove_range(id, range);
         }
         registry.remove_stream(id);
         self.retired_events.fetch_add(events, Ordering::Relaxed);
         self.disable_notifier_if_idle(&mut registry);
     }
 
-    /// Subscribes a stream to commits in this range. It is notified at least of all commits that are not matched when
+    /// Registers a range of a stream. It is notified at least of all commits that are not matched when
     /// this returns.
-    pub(crate) fn subscribe(&self, id: StreamId, range: KeyRange) {
+    pub(crate) fn add_range(&self, id: StreamId, range: KeyRange) {
         let mut wakers = Vec::new();
         let mut registry = self.registry.lock();
         if registry.is_idle() {
@@ -252,23 +242,23 @@ impl HubInner {
             self.skip_to(self.source.revision(), &mut registry, &mut wakers);
             registry.unmatched = Some(self.source.pin(self.matched() + 1));
         }
-        registry.subscribe(id, range);
+        registry.add_range(id, range);
         drop(registry);
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    pub(crate) fn unsubscribe(&self, id: StreamId, range: &KeyRange) {
+    pub(crate) fn remove_range(&self, id: StreamId, range: &KeyRange) {
         let mut registry = self.registry.lock();
-        registry.unsubscribe(id, range);
+        registry.remove_range(id, range);
         self.disable_notifier_if_idle(&mut registry);
     }
 
-    /// Wakes the owner of `inbox` when `revision` is matched. Returns false if it already is.
-    pub(crate) fn wake_when_matched(&self, revision: i64, inbox: &Arc<Inbox>) -> bool {
+    /// Wakes the owner of `queue` when `revision` is matched. Returns false if it already is.
+    pub(crate) fn wake_when_matched(&self, revision: i64, queue: &Arc<RevisionQueue>) -> bool {
         let mut registry = self.registry.lock();
         let is_unmatched = self.matched() < revision;
         if is_unmatched {
-            registry.wait_for(revision, inbox.clone());
+            registry.wait_for(revision, queue.clone());
         }
         is_unmatched
     }
@@ -336,7 +326,9 @@ impl HubInner {
                 for commit in &commits {
                     registry.match_commit(commit);
                 }
-                self.cache_commits(commits);
+                let mut ring = self.ring.write();
+                commits.into_iter().for_each(|commit| ring.push(commit));
+                drop(ring);
                 registry.deliver(wakers);
                 through
             }
@@ -353,7 +345,7 @@ impl HubInner {
         self.finish_matching(through, &mut registry, wakers);
     }
 
-    /// Records that the inboxes of all streams are complete up to `revision`.
+    /// Records that the queues of all streams are complete up to `revision`.
     fn finish_matching(&self, revision: i64, registry: &mut Registry, wakers: &mut Vec<Waker>) {
         self.matched.store(revision, Ordering::Release);
         // The old pin is dropped after the new one exists, so a compaction cannot start between them.
@@ -361,14 +353,7 @@ impl HubInner {
         registry.take_waiters(revision, wakers);
     }
 
-    fn cache_commits(&self, commits: Vec<Arc<Commit>>) {
-        let mut ring = self.ring.write();
-        for commit in commits {
-            ring.push(commit);
-        }
-    }
-
-    /// Skips the commits up to `revision`, because there are no subscriptions.
+    /// Skips the commits up to `revision`, because there are no watches.
     fn skip_to(&self, revision: i64, registry: &mut Registry, wakers: &mut Vec<Waker>) {
         if revision > self.matched() {
             registry.discard_partial();
@@ -398,13 +383,11 @@ impl HubInner {
         })
     }
 
-    /// Loads the previous key-values of these changes.
     pub(crate) fn load_prev_kvs(&self, changes: Vec<(Arc<Commit>, u32)>) -> PendingRead<()> {
         self.read(move |source| {
-            let change = |(commit, at): &(Arc<Commit>, u32)| -> Result<(), HistoryError> {
-                Change::load_prev_kv(&commit.changes[*at as usize], source)
-            };
-            changes.iter().try_for_each(change)
+            changes
+                .iter()
+                .try_for_each(|(commit, at)| commit.changes[*at as usize].load_prev_kv(source))
         })
     }
 

@@ -1,15 +1,14 @@
 //! Deletions of many keys must have the same result with and without an event in memory for each key.
 
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the verdict")]
-
 use std::time::Duration;
 
-use metastore_engine::{Kind, open};
 use metastore_mvcc::{
     Error, EventKind, EventLimits, HashKv, IndexSize, Options, Query, RangeResult, Revision, Store,
     Writer,
 };
 use tempfile::TempDir;
+
+use crate::support::{open_store, wait_for_compaction};
 
 const KEYS: usize = 3000;
 
@@ -18,7 +17,6 @@ fn key(number: usize) -> String {
 }
 
 fn start(directory: &TempDir, deletion_events: usize) -> (Store, Writer) {
-    let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
     let options = Options {
         deletion_events,
         part_bytes: 10_000,
@@ -28,7 +26,7 @@ fn start(directory: &TempDir, deletion_events: usize) -> (Store, Writer) {
         pin_timeout: Duration::from_secs(3600),
         ..Options::default()
     };
-    Store::open(engine, options).unwrap()
+    open_store(directory, options)
 }
 
 /// Writes keys, and deletes most of them in one transaction.
@@ -100,12 +98,6 @@ fn compact(store: &Store, writer: &mut Writer, revision: i64) {
     wait_for_compaction(store, revision);
 }
 
-fn wait_for_compaction(store: &Store, revision: i64) {
-    let (sender, receiver) = std::sync::mpsc::channel();
-    store.on_compacted(revision, Box::new(move || sender.send(()).unwrap()));
-    receiver.recv_timeout(Duration::from_secs(60)).unwrap();
-}
-
 /// Returns the content before and after it is written to the engine, after compactions, and after restarts.
 fn history(deletion_events: usize) -> Vec<StoreContent> {
     let directory = tempfile::tempdir().unwrap();
@@ -138,7 +130,6 @@ fn deletion_runs_behave_like_single_deletions() {
     assert_eq!(with_runs[1], with_runs[2], "before and after the restart");
 }
 
-/// An event without its previous key-value pair.
 type BareEvent = (EventKind, Revision, Vec<u8>);
 
 fn events_from(store: &Store, from: i64, compacted: bool) -> Result<Vec<BareEvent>, Error> {

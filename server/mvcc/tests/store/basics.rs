@@ -1,37 +1,17 @@
-//! Tests the public interface of the store, one simple case at a time.
-
-#![allow(clippy::unwrap_used, reason = "in a test a panic is the verdict")]
+//! Tests one simple case at a time.
 
 use std::sync::Arc;
 
-use metastore_engine::{Kind, open};
 use metastore_mvcc::{
-    Error, EventKind, EventLimits, KeyValue, Options, PrevKv, Query, SortOrder, SortTarget, Store,
-    Writer,
+    Error, EventKind, EventLimits, KeyValue, Options, PrevKv, Query, SortOrder, SortTarget,
 };
 
-fn create_store() -> (tempfile::TempDir, Store, Writer) {
-    let directory = tempfile::tempdir().unwrap();
-    let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
-    let (store, writer) = Store::open(engine, Options::default()).unwrap();
-    (directory, store, writer)
-}
-
-/// Splits the encoded key-values of a result.
-fn elements(mut kvs: &[u8]) -> Vec<Vec<u8>> {
-    let mut elements = Vec::new();
-    while let Some((_tag, rest)) = kvs.split_first() {
-        let mut rest = rest;
-        let len = prost::encoding::decode_varint(&mut rest).unwrap() as usize;
-        let (kv, rest) = rest.split_at(len);
-        elements.push(kv.to_vec());
-        kvs = rest;
-    }
-    elements
-}
+use crate::support::{
+    KVS, PREV_KVS, create_store, elements, open_engine, open_store, wait_for_compaction,
+};
 
 fn keys(kvs: &[u8]) -> Vec<String> {
-    elements(kvs)
+    elements(kvs, KVS)
         .iter()
         .map(|kv| String::from_utf8(KeyValue::decode(kv).unwrap().key.to_vec()).unwrap())
         .collect()
@@ -81,9 +61,7 @@ fn recreated_key_has_version_one() {
     let deleted = txn.delete_range("k", "", true).unwrap();
     assert_eq!(deleted.count, 1);
     assert_eq!(deleted.leased, [(b"k"[..].into(), 3)]);
-    let kvs = deleted.kvs.concat();
-    assert_eq!(kvs[0], 0x1a);
-    let prev = elements(&kvs);
+    let prev = elements(&deleted.kvs.concat(), PREV_KVS);
     let prev = KeyValue::decode(&prev[0]).unwrap();
     assert_eq!(
         (prev.value, prev.version, prev.mod_revision),
@@ -93,7 +71,7 @@ fn recreated_key_has_version_one() {
     assert_eq!(txn.commit(), 4);
     writer.begin().put("k", "3", 0);
     let page = store.range(&Query::for_key("k")).unwrap();
-    let kv = elements(&page.kvs);
+    let kv = elements(&page.kvs, KVS);
     let kv = KeyValue::decode(&kv[0]).unwrap();
     assert_eq!((kv.create_revision, kv.version, kv.lease), (5, 1, 0));
     let events = store.events(4, &EventLimits::default()).unwrap().events;
@@ -120,7 +98,7 @@ fn older_revisions_are_readable_until_compacted() {
         })
     };
     let value = |revision| {
-        let kv = elements(&at(revision).unwrap().kvs);
+        let kv = elements(&at(revision).unwrap().kvs, KVS);
         KeyValue::decode(&kv[0]).unwrap().value.to_vec()
     };
     assert_eq!(value(2), b"1");
@@ -140,9 +118,7 @@ fn older_revisions_are_readable_until_compacted() {
         })
     ));
     assert!(matches!(writer.compact(3), Err(Error::Compacted { .. })));
-    let (sender, receiver) = std::sync::mpsc::channel();
-    store.on_compacted(3, Box::new(move || sender.send(()).unwrap()));
-    receiver.recv().unwrap();
+    wait_for_compaction(&store, 3);
     assert_eq!(value(3), b"2");
     assert_eq!(value(0), b"3");
     assert_eq!(store.counters().compacted_revisions, 1);
@@ -150,16 +126,11 @@ fn older_revisions_are_readable_until_compacted() {
 
 #[test]
 fn restart_restores_flushed_data() {
-    let directory = tempfile::tempdir().unwrap();
-    let engine = || open(Kind::Memory, directory.path(), Default::default()).unwrap();
-    let (store, mut writer) = Store::open(engine(), Options::default()).unwrap();
+    let (directory, store, mut writer) = create_store();
     for number in 0..500 {
         let mut txn = writer.begin();
-        txn.put(
-            format!("k{:03}", number % 250),
-            format!("v{number}"),
-            number % 3,
-        );
+        let key = format!("k{:03}", number % 250);
+        txn.put(key, format!("v{number}"), number % 3);
         txn.put_system(b"number", number.to_string().as_bytes());
     }
     writer.set_applied(b"there");
@@ -169,7 +140,7 @@ fn restart_restores_flushed_data() {
     let hash = store.hash_kv(0).unwrap();
     drop((store, writer));
 
-    let (store, _writer) = Store::open(engine(), Options::default()).unwrap();
+    let (store, _writer) = open_store(&directory, Options::default());
     assert_eq!(store.applied().as_deref(), Some(&b"there"[..]));
     assert_eq!(
         store.read_system(b"number").unwrap().as_deref(),
@@ -178,15 +149,11 @@ fn restart_restores_flushed_data() {
     assert_eq!(store.range(&Query::range("k", "l")).unwrap(), before);
     assert_eq!((store.logical_bytes(), store.in_use_bytes()), sizes);
     assert_eq!(store.hash_kv(0).unwrap(), hash);
-    let events = store
-        .events(
-            2,
-            &EventLimits {
-                events: 10,
-                ..EventLimits::default()
-            },
-        )
-        .unwrap();
+    let limits = EventLimits {
+        events: 10,
+        ..EventLimits::default()
+    };
+    let events = store.events(2, &limits).unwrap();
     assert_eq!((events.events.len(), events.next), (10, 12));
     let mut leased = 0;
     store.leased_keys(&mut |_, lease| leased += i64::from(lease > 0));
@@ -257,14 +224,11 @@ fn commits_are_notified_in_order() {
 fn values_beyond_the_cache_are_read_from_the_engine() {
     let reads_with = |value_cache_bytes| {
         let directory = tempfile::tempdir().unwrap();
-        let reopen = || {
-            let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
-            let options = Options {
-                value_cache_bytes,
-                ..Options::default()
-            };
-            Store::open(engine, options).unwrap()
+        let options = Options {
+            value_cache_bytes,
+            ..Options::default()
         };
+        let reopen = || open_store(&directory, options.clone());
         let (store, mut writer) = reopen();
         for number in 0..10 {
             let mut txn = writer.begin();
@@ -319,8 +283,7 @@ fn metrics_survive_a_replacement_of_the_engine() {
     assert_eq!((counters.open_reads, counters.last_compaction), (0, 0));
 
     let directory = tempfile::tempdir().unwrap();
-    let engine = open(Kind::Memory, directory.path(), Default::default()).unwrap();
-    let (store, mut writer) = store.replace_engine(engine).unwrap();
+    let (store, mut writer) = store.replace_engine(open_engine(&directory)).unwrap();
     writer.begin().put("c", "", 0);
     assert_eq!(store.counters().puts, 3);
     let durations = store.durations();

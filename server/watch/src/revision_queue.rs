@@ -1,4 +1,4 @@
-//! The revisions with events for a stream, as reported by the hub.
+//! The revisions with events for a stream, as reported by the dispatcher.
 //!
 //! Guarantees: the size is bounded, even if the stream is not read. Then revisions are no longer listed, only their
 //! range is stored, and the stream later searches the whole range. Large commits are pinned until the stream has them.
@@ -14,9 +14,9 @@ use crate::event_source::CommitPin;
 /// Maximum number of listed revisions, and of pinned ones.
 pub(crate) const MAX_MARKS: usize = 256;
 
-/// Shared by the hub, which adds revisions, and one stream, which removes them.
+/// Shared by the dispatcher, which adds revisions, and one stream, which removes them.
 #[derive(Debug, Default)]
-pub(crate) struct Inbox {
+pub(crate) struct RevisionQueue {
     state: Mutex<PendingRevisions>,
     pub(crate) counters: StreamCounters,
 }
@@ -48,7 +48,7 @@ pub(crate) struct RevisionSpan {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum InboxState {
+pub(crate) enum QueueHead {
     Nothing,
     /// The first listed revision.
     Mark(i64),
@@ -56,13 +56,7 @@ pub(crate) enum InboxState {
     Unlisted(RevisionSpan),
 }
 
-impl Inbox {
-    /// Adds revisions in ascending order, all greater than the previous ones. Returns the waker to call.
-    #[cfg(test)]
-    fn mark(&self, revisions: &[i64]) -> Option<Waker> {
-        self.mark_and_pin(revisions, None)
-    }
-
+impl RevisionQueue {
     /// Adds revisions in ascending order, all greater than the previous ones. If the last one is a large commit, it comes
     /// with its pin. Returns the waker to call.
     pub(crate) fn mark_and_pin(
@@ -107,13 +101,12 @@ impl Inbox {
         self.state.lock().waker.take()
     }
 
-    /// Returns whether there are revisions that are not listed.
     pub(crate) fn has_unlisted(&self) -> bool {
         self.state.lock().unlisted.is_some()
     }
 
     /// Returns what the stream must read next.
-    pub(crate) fn next(&self) -> InboxState {
+    pub(crate) fn next(&self) -> QueueHead {
         self.state.lock().next()
     }
 
@@ -131,7 +124,7 @@ impl Inbox {
     }
 
     /// Registers `waker` for new revisions. Returns what is already available.
-    pub(crate) fn register(&self, waker: &Waker) -> InboxState {
+    pub(crate) fn register(&self, waker: &Waker) -> QueueHead {
         let mut state = self.state.lock();
         match &mut state.waker {
             Some(registered) => registered.clone_from(waker),
@@ -181,7 +174,7 @@ impl Inbox {
         state.unlisted
     }
 
-    /// Clears the inbox and returns its last revision.
+    /// Clears the queue and returns its last revision.
     pub(crate) fn clear(&self) -> Option<i64> {
         let mut state = self.state.lock();
         let unlisted = state.unlisted.take().map(|span| span.last);
@@ -193,11 +186,11 @@ impl Inbox {
 }
 
 impl PendingRevisions {
-    fn next(&self) -> InboxState {
+    fn next(&self) -> QueueHead {
         match (self.marks.front(), self.unlisted) {
-            (Some(&mark), _) => InboxState::Mark(mark),
-            (None, Some(span)) => InboxState::Unlisted(span),
-            (None, None) => InboxState::Nothing,
+            (Some(&mark), _) => QueueHead::Mark(mark),
+            (None, Some(span)) => QueueHead::Unlisted(span),
+            (None, None) => QueueHead::Nothing,
         }
     }
 }
@@ -210,89 +203,89 @@ mod tests {
 
     #[test]
     fn full_list_continues_as_a_span_until_it_is_scanned() {
-        let inbox = Inbox::default();
+        let queue = RevisionQueue::default();
         let revisions_in_order: Vec<i64> = (0..MAX_MARKS as i64 + 3).map(|at| at * 2).collect();
-        inbox.mark(&revisions_in_order);
+        queue.mark_and_pin(&revisions_in_order, None);
         let (first, last) = (MAX_MARKS as i64 * 2, MAX_MARKS as i64 * 2 + 4);
         let mut revisions = VecDeque::new();
-        inbox.take_marks(&mut revisions);
+        queue.take_marks(&mut revisions);
         assert_eq!(revisions.len(), MAX_MARKS);
         assert_eq!(
-            inbox.next(),
-            InboxState::Unlisted(RevisionSpan { first, last })
+            queue.next(),
+            QueueHead::Unlisted(RevisionSpan { first, last })
         );
-        inbox.mark(&[last + 1]);
+        queue.mark_and_pin(&[last + 1], None);
         let remaining = RevisionSpan {
             first: first + 2,
             last: last + 1,
         };
-        assert_eq!(inbox.span_scanned(first + 1), Some(remaining));
-        assert_eq!(inbox.span_scanned(last + 1), None);
-        inbox.mark(&[last + 7]);
-        assert_eq!(inbox.next(), InboxState::Mark(last + 7), "listed again");
+        assert_eq!(queue.span_scanned(first + 1), Some(remaining));
+        assert_eq!(queue.span_scanned(last + 1), None);
+        queue.mark_and_pin(&[last + 7], None);
+        assert_eq!(queue.next(), QueueHead::Mark(last + 7), "listed again");
     }
 
     #[test]
     fn large_commits_are_pinned_until_the_stream_has_read_them() {
-        let inbox = Inbox::default();
+        let queue = RevisionQueue::default();
         let pin: CommitPin = Arc::new(());
         for revision in [3, 5, 7] {
-            inbox.mark_and_pin(&[revision], Some((revision, pin.clone())));
+            queue.mark_and_pin(&[revision], Some((revision, pin.clone())));
         }
         let pins = || Arc::strong_count(&pin) - 1;
-        inbox.unpin(2);
+        queue.unpin(2);
         assert_eq!(pins(), 3);
-        inbox.unpin(5);
+        queue.unpin(5);
         assert_eq!(pins(), 1);
-        inbox.unpin(7);
+        queue.unpin(7);
         assert_eq!(pins(), 0);
         for revision in 10..10 + 2 * MAX_MARKS as i64 {
-            inbox.mark_and_pin(&[revision], Some((revision, pin.clone())));
+            queue.mark_and_pin(&[revision], Some((revision, pin.clone())));
         }
         assert_eq!(pins(), MAX_MARKS);
-        inbox.clear();
+        queue.clear();
         assert_eq!(pins(), 0);
     }
 
     #[test]
     fn unmatched_revisions_follow_earlier_marks() {
-        let inbox = Inbox::default();
-        inbox.mark(&[3]);
-        inbox.mark_unmatched(RevisionSpan { first: 4, last: 9 });
-        inbox.mark(&[12]);
+        let queue = RevisionQueue::default();
+        queue.mark_and_pin(&[3], None);
+        queue.mark_unmatched(RevisionSpan { first: 4, last: 9 });
+        queue.mark_and_pin(&[12], None);
         let mut revisions = VecDeque::new();
-        assert_eq!(inbox.next(), InboxState::Mark(3));
-        inbox.take_marks(&mut revisions);
+        assert_eq!(queue.next(), QueueHead::Mark(3));
+        queue.take_marks(&mut revisions);
         assert_eq!(
-            inbox.next(),
-            InboxState::Unlisted(RevisionSpan { first: 4, last: 12 })
+            queue.next(),
+            QueueHead::Unlisted(RevisionSpan { first: 4, last: 12 })
         );
     }
 
     #[test]
     fn collapsed_span_covers_removed_and_remaining_marks() {
-        let inbox = Inbox::default();
-        inbox.mark(&[3, 5]);
+        let queue = RevisionQueue::default();
+        queue.mark_and_pin(&[3, 5], None);
         let mut revisions = VecDeque::new();
-        inbox.take_marks(&mut revisions);
-        inbox.mark(&[8]);
+        queue.take_marks(&mut revisions);
+        queue.mark_and_pin(&[8], None);
         assert_eq!(
-            inbox.collapse_to_span(5, &mut revisions),
+            queue.collapse_to_span(5, &mut revisions),
             RevisionSpan { first: 5, last: 8 }
         );
         assert!(revisions.is_empty());
         assert_eq!(
-            inbox.next(),
-            InboxState::Unlisted(RevisionSpan { first: 5, last: 8 })
+            queue.next(),
+            QueueHead::Unlisted(RevisionSpan { first: 5, last: 8 })
         );
-        assert_eq!(inbox.clear(), Some(8));
-        assert_eq!(inbox.next(), InboxState::Nothing);
+        assert_eq!(queue.clear(), Some(8));
+        assert_eq!(queue.next(), QueueHead::Nothing);
 
-        let inbox = Inbox::default();
-        inbox.mark(&[3, 5]);
-        inbox.take_marks(&mut revisions);
+        let queue = RevisionQueue::default();
+        queue.mark_and_pin(&[3, 5], None);
+        queue.take_marks(&mut revisions);
         assert_eq!(
-            inbox.collapse_to_span(3, &mut revisions),
+            queue.collapse_to_span(3, &mut revisions),
             RevisionSpan { first: 3, last: 5 }
         );
     }

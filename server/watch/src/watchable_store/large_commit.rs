@@ -10,15 +10,14 @@ use std::task::Waker;
 use metastore_mvcc::{EventLimits, Revision};
 use parking_lot::Mutex;
 
-use super::{HubInner, MATCH_BATCH_LIMITS, PendingRead};
+use super::{Dispatcher, MATCH_BATCH_LIMITS, PendingRead};
 use crate::event_source::{
     Change, Commit, CommitPart, EventSource, History, HistoryError, check_compaction,
 };
-use crate::inbox::RevisionSpan;
 use crate::key_range::KeyRange;
-use crate::topics::Topics;
+use crate::revision_queue::RevisionSpan;
+use crate::watcher_group::WatcherGroup;
 
-/// The large commits that streams are delivering.
 #[derive(Debug, Default)]
 pub(super) struct SharedCommits(Mutex<Vec<SharedCommit>>);
 
@@ -55,7 +54,7 @@ impl SharedCommits {
     }
 }
 
-impl HubInner {
+impl Dispatcher {
     /// Matches the part of a large commit that starts at `from`. Returns the position of the next part. After the last
     /// one, notifies the streams.
     pub(super) fn match_part(&self, from: Revision, wakers: &mut Vec<Waker>) -> Option<Revision> {
@@ -131,9 +130,9 @@ fn read_changes(
     ranges: &[KeyRange],
     limits: &EventLimits,
 ) -> Result<Vec<Change>, HistoryError> {
-    let mut topics = Topics::new();
+    let mut group = WatcherGroup::<()>::default();
     for range in ranges {
-        topics.insert(range.clone(), ());
+        group.insert(range.clone(), ());
     }
     let mut changes = Vec::new();
     let mut next = Some(Revision::start_of(revision));
@@ -141,7 +140,7 @@ fn read_changes(
         let part = source.commit_part(from, limits)?;
         changes.extend(part.changes.into_iter().filter(|change| {
             let mut is_match = false;
-            topics.for_each_match(change.key(), |_, _| is_match = true);
+            group.for_each_match(change.key(), |_, _| is_match = true);
             is_match
         }));
         next = part.next;
