@@ -16,7 +16,7 @@ use metastore_proto::requests::command;
 use metastore_raft::{Failure, PeerQuery, RaftHandle, Routes};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
-use metastore_watch::Hub;
+use metastore_watch::WatchableStore;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -39,7 +39,7 @@ pub(crate) struct NodeInner {
     pub(crate) raft: RaftHandle,
     pub(crate) store: Store,
     pub(crate) view: StateView,
-    pub(crate) hub: Hub,
+    pub(crate) watchable: WatchableStore,
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) membership: Membership,
     pub(crate) downgrade: ClusterDowngrade,
@@ -151,9 +151,8 @@ impl Node {
         self.inner.raft.wait_applied(index).await;
     }
 
-    /// Returns the hub, which creates watches.
-    pub fn hub(&self) -> &Hub {
-        &self.inner.hub
+    pub fn watchable(&self) -> &WatchableStore {
+        &self.inner.watchable
     }
 
     pub fn status(&self) -> Status {
@@ -244,7 +243,7 @@ impl Node {
             key_bytes: index.key_bytes,
             old_revisions: index.versions.saturating_sub(index.keys),
             leases: self.view().lease_table_size(),
-            watches: u64::try_from(self.hub().counts().watchers).unwrap_or(0),
+            watches: u64::try_from(self.watchable().counts().watchers).unwrap_or(0),
             connections,
         };
         demand.bytes()
@@ -408,7 +407,7 @@ impl Collect for Node {
         self.inner.metrics.collect_metrics(scrape);
         self.inner.raft.collect_metrics(scrape);
         self.inner.store.collect_metrics(scrape);
-        self.inner.hub.collect_metrics(scrape);
+        self.inner.watchable.collect_metrics(scrape);
         let (status, members) = (self.status(), self.view().members());
         let indexes = self.reported_indexes(&status);
         let hex = |id: u64| format!("{id:x}");

@@ -12,7 +12,7 @@ use metastore_raft::{
     Leadership, LocalMemberInfo, PeerQuery, RaftHandle, StateDirectory, types::PeerNode,
 };
 use metastore_state_machine::{ApplyEvents, StateMachine, StateView};
-use metastore_watch::Hub;
+use metastore_watch::WatchableStore;
 use tokio::sync::{Notify, watch};
 
 use crate::background;
@@ -105,7 +105,7 @@ impl Node {
         let (metrics, tokens) = observe(&mut machine, &options, &token_file);
         let peer_query = peer_query(&options);
         initial_consistency_check(&options, &store, &view, &peer_query).await?;
-        let hub = Hub::new(store.clone());
+        let watchable = WatchableStore::new(store.clone());
         let lessor = Arc::new(Lessor::default());
         let local_lessor = LocalLessor {
             lessor: lessor.clone(),
@@ -142,7 +142,7 @@ impl Node {
                 raft,
                 store,
                 view,
-                hub,
+                watchable,
                 lessor,
                 metrics,
                 tokens,

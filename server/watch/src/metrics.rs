@@ -2,9 +2,9 @@
 
 use metastore_metrics::{Collect, Scrape, report};
 
-use crate::hub::Hub;
+use crate::watchable_store::WatchableStore;
 
-impl Collect for Hub {
+impl Collect for WatchableStore {
     fn collect_metrics(&self, scrape: &mut Scrape) {
         let counts = self.counts();
         report! { scrape,
