@@ -273,7 +273,7 @@ impl Store {
 
 impl Collect for Store {
     fn collect_metrics(&self, scrape: &mut Scrape) {
-        let shared = self.slot.shared.load_full();
+        let shared = self.slot.load_full();
         shared.metrics.collect_metrics(scrape);
         let (engine, persister) = (&shared.engine, shared.persister.counts());
         let size = self.logical_bytes();
@@ -291,7 +291,7 @@ impl Collect for Store {
             Gauge "metastore_store_history_bytes" = self.history_bytes(), "Bytes of old revisions and deletions, which a compaction at the current revision frees.";
             Gauge "metastore_store_cached_bytes" = cached_bytes, "Bytes of current values kept in memory.";
             Gauge "metastore_store_pending_bytes" = persister.pending_bytes, "Bytes of applied transactions that the storage engine has not got yet.";
-            Counter "metastore_store_back_pressure_waits_total" = persister.back_pressure_waits, "How often applying waited for the storage engine.";
+            Counter "metastore_store_back_pressure_waits_total" = persister.backpressure_waits, "How often applying waited for the storage engine.";
             Counter "metastore_store_write_errors_total" = persister.write_errors, "Failed attempts to write to the storage engine.";
             Counter "metastore_store_engine_reads_total" = shared.engine_reads.load(Ordering::Relaxed), "Values that were read from the storage engine.";
 

@@ -68,7 +68,7 @@ struct PersisterState {
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PersisterCounters {
-    pub(crate) back_pressure_waits: u64,
+    pub(crate) backpressure_waits: u64,
     pub(crate) write_errors: u64,
     pub(crate) pending_bytes: usize,
 }
@@ -179,7 +179,7 @@ impl Persister {
 
     /// Waits until at most `bound` bytes are pending, or the engine has failed permanently.
     fn wait_for_backlog(&self, mut state: MutexGuard<'_, PersisterState>, bound: usize) {
-        state.counts.back_pressure_waits += 1;
+        state.counts.backpressure_waits += 1;
         state.urgent = true;
         self.wakeup.notify_one();
         tracing::warn!(
