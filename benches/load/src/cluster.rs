@@ -11,6 +11,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::process;
 
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The server that is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Target {
@@ -145,9 +147,12 @@ impl Cluster {
 
     /// A member that does not respond counts as 0.
     fn sum_of_metric(&self, name: &str) -> u64 {
-        let scrape = |url| self.runtime.block_on(Metrics::scrape(url)).ok();
-        let pages = self.urls().filter_map(scrape);
-        pages.map(|page| page.sum(name, &[])).sum::<f64>() as u64
+        let scrape = |url| {
+            let scrape = async { tokio::time::timeout(SCRAPE_TIMEOUT, Metrics::scrape(url)).await };
+            self.runtime.block_on(scrape).ok()?.ok()
+        };
+        let scrapes = self.urls().filter_map(scrape);
+        scrapes.map(|all| all.sum(name, &[])).sum::<f64>() as u64
     }
 
     fn urls(&self) -> impl Iterator<Item = &str> {

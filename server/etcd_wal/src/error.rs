@@ -13,7 +13,7 @@ pub enum Error {
     #[error("{} is damaged at byte {offset}: {reason}", .path.display())]
     Corrupt {
         path: PathBuf,
-        /// The end of its last valid record.
+        /// The end of the last valid record in the last segment.
         offset: u64,
         reason: String,
     },

@@ -21,7 +21,7 @@ pub struct Position {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
     pub segment: String,
-    /// The end of its last valid record.
+    /// The end of the last valid record in the last segment.
     pub offset: u64,
 }
 

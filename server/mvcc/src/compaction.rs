@@ -79,7 +79,7 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     let runs = shared.recent.write().evict_runs(to);
     drop(runs);
     let (since, mut locked) = (Instant::now(), Duration::ZERO);
-    let durations = &shared.metrics;
+    let metrics = &shared.metrics;
     let hash = shared.hash_before_compaction(from, to)?;
     let mut started = Instant::now();
     while changes.collect(shared)? {
@@ -93,7 +93,7 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
                 return Ok(None);
             }
         }
-        durations.compaction_step.observe_millis(started.elapsed());
+        metrics.compaction_step.observe_millis(started.elapsed());
         if !shared
             .compaction
             .sleep_unless_stopped(shared.options.compaction_pause)
@@ -107,8 +107,8 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     if !write_with_retries(shared, &batch) {
         return Ok(None);
     }
-    durations.index_pause.observe_millis(locked);
-    durations.compaction.observe_millis(since.elapsed());
+    metrics.index_pause.observe_millis(locked);
+    metrics.compaction.observe_millis(since.elapsed());
     shared.metrics.compaction_finished();
     let bytes = shared.index.read().logical_bytes();
     tracing::info!(

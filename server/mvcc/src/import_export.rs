@@ -18,6 +18,7 @@ use crate::system_rows::{
 };
 use crate::{Error, Revision, Snapshot, Store};
 
+/// Both revisions are -1 if the store was never compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompactionState {
     /// Revisions below this one cannot be read.

@@ -20,7 +20,7 @@ pub struct Query {
     pub limit: i64,
     /// The revision to read; 0 or less for the newest.
     pub revision: i64,
-    /// Without an order, etcd first applies the limit and then sorts in ascending order.
+    /// Without an order and with a target other than the key, etcd first applies the limit and then sorts in ascending order.
     pub order: SortOrder,
     pub target: SortTarget,
     /// Do not return values. Unless the keys are sorted by value, leases are not returned either, as in etcd 3.7.

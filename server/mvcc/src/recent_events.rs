@@ -97,6 +97,7 @@ impl Chunk {
         }
     }
 
+    /// Returns the sequence number after the last event.
     fn end(&self) -> u64 {
         let events = match &self.content {
             ChunkContent::Events(events) => events.len() as u64,
@@ -105,6 +106,7 @@ impl Chunk {
         self.first + events
     }
 
+    /// Returns the revision after the last event.
     fn end_revision(&self) -> Revision {
         match &self.content {
             ChunkContent::Events(events) => {

@@ -169,15 +169,10 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_https_without_tls_and_unknown_schemes() {
-        for (url, expected) in [
-            (
-                "https://127.0.0.1:1",
-                "https://127.0.0.1:1 needs TLS, which is not set up",
-            ),
-            ("ftp://127.0.0.1:1", "URL scheme must be"),
-        ] {
-            let error = dialer().connect(url).await.err().expect(url).to_string();
-            assert!(error.starts_with(expected), "{error}");
-        }
+        let error = async |url| dialer().connect(url).await.err().expect(url).to_string();
+        let expected = "https://127.0.0.1:1 needs TLS, which is not set up";
+        assert_eq!(error("https://127.0.0.1:1").await, expected);
+        let error = error("ftp://127.0.0.1:1").await;
+        assert!(error.starts_with("URL scheme must be"), "{error}");
     }
 }

@@ -79,6 +79,7 @@ impl Registry {
         self.free.push(id);
     }
 
+    /// The stream must not watch this range yet.
     pub(crate) fn add_range(&mut self, id: StreamId, range: KeyRange) {
         let set_id = match self.group.find(&range) {
             Some(set_id) => set_id,

@@ -47,6 +47,7 @@ impl Filters {
     }
 }
 
+/// How a watch receives its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Together with all other synced watches, when the dispatcher lists new revisions.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 /// Only detects a hang, so it is long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -14,12 +14,14 @@ pub async fn eventually(
     message: &str,
     mut condition: impl AsyncFnMut() -> Result<bool>,
 ) -> Result<()> {
-    let start = Instant::now();
-    while !condition().await? {
-        ensure!(start.elapsed() < TIMEOUT, "{message}");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
+    let poll = async {
+        while !condition().await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+    let polled = tokio::time::timeout(TIMEOUT, poll).await;
+    polled.with_context(|| message.to_owned())?
 }
 
 /// Calls `attempt` until it succeeds. After `timeout`, fails with its last error.

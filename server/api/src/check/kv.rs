@@ -115,14 +115,16 @@ mod tests {
 
     #[test]
     fn rejects_values_and_leases_that_are_ignored() {
-        let ignoring = |value: &'static str, lease| PutRequest {
-            lease,
-            ignore_value: true,
-            ignore_lease: true,
-            ..requests::put("k", value)
+        let ignoring = |value: &'static str, lease, ignore_value, ignore_lease| {
+            put(&PutRequest {
+                lease,
+                ignore_value,
+                ignore_lease,
+                ..requests::put("k", value)
+            })
         };
-        assert_eq!(put(&ignoring("v", 0)), Err(error::VALUE_PROVIDED));
-        assert_eq!(put(&ignoring("", 1)), Err(error::LEASE_PROVIDED));
-        assert_eq!(put(&ignoring("", 0)), Ok(()));
+        assert_eq!(ignoring("v", 0, true, false), Err(error::VALUE_PROVIDED));
+        assert_eq!(ignoring("", 1, false, true), Err(error::LEASE_PROVIDED));
+        assert_eq!(ignoring("", 0, true, true), Ok(()));
     }
 }

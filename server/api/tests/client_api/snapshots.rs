@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-/// The maximum number of concurrent snapshots (`MAX_CONCURRENT_SNAPSHOTS` ).
+/// The maximum number of concurrent snapshots (`MAX_CONCURRENT_SNAPSHOTS`).
 const MAX_SNAPSHOTS: usize = 8;
 /// Total size of the stored values.
 const STORED_BYTES: usize = 12 << 20;

@@ -29,6 +29,7 @@ pub(crate) struct DeletionRun {
 }
 
 impl DeletionRun {
+    /// Returns the revision after the last deletion.
     pub(crate) fn end(&self) -> Revision {
         Revision {
             main: self.start.main,

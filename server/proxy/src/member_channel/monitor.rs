@@ -1,6 +1,6 @@
 //! Checks the current member, and replaces it when another one is better.
 //!
-//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no other is faster.  The
+//! Guarantees: a member is only replaced by one that responds, so a slow member stays in use if no other is faster. The
 //! checks also run while no client sends requests.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Go's rules for certificate paths (`crypto/x509/verify.go`), which decide in etcd whose certificate is accepted.
 //!
 //! Guarantees: a certificate is accepted only if it is itself trusted, or if valid signatures of CAs lead from it to a
-//! trusted certificate, and if each certificate of this path is valid at the time and for the usage.  Host names and
+//! trusted certificate, and if each certificate of this path is valid at the time and for the usage. Host names and
 //! revocations are checked elsewhere.
 
 use rustls::CertificateError;

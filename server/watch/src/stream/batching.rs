@@ -27,6 +27,7 @@ const MAX_UNSYNCED_TRIED: usize = 16;
 /// below the 4 MiB that gRPC clients accept by default.
 const LARGE_BATCH_FACTOR: usize = 6;
 
+/// The watches for which commits are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reader {
     Synced,

@@ -22,7 +22,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct ProgressReporter {
     requested: Option<ProgressRequest>,
-    /// The greatest revision in any notification so far.
+    /// The greatest revision in any response so far.
     last_sent: i64,
     /// The dispatcher wakes the stream when this revision is matched.
     wake_revision: i64,

@@ -270,7 +270,7 @@ impl Reader {
             if self.end == 0 {
                 self.end = newest.load(Ordering::SeqCst);
                 match self.end {
-                    0 => self.create_watch(),
+                    0 => self.maybe_create_watch(),
                     _ => self.request_progress(),
                 }
             }
@@ -287,7 +287,7 @@ impl Reader {
         }
     }
 
-    fn create_watch(&mut self) {
+    fn maybe_create_watch(&mut self) {
         let rng = &mut self.rng;
         if !self.received.is_empty() && (self.received.len() == 12 || rng.random_bool(0.95)) {
             return;

@@ -108,13 +108,11 @@ fn a_mirror_copies_existing_and_new_keys() -> Result<()> {
         let mirror = Running::start(t, &[&["make-mirror"], &arguments[..]].concat())?;
         let unrecorded = t.unrecorded();
         let wait_until_copied = async |expected: &[(&str, &str)]| {
-            let pairs = expected
-                .iter()
-                .map(|(key, value)| (key.as_bytes(), value.as_bytes()));
             eventually(&format!("never copied: {expected:?}"), async || {
                 let kvs = unrecorded.range(prefix("to/")).await?.kvs;
-                let copied = kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
-                Ok(copied.eq(pairs.clone()))
+                let mut pairs = kvs.iter().zip(expected);
+                let is_equal = pairs.all(|(kv, (key, value))| kv.key == key && kv.value == value);
+                Ok(is_equal && kvs.len() == expected.len())
             })
             .await
         };

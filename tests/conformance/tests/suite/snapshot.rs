@@ -225,7 +225,7 @@ fn snapshots_preserve_data_from_etcd_to_metastore_and_back() -> Result<()> {
 #[test]
 fn bumped_revisions_are_the_same_as_with_etcdutl() -> Result<()> {
     runtime()?.block_on(async {
-        let (etcd, file) = etcd_with_snapshot().await?;
+        let (_etcd, file) = etcd_with_snapshot().await?;
         let bump_flags = ["--bump-revision=1000000", "--mark-compacted"];
         let etcd_cluster = restored(Target::Etcd, 1, &file, &bump_flags).await?;
         let next_put = put("after", "it");
