@@ -1,7 +1,7 @@
 //! The connections between members, and the metrics of their traffic.
 //!
 //! Guarantees: a short message never waits for a long one, a request reaches only the member that it names, and the
-//! number of messages in flight is bounded. Does not depend on openraft, nor on the content of the messages.
+//! number of messages in flight is bounded. The crate does not depend on openraft.
 
 mod connection;
 mod dial;
@@ -19,7 +19,7 @@ pub use connection::{
 pub use dial::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use future_set::FutureSet;
 pub use identity::{PeerHeaderCheck, PeerHeaders, SENDER_KEY};
-pub use peer_metrics::{PeerCounters, PeerMetrics, SnapshotTransferMetrics, TransferCounters};
+pub use peer_metrics::{PeerMetrics, SnapshotTransferMetrics};
 pub use peers::{
     CHECK_INTERVAL, Client, IncomingPeer, MeteredService, PeerLinks, Peers, channel,
     client_without_identity, hello_request, serve,

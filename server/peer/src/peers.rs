@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
+use metastore_metrics::Scrape;
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
@@ -27,7 +28,7 @@ use crate::MAX_MESSAGE_BYTES;
 use crate::connection::{FrameClient, PeerDialer, Purpose, RequestHandler};
 use crate::dial::{Connect, first_reachable};
 use crate::identity::PeerHeaders;
-use crate::peer_metrics::{PeerCounters, PeerMetrics};
+use crate::peer_metrics::{self, PeerMetrics};
 pub use connection_monitor::CHECK_INTERVAL;
 pub use incoming::{IncomingPeer, serve};
 use metered_transport::MeteredClient;
@@ -122,14 +123,12 @@ impl Peers {
             calls: self.client(id, &urls, &metrics, self.idle_timeout),
             bulk: self.client(id, &urls, &metrics, self.idle_timeout * BULK_IDLE_FACTOR),
         };
-        peers.insert(
-            id,
-            Peer {
-                urls,
-                links: links.clone(),
-                metrics,
-            },
-        );
+        let peer = Peer {
+            urls,
+            links: links.clone(),
+            metrics,
+        };
+        peers.insert(id, peer);
         links
     }
 
@@ -166,15 +165,10 @@ impl Peers {
         round_trips.max().unwrap_or_default()
     }
 
-    /// Returns the counters of each member, by ascending id.
-    pub fn counters(&self) -> Vec<PeerCounters> {
-        let peers = self.peers.lock();
-        let mut counters: Vec<_> = peers
-            .iter()
-            .map(|(id, peer)| peer.metrics.read(*id))
-            .collect();
-        counters.sort_unstable_by_key(|peer| peer.id);
-        counters
+    pub fn collect_metrics(&self, scrape: &mut Scrape) {
+        let with_id = |(id, peer): (&u64, &Peer)| (*id, peer.metrics.clone());
+        let peers: Vec<_> = self.peers.lock().iter().map(with_id).collect();
+        peer_metrics::report(scrape, self.member_id, &peers);
     }
 
     /// Sends a hello request to one of these URLs over a new connection. If all of them fail, returns the last error.
@@ -280,7 +274,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Instant;
 
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{copy, sink};
 
     use super::*;
     use crate::dial::PeerStream;
@@ -288,16 +282,10 @@ mod tests {
     /// A member that receives everything and never responds, not even to a ping.
     fn connect_unresponsive(connections: Arc<AtomicUsize>) -> Connect {
         Arc::new(move |_| {
-            let connections = connections.clone();
-            Box::pin(async move {
-                let (client, mut server) = tokio::io::duplex(1 << 16);
-                connections.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(async move {
-                    let mut sink = vec![0; 4096];
-                    while server.read(&mut sink).await.is_ok_and(|bytes| bytes > 0) {}
-                });
-                Ok(Box::new(client) as Box<dyn PeerStream>)
-            })
+            let (client, mut server) = tokio::io::duplex(1 << 16);
+            connections.fetch_add(1, Ordering::Relaxed);
+            tokio::spawn(async move { copy(&mut server, &mut sink()).await });
+            Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
         })
     }
 
@@ -310,7 +298,7 @@ mod tests {
             peers.links(id, &["http://unreachable".to_owned()]);
         }
         peers.remove(|id| id == 2);
-        let remaining: Vec<u64> = peers.counters().iter().map(|peer| peer.id).collect();
+        let remaining: Vec<u64> = peers.peers.lock().keys().copied().collect();
         assert_eq!(remaining, [3]);
     }
 
@@ -324,11 +312,11 @@ mod tests {
                 client_without_identity(connect, "http://unreachable".to_owned(), idle_timeout);
             let (clock, since) = (tokio::time::Instant::now(), Instant::now());
             let result = client.hello(HelloRequest::default()).await;
-            assert!(result.is_err(), "no member can have answered");
+            assert!(result.is_err(), "no member has responded");
             let took = clock.elapsed();
             assert!(
                 took >= idle_timeout / 2 && took <= idle_timeout + Duration::from_secs(1),
-                "given up after {took:?} instead of {idle_timeout:?}"
+                "timed out after {took:?} instead of {idle_timeout:?}"
             );
             assert!(since.elapsed() < idle_timeout, "the clock was not paused");
             assert_eq!(connections.load(Ordering::Relaxed), 1);

@@ -3,15 +3,15 @@
 //! Guarantees: a request reaches only keys with the prefix.
 
 use bytes::{Bytes, BytesMut};
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::response_op::Response;
 use metastore_proto::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use metastore_proto::mvccpb::KeyValue;
+use metastore_proto::requests::prefix_end;
 use tonic::Status;
-
-use crate::key_range::KeyRange;
 
 /// The prefix; empty if there is no namespace.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,7 @@ impl Namespace {
             return Ok(());
         }
         *end = match end.as_ref() {
-            b"\0" => self.end(),
+            b"\0" => prefix_end(&self.0),
             _ => self.prefixed(end),
         };
         Ok(())
@@ -55,9 +55,9 @@ impl Namespace {
 
     /// Returns the range of a watch at the members.
     pub(crate) fn range(&self, range: &KeyRange) -> Result<KeyRange, Status> {
-        let mut range = range.clone();
-        self.add_to_range(&mut range.key, &mut range.end)?;
-        Ok(range)
+        let (mut key, mut end) = (range.from.clone(), range.range_end());
+        self.add_to_range(&mut key, &mut end)?;
+        Ok(KeyRange::new(&key, &end))
     }
 
     /// Adds the prefix to all keys of a transaction.
@@ -137,19 +137,6 @@ impl Namespace {
     fn without_prefix(&self, key: &Bytes) -> Bytes {
         key.slice(self.0.len().min(key.len())..)
     }
-
-    /// Returns the first key after the namespace.
-    fn end(&self) -> Bytes {
-        let mut end = self.0.to_vec();
-        while let Some(last) = end.last_mut() {
-            if *last < u8::MAX {
-                *last += 1;
-                return end.into();
-            }
-            end.pop();
-        }
-        Bytes::from_static(b"\0")
-    }
 }
 
 /// Adds all ranges that a transaction reads for its comparisons, or may write, to `ranges`.
@@ -170,7 +157,8 @@ pub(crate) fn ranges_of_txn(txn: &TxnRequest, ranges: &mut Vec<KeyRange>) {
 
 #[cfg(test)]
 mod tests {
-    use metastore_proto::etcdserverpb::{Compare, PutRequest, RangeRequest};
+    use metastore_proto::etcdserverpb::Compare;
+    use metastore_proto::requests::{IntoOp, get, put, txn};
 
     use super::*;
 
@@ -198,13 +186,6 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_without_a_successor_ends_with_the_key_space() {
-        let end = |prefix: &'static [u8]| Namespace(Bytes::from_static(prefix)).end();
-        assert_eq!(end(b"a\xff"), Bytes::from_static(b"b"));
-        assert_eq!(end(b"\xff\xff"), Bytes::from_static(b"\0"));
-    }
-
-    #[test]
     fn an_empty_key_is_rejected() {
         let mut key = Bytes::new();
         let status = Namespace::new("ns/")
@@ -216,27 +197,12 @@ mod tests {
 
     #[test]
     fn adds_the_prefix_to_all_keys_of_a_transaction() {
-        let operation = |request| RequestOp {
-            request: Some(request),
+        let compare = Compare {
+            key: "a".into(),
+            ..Compare::default()
         };
-        let inner = TxnRequest {
-            success: vec![operation(Request::RequestPut(PutRequest {
-                key: "b".into(),
-                ..PutRequest::default()
-            }))],
-            ..TxnRequest::default()
-        };
-        let mut txn = TxnRequest {
-            compare: vec![Compare {
-                key: "a".into(),
-                ..Compare::default()
-            }],
-            success: vec![operation(Request::RequestTxn(inner))],
-            failure: vec![operation(Request::RequestRange(RangeRequest {
-                key: "c".into(),
-                ..RangeRequest::default()
-            }))],
-        };
+        let inner = txn([], [put("b", "").op()], []);
+        let mut txn = txn([compare], [inner.op()], [get("c").op()]);
         let mut ranges = Vec::new();
         ranges_of_txn(&txn, &mut ranges);
         let expected = ["a", "b"].map(|key| KeyRange::single(&key.into()));

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseRevokeRequest, Member, PutRequest, RangeRequest,
@@ -23,7 +24,6 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::caller::Caller;
-use crate::key_range::KeyRange;
 use crate::kv::KvProxy;
 use crate::member_channel::MemberChannel;
 use crate::renewals::Renewals;
@@ -64,7 +64,7 @@ pub(crate) struct RegistryState {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Endpoint {
-    /// 0 for a present endpoint.
+    /// 0 adds the endpoint.
     op: u8,
     addr: String,
     /// JSON with the name of the host.
@@ -78,7 +78,7 @@ struct Host {
 }
 
 impl Registry {
-    /// Registers this proxy, again and again if its lease expires. Never returns.
+    /// Registers this proxy, and again whenever its lease expires. Never returns.
     pub(crate) async fn register(&self) {
         loop {
             match self.register_once().await {

@@ -7,21 +7,22 @@ mod peer_port;
 mod start;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::commandpb::Command;
 use metastore_state_machine::Outcome;
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
 use crate::error::{Failure, ProposeError, ReadError};
+use crate::leadership::transfer;
 use crate::lease_requests::{self, Renewal};
-use crate::membership::removal;
-use crate::metrics::Counters;
+use crate::membership::{progress, removal};
 use crate::proposal::proposer;
 use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
+use crate::read::read_index;
 use crate::replica::Replica;
 use crate::replica::progress::LogProgress;
 use crate::rpc::grpc_service::PeerService;
@@ -51,6 +52,23 @@ pub struct RaftHandle {
     request_handler: Arc<PeerRequestHandler>,
     peer_idle_timeout: Duration,
     prober: Arc<PeerProber>,
+}
+
+impl Collect for RaftHandle {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let replica = &self.replica;
+        replica.shared.group_metrics.collect_metrics(scrape);
+        replica.log.metrics().collect_metrics(scrape);
+        replica.peers.collect_metrics(scrape);
+        let last = replica.raft.data_metrics().borrow_watched().last_log;
+        report! { scrape,
+            Gauge "etcd_server_proposals_pending" = self.pending_commands(), "The current number of pending proposals to commit.";
+            Gauge "metastore_raft_last_index" = last.map_or(0, |id| id.index + 1), "Index of the last entry of the raft log, committed or not.";
+            Gauge "metastore_raft_last_term" = last.map_or(0, |id| id.committed_leader_id().term), "Term of the last entry of the raft log.";
+            Gauge "metastore_raft_log_bytes" = replica.log.retained_bytes(), "Bytes of the raft log that are kept.";
+            Gauge "metastore_raft_voters" = replica.shared.voters(), "Members whose votes count; one that was added gets its vote when it has caught up.";
+        }
+    }
 }
 
 impl RaftHandle {
@@ -101,7 +119,7 @@ impl RaftHandle {
         let replica = self.replica.clone();
         let round = move || {
             let replica = replica.clone();
-            async move { replica.run_read_index().await }
+            async move { read_index::run_read_index(&replica).await }
         };
         let is_expensive = self.replica.shared.voters() > 1;
         self.reads
@@ -122,7 +140,7 @@ impl RaftHandle {
     /// Resolves when this member has applied everything that was committed before the call. Unlike
     /// [`Self::read_barrier`], it also waits for entries that no client has seen yet.
     pub async fn wait_all_applied(&self) -> Result<(), ReadError> {
-        self.replica.wait_all_applied().await
+        read_index::wait_all_applied(&self.replica).await
     }
 
     /// Resolves when this member has applied the entry at `index`, which may never happen.
@@ -135,18 +153,12 @@ impl RaftHandle {
         self.replica.shared.leadership()
     }
 
-    /// Returns a channel with all changes of the leadership.
     pub fn watch_leadership(&self) -> tokio::sync::watch::Receiver<Leadership> {
         self.replica.shared.watch_leadership()
     }
 
-    /// Returns the committed and the applied index.
     pub fn log_indexes(&self) -> LogIndexes {
-        let metrics = self.replica.raft.data_metrics();
-        let committed = metrics
-            .borrow_watched()
-            .local_committed
-            .map_or(0, |id| id.index + 1);
+        let committed = self.replica.committed().map_or(0, |index| index + 1);
         let applied = self.replica.shared.applied();
         LogIndexes {
             committed: committed.max(applied),
@@ -164,31 +176,6 @@ impl RaftHandle {
     /// Returns the number of commands that have not been applied yet.
     pub fn pending_commands(&self) -> usize {
         self.queue.len() + self.replica.shared.waiters.len()
-    }
-
-    /// Returns the counters since the start.
-    pub fn counters(&self) -> Counters {
-        let group_metrics = &self.replica.shared.group_metrics;
-        let metrics = self.replica.raft.data_metrics();
-        let last = metrics.borrow_watched().last_log;
-        Counters {
-            voters: self.replica.shared.voters(),
-            last_term: last.map_or(0, |id| id.committed_leader_id().term),
-            last_index: last.map_or(0, |id| id.index + 1),
-            leader_changes: group_metrics.leader_changes.load(Ordering::Relaxed),
-            failed_proposals: group_metrics.failed_proposals.load(Ordering::Relaxed),
-            slow_read_indexes: group_metrics.slow_read_indexes.load(Ordering::Relaxed),
-            failed_read_indexes: group_metrics.failed_read_indexes.load(Ordering::Relaxed),
-            late_heartbeats: group_metrics.late_heartbeats.load(Ordering::Relaxed),
-            installing: group_metrics.installing.load(Ordering::Relaxed),
-            state_sending: group_metrics.state_sending.snapshot(),
-            state_sync: group_metrics.state_sync.snapshot(),
-            state_saving: group_metrics.state_saving.snapshot(),
-            log: self.replica.log.metrics(),
-            log_times: self.replica.log.times(),
-            retained_log_bytes: self.replica.log.retained_bytes(),
-            peers: self.replica.peers.counters(),
-        }
     }
 
     /// Returns the runtime for the peer port. Raft runs on it as well, so that no message switches threads.
@@ -210,10 +197,10 @@ impl RaftHandle {
     /// or `limit` has passed, in addition to the time for the messages and syncs of an election.
     pub async fn transfer_leadership(&self, limit: Duration) {
         let replica = &self.replica;
-        let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time;
+        let delays = replica.peers.longest_round_trip() + replica.log.metrics().last_sync_time();
         let limit = limit + (delays * 2).min(replica.timeouts.request_timeout);
-        if let Err(error) = tokio::time::timeout(limit, replica.transfer_leadership(|_| true)).await
-        {
+        let transfer = transfer::transfer_leadership(replica, |_| true);
+        if let Err(error) = tokio::time::timeout(limit, transfer).await {
             let local_member_id = format!("{:x}", replica.shared.member_id);
             tracing::warn!(local_member_id, %error, "leadership transfer failed");
         }
@@ -221,7 +208,7 @@ impl RaftHandle {
 
     /// Transfers leadership to one voter. Resolves when it leads, which may never happen: the caller limits the time.
     pub async fn transfer_leadership_to(&self, target: u64) {
-        self.replica.transfer_leadership_to(target).await;
+        transfer::transfer_leadership_to(&self.replica, target).await;
     }
 
     /// Returns how long a request may wait for the log.
@@ -232,8 +219,7 @@ impl RaftHandle {
     /// Returns the ids of the voters, ascending. They match the table of members, except for a member that was just
     /// added or removed.
     pub fn voters(&self) -> Vec<u64> {
-        let membership = self.replica.membership();
-        let mut voters: Vec<u64> = membership.membership().voter_ids().collect();
+        let mut voters: Vec<u64> = self.replica.membership().voter_ids().collect();
         voters.sort_unstable();
         voters
     }
@@ -250,7 +236,7 @@ impl RaftHandle {
 
     /// Returns how much of the log a member has, from the leader.
     pub async fn progress(&self, member: u64) -> Result<LogProgress, ReadError> {
-        self.replica.progress_from_leader(member).await
+        progress::progress_from_leader(&self.replica, member).await
     }
 
     /// Returns whether this member has been removed from its cluster. Another member may have reported that.

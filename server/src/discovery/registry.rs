@@ -6,18 +6,16 @@
 
 use std::time::Duration;
 
-use metastore_mvcc::prefix_range_end;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, WatchCreateRequest};
+use metastore_proto::requests::prefix_end;
 use metastore_transport::remote::{ClusterAccess, ClusterClient};
 use tonic::{Code, Status};
 
 use super::registered_members::{DiscoveryError, RegisteredMembers, RegistryKeys};
 use crate::config::Registry;
 
-/// Pause before the next endpoint of the registry is tried.
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(100);
-/// Pause after an interrupted watch.
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Number of failures after which the pauses stop growing, at 256 seconds.
 const MAX_BACKOFF_DOUBLINGS: u32 = 8;
@@ -94,7 +92,7 @@ impl RegistryClient {
         };
         let members = RangeRequest {
             key: self.keys.members.clone().into(),
-            range_end: prefix_range_end(self.keys.members.as_bytes()).into(),
+            range_end: prefix_end(self.keys.members.as_bytes()),
             ..RangeRequest::default()
         };
         let size = self.call_any_member(async |remote| range(remote, size.clone()).await);
@@ -163,7 +161,7 @@ impl RegistryClient {
     async fn wait_for_change(&mut self, revision: i64) {
         let request = WatchCreateRequest {
             key: self.keys.members.clone().into(),
-            range_end: prefix_range_end(self.keys.members.as_bytes()).into(),
+            range_end: prefix_end(self.keys.members.as_bytes()),
             start_revision: revision + 1,
             ..WatchCreateRequest::default()
         };
@@ -179,7 +177,7 @@ impl RegistryClient {
         };
         if let Err(error) = change.await {
             let error = text_of(&error);
-            tracing::warn!(error, "the discovery service no longer tells who registers");
+            tracing::warn!(error, "the watch on the discovery service has failed");
             self.remote.use_next_endpoint();
             tokio::time::sleep(WATCH_RETRY_DELAY).await;
         }

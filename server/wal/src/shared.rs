@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use super::disk::{Directory, SegmentFile};
 use super::entry_cache::EntryCache;
 use super::log_summary::{LogSummary, Position, Vote};
-use super::metrics::Counters;
+use super::metrics::Metrics;
 use super::segment_manager::SegmentManager;
 use super::sparse_index::SparseIndex;
 use super::{DurableCallback, Error, Options};
@@ -25,7 +25,7 @@ pub(super) struct WalInner<E> {
     /// Wakes the writer.
     pub(super) wakeup: Condvar,
     pub(super) segment_manager: SegmentManager,
-    pub(super) counters: Counters,
+    pub(super) counters: Metrics,
     /// Size of the entries that are queued or being written.
     pub(super) pending: AtomicUsize,
 }
@@ -53,16 +53,9 @@ pub(super) struct Segment {
 impl<E> LogView<E> {
     /// Removes and returns the segments that have no entry after `index`.
     pub(super) fn take_purged(&mut self, index: u64) -> Vec<Arc<SegmentFile>> {
-        let is_purged = |segment: &Segment| {
-            segment
-                .finished
-                .is_some_and(|last| last.is_none_or(|last| last <= index))
-        };
-        let count = self
-            .segments
-            .iter()
-            .take_while(|segment| is_purged(segment))
-            .count();
+        let is_purged = |last: Option<u64>| last.is_none_or(|last| last <= index);
+        let finished = self.segments.iter().map_while(|segment| segment.finished);
+        let count = finished.take_while(|last| is_purged(*last)).count();
         let files: Vec<_> = self
             .segments
             .drain(..count)
@@ -126,9 +119,21 @@ impl<E> Queue<E> {
             failed: None,
         }
     }
+
+    fn check_not_failed(&self) -> Result<(), Error> {
+        match &self.failed {
+            Some(error) => Err(error.clone()),
+            None if self.closing => Err(Error::Closed),
+            None => Ok(()),
+        }
+    }
 }
 
 impl<E> WalInner<E> {
+    pub(super) fn check_not_failed(&self) -> Result<(), Error> {
+        self.queue.lock().check_not_failed()
+    }
+
     /// Queues an operation that a caller waits for.
     pub(super) fn queue_urgent(
         &self,
@@ -171,15 +176,5 @@ impl<E> WalInner<E> {
             }
         }
         Ok(())
-    }
-}
-
-impl<E> Queue<E> {
-    pub(super) fn check_not_failed(&self) -> Result<(), Error> {
-        match &self.failed {
-            Some(error) => Err(error.clone()),
-            None if self.closing => Err(Error::Closed),
-            None => Ok(()),
-        }
     }
 }

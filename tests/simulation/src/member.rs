@@ -1,4 +1,4 @@
-//! A member as the program `metastore` runs it, with simulated connections.
+//! A member as the binary `metastore` runs it, with simulated connections.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -138,7 +138,7 @@ impl Member {
             self.serve(network, &node).await
         };
         tokio::select! {
-            () = node.wait_removed() => Ok(MemberFailure::Removed),
+            () = node.membership().wait_removed() => Ok(MemberFailure::Removed),
             failure = node.wait_failed() => bail!("{failure:?}"),
             Err(error) = serve => Err(error),
         }

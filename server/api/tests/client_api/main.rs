@@ -2,8 +2,8 @@
 
 mod connections;
 mod fixture;
+mod metrics;
 mod permissions;
 mod services;
 mod snapshots;
-mod tls;
 mod trace;

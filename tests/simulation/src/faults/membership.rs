@@ -13,7 +13,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use crate::address::Address;
 use crate::cluster::Cluster;
 use crate::member::{Member, MemberFailure, peer_url};
-use crate::story;
+use crate::trace_writer;
 
 /// What happens to the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,13 +104,13 @@ impl MembershipChange {
         self.remaining = remaining;
         match step {
             Step::Add => {
-                story::add_sentence(&format!("member{address} was added as a learner."));
+                trace_writer::add_sentence(&format!("member{address} was added as a learner."));
                 cluster.start_added_member(address, id)?;
             }
             Step::Promote => {
-                story::add_sentence(&format!("member{address} was promoted."));
+                trace_writer::add_sentence(&format!("member{address} was promoted."));
                 if rand::random() {
-                    story::add_sentence(&format!(
+                    trace_writer::add_sentence(&format!(
                         "The leader transfers leadership to member{address}."
                     ));
                     cluster.transfer_leadership(address)?;
@@ -118,7 +118,7 @@ impl MembershipChange {
             }
             Step::Stay => {}
             Step::Remove => {
-                story::add_sentence(&format!("member{address} was removed."));
+                trace_writer::add_sentence(&format!("member{address} was removed."));
                 cluster.delete_removed_member(address)?;
             }
         }
@@ -169,22 +169,24 @@ async fn execute(
     let listed = listed.map(|member| (member.id, member.is_learner));
     match (step, listed) {
         (Step::Add, None) => {
-            let (id, _) = node.add_member(urls, true).await?;
+            let (id, _) = node.membership().add_member(urls, true).await?;
             Ok(id)
         }
         (Step::Promote, Some((id, true))) => {
-            node.promote_member(id).await?;
+            node.membership().promote_member(id).await?;
             Ok(id)
         }
         (Step::Remove, Some((id, _))) => {
-            node.remove_member(id).await?;
+            node.membership().remove_member(id).await?;
             Ok(id)
         }
         // The member is no longer listed, but its vote can still count. Only the response to a removal tells that.
-        (Step::Remove, None) if let Some(id) = id => match node.remove_member(id).await {
-            Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
-            Err(error) => Err(error),
-        },
+        (Step::Remove, None) if let Some(id) = id => {
+            match node.membership().remove_member(id).await {
+                Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
+                Err(error) => Err(error),
+            }
+        }
         (_, listed) => Ok(listed.map_or(0, |(id, _)| id)),
     }
 }

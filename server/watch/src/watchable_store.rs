@@ -1,0 +1,433 @@
+//! Follows the store's commits and notifies the streams with matching watches (etcd: `watchableStore`).
+//!
+//! Guarantees: the apply path needs one atomic load per commit, and one wake-up if there are watches. Each change is
+//! matched once. The newest commits are cached for all streams. A compaction does not remove commits that are not matched
+//! yet, unless this takes too long.
+
+mod large_commit;
+
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, fence};
+use std::sync::{Arc, Weak};
+use std::task::Waker;
+
+use metastore_mvcc::{EventLimits, Revision, Store};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinHandle;
+
+use self::large_commit::SharedCommits;
+use crate::event_source::{Commit, EventSource, History, HistoryError, check_compaction};
+use crate::key_range::KeyRange;
+use crate::options::Options;
+use crate::registry::{Registry, StreamId};
+use crate::revision_queue::{RevisionQueue, RevisionSpan};
+use crate::ring::Ring;
+
+/// Maximum number of events that are matched before other tasks can run.
+const MATCH_BATCH_LIMITS: EventLimits = EventLimits {
+    bytes: 1 << 20,
+    events: 1000,
+    revision_events: usize::MAX,
+    with_prev: true,
+    compacted: true,
+};
+
+/// All watches of a member. Cheap to clone.
+#[derive(Clone)]
+pub struct WatchableStore {
+    pub(crate) core: Arc<Dispatcher>,
+}
+
+/// Sums over all streams.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub streams: i64,
+    pub watchers: i64,
+    /// Watches that have not caught up.
+    pub slow_watchers: i64,
+    /// Delivered events since the start.
+    pub events: u64,
+    /// Events that are matched with a watch and not delivered yet.
+    pub pending_events: i64,
+}
+
+/// A read from the store in progress.
+pub(crate) type PendingRead<T> = Pin<Box<dyn Future<Output = Result<T, HistoryError>> + Send>>;
+
+/// Matches commits with the watched ranges, and notifies the streams, which share it.
+pub(crate) struct Dispatcher {
+    pub(crate) source: Arc<dyn EventSource>,
+    ring: RwLock<Ring>,
+    /// The queues of all streams are complete up to this revision.
+    matched: AtomicI64,
+    registry: Mutex<Registry>,
+    /// Held while commits are matched. Contains the position in a large commit of which some parts are matched.
+    match_position: Mutex<Option<Revision>>,
+    /// See [`Options::commit_events`].
+    pub(crate) commit_events: usize,
+    shared_commits: Arc<SharedCommits>,
+    notifier: Arc<CommitNotifier>,
+    readers: Arc<Semaphore>,
+    /// See [`Options::large_batch_streams`].
+    pub(crate) large_batches: Arc<Semaphore>,
+    /// Number of events that streams delivered before they were dropped.
+    retired_events: AtomicU64,
+}
+
+/// Notified by the apply path.
+#[derive(Default)]
+struct CommitNotifier {
+    notify: Notify,
+    has_watches: AtomicBool,
+}
+
+impl WatchableStore {
+    /// Must be called in a tokio runtime. The dispatcher's task exits when this value and all streams are dropped.
+    pub fn new(store: Store) -> Self {
+        Self::with_options(store, Options::default())
+    }
+
+    pub(crate) fn with_options(store: Store, options: Options) -> Self {
+        let watchable = Self::with_source(Arc::new(store.clone()), options);
+        store.on_commit(watchable.commit_callback());
+        watchable.start();
+        watchable
+    }
+
+    /// Starts no task, so commits are matched only on request.
+    pub(crate) fn with_source(source: Arc<dyn EventSource>, options: Options) -> Self {
+        let revision = source.revision();
+        let core = Dispatcher {
+            ring: RwLock::new(Ring::new(revision + 1, options.ring_bytes)),
+            matched: AtomicI64::new(revision),
+            registry: Mutex::new(Registry::default()),
+            match_position: Mutex::new(None),
+            commit_events: options.commit_events,
+            shared_commits: Arc::default(),
+            notifier: Arc::default(),
+            readers: Arc::new(Semaphore::new(options.history_readers.max(1))),
+            large_batches: Arc::new(Semaphore::new(options.large_batch_streams)),
+            retired_events: AtomicU64::new(0),
+            source,
+        };
+        Self {
+            core: Arc::new(core),
+        }
+    }
+
+    /// Returns the callback that the apply path calls after each commit.
+    pub(crate) fn commit_callback(&self) -> Arc<dyn Fn(i64) + Send + Sync> {
+        let notifier = self.core.notifier.clone();
+        Arc::new(move |_| {
+            // This fence pairs with the one in `add_range`: either this function sees the watch, or the
+            // stream sees the new revision.
+            fence(Ordering::SeqCst);
+            if notifier.has_watches.load(Ordering::Relaxed) {
+                notifier.notify.notify_one();
+            }
+        })
+    }
+
+    /// Starts the task that matches commits after each notification.
+    pub(crate) fn start(&self) {
+        let core = Arc::downgrade(&self.core);
+        let notifier = self.core.notifier.clone();
+        tokio::spawn(async move {
+            loop {
+                notifier.notify.notified().await;
+                if !match_all(&core).await {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// Returns the newest revision for response headers.
+    pub fn revision(&self) -> i64 {
+        self.core.source.revision()
+    }
+
+    /// Returns the values for the metrics. Takes time proportional to the number of streams.
+    pub fn counts(&self) -> Counts {
+        let mut counts = Counts {
+            events: self.core.retired_events.load(Ordering::Relaxed),
+            ..Counts::default()
+        };
+        for queue in self.core.registry.lock().queues() {
+            let counters = &queue.counters;
+            counts.streams += 1;
+            counts.watchers += counters.watchers.load(Ordering::Relaxed);
+            counts.slow_watchers += counters.unsynced.load(Ordering::Relaxed);
+            // Checked here, because a stream cannot do it while its client does not read.
+            if queue.has_unlisted() {
+                counts.slow_watchers += counters.live.load(Ordering::Relaxed);
+            }
+            counts.events += counters.events.load(Ordering::Relaxed);
+            counts.pending_events += counters.pending.load(Ordering::Relaxed);
+        }
+        counts
+    }
+
+    #[cfg(test)]
+    pub(crate) fn match_pending(&self) {
+        while self.core.match_step() {}
+    }
+}
+
+/// Matches all commits in steps. Returns false if the dispatcher was dropped.
+async fn match_all(core: &Weak<Dispatcher>) -> bool {
+    loop {
+        let Some(core) = core.upgrade() else {
+            return false;
+        };
+        if !core.match_step() {
+            return true;
+        }
+        drop(core);
+        tokio::task::yield_now().await;
+    }
+}
+
+impl Drop for Dispatcher {
+    fn drop(&mut self) {
+        // Wakes the task, so that it can exit.
+        self.notifier.notify.notify_one();
+    }
+}
+
+impl Dispatcher {
+    /// Returns the revision up to which the queues of all streams are complete.
+    pub(crate) fn matched(&self) -> i64 {
+        self.matched.load(Ordering::Acquire)
+    }
+
+    /// Returns the cached commits. Release the lock soon, because the dispatcher waits for it.
+    pub(crate) fn ring(&self) -> RwLockReadGuard<'_, Ring> {
+        self.ring.read()
+    }
+
+    pub(crate) fn add_stream(&self, queue: Arc<RevisionQueue>) -> StreamId {
+        self.registry.lock().add_stream(queue)
+    }
+
+    pub(crate) fn remove_stream<'a>(
+        &self,
+        id: StreamId,
+        ranges: impl Iterator<Item = &'a KeyRange>,
+        events: u64,
+    ) {
+        let mut registry = self.registry.lock();
+        for range in ranges {
+            registry.remove_range(id, range);
+        }
+        registry.remove_stream(id);
+        self.retired_events.fetch_add(events, Ordering::Relaxed);
+        self.disable_notifier_if_idle(&mut registry);
+    }
+
+    /// Registers a range of a stream. It is notified at least of all commits that are not matched when
+    /// this returns.
+    pub(crate) fn add_range(&self, id: StreamId, range: KeyRange) {
+        let mut wakers = Vec::new();
+        let mut registry = self.registry.lock();
+        if registry.is_idle() {
+            self.notifier.has_watches.store(true, Ordering::Relaxed);
+            fence(Ordering::SeqCst);
+            self.skip_to(self.source.revision(), &mut registry, &mut wakers);
+            registry.unmatched = Some(self.source.pin(self.matched() + 1));
+        }
+        registry.add_range(id, range);
+        drop(registry);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn remove_range(&self, id: StreamId, range: &KeyRange) {
+        let mut registry = self.registry.lock();
+        registry.remove_range(id, range);
+        self.disable_notifier_if_idle(&mut registry);
+    }
+
+    /// Wakes the owner of `queue` when `revision` is matched. Returns false if it already is.
+    pub(crate) fn wake_when_matched(&self, revision: i64, queue: &Arc<RevisionQueue>) -> bool {
+        let mut registry = self.registry.lock();
+        let is_unmatched = self.matched() < revision;
+        if is_unmatched {
+            registry.wait_for(revision, queue.clone());
+        }
+        is_unmatched
+    }
+
+    /// Executes one step of matching. Returns whether there are more commits.
+    pub(crate) fn match_step(&self) -> bool {
+        let mut position = self.match_position.lock();
+        let mut wakers = Vec::new();
+        let target = self.source.revision();
+        let matched = {
+            let mut registry = self.registry.lock();
+            let matched = self.matched();
+            if matched >= target {
+                return false;
+            }
+            if registry.is_idle() {
+                self.skip_to(target, &mut registry, &mut wakers);
+            }
+            matched
+        };
+        if self.matched() < target {
+            *position = match position.take().filter(|next| next.main == matched + 1) {
+                Some(next) => self.match_part(next, &mut wakers),
+                None => self.match_commits(matched, target, &mut wakers),
+            };
+        }
+        wakers.into_iter().for_each(Waker::wake);
+        self.matched() < self.source.revision()
+    }
+
+    /// Matches commits after `matched`. If the first one is large, matches its first part and returns the position of the
+    /// next.
+    fn match_commits(
+        &self,
+        matched: i64,
+        target: i64,
+        wakers: &mut Vec<Waker>,
+    ) -> Option<Revision> {
+        let limits = EventLimits {
+            revision_events: self.commit_events,
+            ..MATCH_BATCH_LIMITS
+        };
+        let result = match self.source.history(matched + 1, &limits) {
+            Ok(history) if history.through > matched => Ok(history),
+            Err(HistoryError::LargeCommit) => {
+                return self.match_part(Revision::start_of(matched + 1), wakers);
+            }
+            Err(HistoryError::Compacted(revision)) if revision > matched + 1 => Err(revision - 1),
+            Ok(_) | Err(_) => Err(target),
+        };
+        self.publish(matched, result, wakers);
+        None
+    }
+
+    /// Notifies the streams of the commits after `matched`, or of the revision up to which they are not individually
+    /// available.
+    fn publish(&self, matched: i64, result: Result<History, i64>, wakers: &mut Vec<Waker>) {
+        let mut registry = self.registry.lock();
+        if self.matched() != matched {
+            // Matching was skipped while there were no watches. Then a watch was created, and `matched` has changed.
+            return;
+        }
+        let through = match result {
+            Ok(History { commits, through }) => {
+                for commit in &commits {
+                    registry.match_commit(commit);
+                }
+                let mut ring = self.ring.write();
+                commits.into_iter().for_each(|commit| ring.push(commit));
+                drop(ring);
+                registry.deliver(wakers);
+                through
+            }
+            Err(last) => {
+                self.ring.write().reset(last + 1);
+                let span = RevisionSpan {
+                    first: matched + 1,
+                    last,
+                };
+                registry.deliver_unmatched(span, wakers);
+                last
+            }
+        };
+        self.finish_matching(through, &mut registry, wakers);
+    }
+
+    /// Records that the queues of all streams are complete up to `revision`.
+    fn finish_matching(&self, revision: i64, registry: &mut Registry, wakers: &mut Vec<Waker>) {
+        self.matched.store(revision, Ordering::Release);
+        // The old pin is dropped after the new one exists, so a compaction cannot start between them.
+        registry.unmatched = (!registry.is_idle()).then(|| self.source.pin(revision + 1));
+        registry.take_waiters(revision, wakers);
+    }
+
+    /// Skips the commits up to `revision`, because there are no watches.
+    fn skip_to(&self, revision: i64, registry: &mut Registry, wakers: &mut Vec<Waker>) {
+        if revision > self.matched() {
+            registry.discard_partial();
+            self.ring.write().reset(revision + 1);
+            self.finish_matching(revision, registry, wakers);
+        }
+    }
+
+    fn disable_notifier_if_idle(&self, registry: &mut Registry) {
+        if registry.is_idle() {
+            registry.unmatched = None;
+            self.notifier.has_watches.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Reads commits for a stream that has not caught up, on a thread for blocking work.
+    pub(crate) fn read_history(&self, from: i64, limits: EventLimits) -> PendingRead<History> {
+        self.read(move |source| {
+            let history = source.history(from, &limits)?;
+            check_compaction(source, from, &limits)?;
+            if history.through < from {
+                return Err(HistoryError::Failed(format!(
+                    "no history from revision {from} on"
+                )));
+            }
+            Ok(history)
+        })
+    }
+
+    pub(crate) fn load_prev_kvs(&self, changes: Vec<(Arc<Commit>, u32)>) -> PendingRead<()> {
+        self.read(move |source| {
+            changes
+                .iter()
+                .try_for_each(|(commit, at)| commit.changes[*at as usize].load_prev_kv(source))
+        })
+    }
+
+    fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn EventSource) -> Result<T, HistoryError> + Send + 'static,
+    ) -> PendingRead<T> {
+        let source = self.source.clone();
+        if source.is_in_memory() {
+            return Box::pin(std::future::ready(read(&*source)));
+        }
+        let readers = self.readers.clone();
+        // The read needs a separate task. A stream may not be polled for a long time, and would then block a permit
+        // without using it.
+        let task = tokio::spawn(async move {
+            let permit = readers
+                .acquire_owned()
+                .await
+                .map_err(|error| read_task_error(&error))?;
+            let task = metastore_blocking::spawn_blocking(move || {
+                let _permit = permit;
+                read(&*source)
+            });
+            task.await.map_err(|error| read_task_error(&error))?
+        });
+        let mut task = AbortOnDrop(task);
+        Box::pin(async move {
+            (&mut task.0)
+                .await
+                .map_err(|error| read_task_error(&error))?
+        })
+    }
+}
+
+/// A read that is cancelled with its stream if it has not started yet.
+struct AbortOnDrop<T>(JoinHandle<T>);
+
+impl<T> Drop for AbortOnDrop<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+fn read_task_error(error: &dyn fmt::Display) -> HistoryError {
+    HistoryError::Failed(error.to_string())
+}
