@@ -12,7 +12,7 @@ use crate::{SHORT_TIMEOUT, has_time_limits, wait_until};
 
 /// The certificate, key and CA certificates of a client, as PEM.
 pub(crate) struct Credentials {
-    pub(crate) authority: String,
+    pub(crate) ca_bundle: String,
     pub(crate) certificate: String,
     pub(crate) key: String,
 }
@@ -23,7 +23,7 @@ const FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 impl Credentials {
     /// Writes them to the files `ca.crt`, `tls.crt` and `tls.key`.
     pub(crate) fn write_to(&self, directory: &Path) -> Result<()> {
-        let contents = [&self.authority, &self.certificate, &self.key];
+        let contents = [&self.ca_bundle, &self.certificate, &self.key];
         for (name, content) in FILES.iter().zip(contents) {
             std::fs::write(directory.join(name), content)?;
         }
@@ -94,7 +94,7 @@ impl Cluster {
         let mut parts = text.split('#').map(str::to_owned);
         let mut next = || parts.next().context("a secret without a certificate");
         Ok(Credentials {
-            authority: next()?,
+            ca_bundle: next()?,
             certificate: next()?,
             key: next()?,
         })
@@ -102,7 +102,7 @@ impl Cluster {
 
     /// Returns the CA certificates that clients of the cluster trust now, as PEM.
     pub fn ca_bundle(&self) -> Result<String> {
-        Ok(self.credentials()?.authority)
+        Ok(self.credentials()?.ca_bundle)
     }
 
     /// Returns the output of etcdctl outside of Kubernetes.
@@ -114,7 +114,7 @@ impl Cluster {
     /// long-running clients of etcd, which reload only their own certificate for each connection.
     pub fn etcdctl_trusting(&self, ca_bundle: &str, arguments: &[&str]) -> Result<String> {
         let credentials = Credentials {
-            authority: ca_bundle.to_owned(),
+            ca_bundle: ca_bundle.to_owned(),
             ..self.credentials()?
         };
         self.etcdctl_with(&credentials, arguments)

@@ -121,7 +121,7 @@ impl Cluster {
         let credentials = self.credentials()?;
         Ok(ClientTlsConfig::new()
             .domain_name(node_address()?)
-            .ca_certificate(Certificate::from_pem(credentials.authority))
+            .ca_certificate(Certificate::from_pem(credentials.ca_bundle))
             .identity(Identity::from_pem(credentials.certificate, credentials.key)))
     }
 }

@@ -8,7 +8,7 @@ use metastore_plan::task::history::{MAX_RECORDS, can_delete, is_recorded, repeat
 use crate::checks::summary;
 use crate::common::new_task;
 
-/// Every kind of task.
+/// Every kind of task for a running cluster.
 const KINDS: [&str; 7] = [
     "defragment: {}",
     "compact: {keepRevisions: 100}",
