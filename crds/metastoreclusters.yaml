@@ -124,7 +124,7 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
                   `status.clusterId` exists.
                 properties:
                   migrate:
@@ -1622,8 +1622,8 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Number of the data that the cluster uses: the start time, in seconds since 1970, of the MetaStoreTask that last
-                  replaced them with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
+                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -1914,7 +1914,7 @@ spec:
         - fieldPath: .spec.tls.enabled
           message: 'TLS cannot be turned off again: restore a backup into a new cluster'
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
-        - message: the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one
+        - message: the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the current one
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status) && has(self.status.clusterId)
@@ -2037,7 +2037,7 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
                   `status.clusterId` exists.
                 properties:
                   migrate:
@@ -3535,8 +3535,8 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Number of the data that the cluster uses: the start time, in seconds since 1970, of the MetaStoreTask that last
-                  replaced them with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
+                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -3827,7 +3827,7 @@ spec:
         - fieldPath: .spec.tls.enabled
           message: 'TLS cannot be turned off again: restore a backup into a new cluster'
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
-        - message: the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one
+        - message: the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the current one
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager) == has(oldSelf.spec.tls.certManager) && (!has(self.spec.tls.certManager) || self.spec.tls.certManager == oldSelf.spec.tls.certManager)
         - message: bootstrap can be removed as soon as status.clusterId exists
           rule: has(self.spec.bootstrap) || !has(oldSelf.spec.bootstrap) || has(self.status) && has(self.status.clusterId)

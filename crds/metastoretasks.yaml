@@ -105,7 +105,7 @@ spec:
                     description: Only report what would be done and lost.
                     type: boolean
                   survivor:
-                    description: Ordinal of the member whose data are used from now on.
+                    description: Ordinal of the member whose data is used from now on.
                     format: int32
                     maximum: 8.0
                     minimum: 0.0
@@ -120,7 +120,7 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its present pod is then deleted without confirmation by the
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
                       node.
                     type: boolean
                   ordinal:
@@ -567,7 +567,7 @@ spec:
                     description: Only report what would be done and lost.
                     type: boolean
                   survivor:
-                    description: Ordinal of the member whose data are used from now on.
+                    description: Ordinal of the member whose data is used from now on.
                     format: int32
                     maximum: 8.0
                     minimum: 0.0
@@ -582,7 +582,7 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its present pod is then deleted without confirmation by the
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
                       node.
                     type: boolean
                   ordinal:

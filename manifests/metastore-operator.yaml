@@ -2140,7 +2140,7 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
                   `status.clusterId` exists.
                 properties:
                   migrate:
@@ -4051,8 +4051,8 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Number of the data that the cluster uses: the start time, in seconds since 1970, of the MetaStoreTask that last
-                  replaced them with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
+                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -4373,7 +4373,7 @@ spec:
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
             || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
         - message: the source of certificates can change as soon as the members use
-            TLS and status.certificateIssuer has the present one
+            TLS and status.certificateIssuer has the current one
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
             || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer)
             || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager)
@@ -4512,7 +4512,7 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
                   `status.clusterId` exists.
                 properties:
                   migrate:
@@ -6423,8 +6423,8 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Number of the data that the cluster uses: the start time, in seconds since 1970, of the MetaStoreTask that last
-                  replaced them with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
+                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -6745,7 +6745,7 @@ spec:
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
             || self.spec.tls.enabled || !oldSelf.spec.tls.enabled
         - message: the source of certificates can change as soon as the members use
-            TLS and status.certificateIssuer has the present one
+            TLS and status.certificateIssuer has the current one
           rule: has(self.status) && has(self.status.tlsPending) && self.status.tlsPending
             || !oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer)
             || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) && has(self.spec.tls.certManager)
@@ -7188,7 +7188,7 @@ spec:
                     description: Only report what would be done and lost.
                     type: boolean
                   survivor:
-                    description: Ordinal of the member whose data are used from now
+                    description: Ordinal of the member whose data is used from now
                       on.
                     format: int32
                     maximum: 8
@@ -7205,7 +7205,7 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its present pod is then deleted without confirmation by the
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
                       node.
                     type: boolean
                   ordinal:
@@ -7700,7 +7700,7 @@ spec:
                     description: Only report what would be done and lost.
                     type: boolean
                   survivor:
-                    description: Ordinal of the member whose data are used from now
+                    description: Ordinal of the member whose data is used from now
                       on.
                     format: int32
                     maximum: 8
@@ -7717,7 +7717,7 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its present pod is then deleted without confirmation by the
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
                       node.
                     type: boolean
                   ordinal:

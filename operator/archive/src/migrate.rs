@@ -1,5 +1,5 @@
 //! Migrates the data of another cluster, which remains in use, into the volume from which a new cluster is
-//! bootstrapped. `metastore migrate` copies them until its clients have been stopped there. Its output is added to this
+//! bootstrapped. `metastore migrate` copies it until its clients have been stopped there. Its output is added to this
 //! process's log.
 //!
 //! This can be interrupted and repeated at any point. It uses the same marker files as [`crate::restore`].

@@ -150,7 +150,7 @@ pub enum IssuerPhase {
     ReplaceMemberCertificates,
     /// Members stop trusting the former source.
     TrustNewOnly,
-    /// The change was cancelled: clients receive certificates of the present source again.
+    /// The change was cancelled: clients receive certificates of the current source again.
     RestoreClientCertificates,
 }
 

@@ -46,7 +46,7 @@ use crate::{
     validation = Rule::new(format!("{IS_TLS_PENDING} || self.spec.tls.enabled || !oldSelf.spec.tls.enabled")).field_path(".spec.tls.enabled")
         .message("TLS cannot be turned off again: restore a backup into a new cluster"),
     validation = Rule::new(format!("{IS_TLS_PENDING} || {ISSUER_RULE}"))
-        .message("the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one"),
+        .message("the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the current one"),
     validation = Rule::new(BOOTSTRAP_RULE).message("bootstrap can be removed as soon as status.clusterId exists"),
     validation = Rule::new(BOOTSTRAP_CHANGE_RULE)
         .message("bootstrap belongs to the beginning of a cluster; restore a backup into a new one"),
@@ -103,7 +103,7 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub auth: Auth,
 
-    /// Initial data of a new cluster; none if absent. It can be corrected until the data are complete, and removed as soon as
+    /// Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
     /// `status.clusterId` exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(
@@ -188,7 +188,7 @@ const VERSION_RULE: &str = "self.spec.version.split('.')[0] == oldSelf.spec.vers
     && int(self.spec.version.split('.')[1]) - int(oldSelf.spec.version.split('.')[1]) <= 1 \
     && int(oldSelf.spec.version.split('.')[1]) - int(self.spec.version.split('.')[1]) <= 1";
 
-/// Without the record of the present source, members would lose the certificates that the others trust. An operator that does not
+/// Without the record of the current source, members would lose the certificates that the others trust. An operator that does not
 /// support such a change writes no record.
 const ISSUER_RULE: &str = "!oldSelf.spec.tls.enabled || has(self.status) && has(self.status.certificateIssuer) \
     || has(self.spec.tls.secrets) == has(oldSelf.spec.tls.secrets) \
@@ -351,7 +351,7 @@ pub struct Bootstrap {
     pub migrate: Option<Migrate>,
 }
 
-/// A cluster whose data are migrated while it remains in use. It is only read.
+/// A cluster whose data is migrated while it remains in use. It is only read.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Migrate {

@@ -21,7 +21,7 @@ pub enum ConditionType {
     UpToDate,
     /// The spec is fulfilled: all members of a cluster serve, a user exists in its cluster, a backup is complete.
     Ready,
-    /// The operator is working on the present spec. It exists only while it is true, as kstatus defines it.
+    /// The operator is working on the current spec. It exists only while it is true, as kstatus defines it.
     Reconciling,
     /// The present spec cannot be fulfilled without a user. It exists only while it is true, as kstatus defines it.
     Stalled,

@@ -22,8 +22,8 @@ pub struct MetaStoreClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["ordinal".into()]))]
     pub volumes: Vec<VolumeStatus>,
-    /// Number of the data that the cluster uses: the start time, in seconds since 1970, of the MetaStoreTask that last
-    /// replaced them with a backup; absent if there was none. It is recorded before any member uses the data.
+    /// Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
+    /// replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<i64>,
     /// Ordinal of the member from which the cluster is being recovered. It is recorded before any pod is stopped.

@@ -112,7 +112,7 @@ pub struct ReplaceMember {
     /// Ordinal of the member.
     #[schemars(range(min = 0, max = 8))]
     pub ordinal: i32,
-    /// Whether the member's node is known to be shut down. Its present pod is then deleted without confirmation by the
+    /// Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
     /// node.
     #[serde(default)]
     pub fenced: bool,
@@ -133,7 +133,7 @@ pub struct RestoreInPlace {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoverQuorum {
-    /// Ordinal of the member whose data are used from now on.
+    /// Ordinal of the member whose data is used from now on.
     #[schemars(range(min = 0, max = 8))]
     pub survivor: i32,
     /// Only report what would be done and lost.

@@ -102,7 +102,7 @@ pub struct ObservedCa {
     pub state: CaState,
     /// Members that have not confirmed the current phase.
     pub unconfirmed: Vec<Ordinal>,
-    /// Time until which clients may current certificates of the former CA, in Unix time.
+    /// Time until which clients may present certificates of the former CA, in Unix time.
     pub until: i64,
 }
 

@@ -364,7 +364,7 @@ fn the_source_of_certificates_changes_only_if_the_current_one_is_recorded() {
         (issued, generated),
         (issued, other.as_str()),
     ] {
-        expect!["the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the present one"]
+        expect!["the source of certificates can change as soon as the members use TLS and status.certificateIssuer has the current one"]
             .assert_eq(&validate_with_status(before, after, &json!({})));
         assert_eq!(validate_with_status(before, after, &recorded), "accepted");
     }

@@ -74,7 +74,7 @@ reasons! {
     MemberCrashing => "MemberCrashing",
         "A container of a member's pod exits repeatedly.";
     VolumeInUse => "VolumeInUse",
-        "A volume already contains data, perhaps of a deleted cluster with the same name. The cluster continues with them when its members respond.";
+        "A volume already contains data, perhaps of a deleted cluster with the same name. The cluster continues with it when its members respond.";
     VolumeLost => "VolumeLost",
         "The volume of a member is lost.";
     VolumeLeaving => "VolumeLeaving",

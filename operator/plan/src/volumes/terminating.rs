@@ -55,6 +55,8 @@ pub(crate) fn terminating_volume_message(observed: &ObservedCluster) -> Option<S
     Some(if observed.desired_members() > 1 {
         format!("{problem}: a new member replaces it when all others are stable")
     } else {
-        format!("{problem}; no other member has them: set `replicas` to 3 until it is replaced")
+        format!(
+            "{problem}; no other member has this data: set `replicas` to 3 until it is replaced"
+        )
     })
 }

@@ -1,8 +1,8 @@
 //! The disruption budget while members are added and removed.
 
-use metastore_plan::ConflictCause;
 use metastore_plan::build::budget_after_removal;
 use metastore_plan::members::budget::{min_available, other_pods};
+use metastore_plan::{ConflictCause, PlanInput, Rejections};
 
 use crate::fixtures::{STABLE, conflict};
 use crate::text::observed;
@@ -71,10 +71,14 @@ fn the_budget_is_not_lowered_while_the_members_are_unknown() {
 
 #[test]
 fn a_rejected_budget_does_not_block_the_removal_of_a_member() {
-    let mut observed = observed(FIVE);
-    observed.conflicts = vec![conflict(
-        "PodDisruptionBudget orders",
-        ConflictCause::NameTaken,
-    )];
-    assert_eq!(budget_after_removal(&observed, 104), None);
+    let conflict = conflict("PodDisruptionBudget orders", ConflictCause::NameTaken);
+    let rejections = Rejections {
+        conflicts: vec![conflict],
+        expansion: None,
+    };
+    let input = PlanInput {
+        observed: &observed(FIVE),
+        rejections: &rejections,
+    };
+    assert_eq!(budget_after_removal(input, 104), None);
 }

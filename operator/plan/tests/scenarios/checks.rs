@@ -3,7 +3,7 @@
 use expect_test::Expect;
 use metastore_crd::ConditionType;
 use metastore_plan::status::readiness::Readiness;
-use metastore_plan::{ConditionUpdate, ObservedCluster, Step, conditions, plan};
+use metastore_plan::{ConditionUpdate, ObservedCluster, PlanInput, Step, conditions, plan};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -62,9 +62,10 @@ pub(crate) fn check_degraded(observed: &ObservedCluster, expected: Expect) {
     expected.assert_eq(&find_condition(observed, ConditionType::Degraded).message);
 }
 
-pub(crate) fn readiness(observed: &ObservedCluster) -> Readiness {
-    let plan = plan(observed);
-    Readiness::of_cluster(observed, &plan, &conditions(observed, &plan))
+pub(crate) fn readiness<'a>(input: impl Into<PlanInput<'a>>) -> Readiness {
+    let input = input.into();
+    let plan = plan(input);
+    Readiness::of_cluster(input, &plan, &conditions(input, &plan))
 }
 
 pub(crate) fn describe_readiness(observed: &ObservedCluster) -> String {

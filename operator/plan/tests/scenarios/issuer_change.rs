@@ -348,7 +348,7 @@ fn a_cancelled_change_ends_when_clients_have_their_former_certificates() {
 }
 
 /// Returns the steps until the change has ended or nothing more happens, if certificates of the current issuer have expired. Members
-/// thnow them accept no connections.
+/// that present them accept no connections.
 fn steps_after_expiry(simulated: &mut SimulatedCluster, expired: ExpiredCertificates) -> String {
     let members = simulated.observed.members.take();
     let former = simulated.template.clone();

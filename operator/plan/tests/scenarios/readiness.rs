@@ -2,9 +2,9 @@
 
 use expect_test::expect;
 use metastore_crd::BackupStatus;
-use metastore_plan::Reason;
 use metastore_plan::access::{inactive_condition, user_condition};
 use metastore_plan::status::readiness::{Progress, Readiness};
+use metastore_plan::{PlanInput, Reason, Rejections};
 use serde_json::json;
 
 use crate::checks::{check_table, describe_readiness, readiness};
@@ -46,7 +46,15 @@ fn a_cluster_that_needs_a_user_waits() {
     // The operator tries the same request again and again.
     let mut rejected = observed("replicas 3 no-set");
     refuse(&mut rejected, "StatefulSet orders", "no limits");
-    assert_eq!(readiness(&rejected).progress, Progress::Waiting);
+    let rejections = Rejections {
+        conflicts: std::mem::take(&mut rejected.conflicts),
+        expansion: None,
+    };
+    let input = PlanInput {
+        observed: &rejected,
+        rejections: &rejections,
+    };
+    assert_eq!(readiness(input).progress, Progress::Waiting);
 
     // Only the response to the request for a pod says why no member runs.
     let mut refused = observed("replicas 3 set=3");

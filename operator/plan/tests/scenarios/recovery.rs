@@ -245,7 +245,7 @@ fn an_outdated_recovery_pod_is_deleted() {
 }
 
 #[test]
-fn data_from_before_a_recovery_is_retained_until_their_claims_are_deleted() {
+fn data_from_before_a_recovery_is_retained_until_its_claims_are_deleted() {
     check_steps(expect![[r#"
         replicas 3 bootstrapped; 0 voter leader; 1 foreign retained; 2 voter
             => (DataKept)

@@ -6,7 +6,8 @@ use metastore_plan::{
     ConflictCause, ObjectConflict, PlanInput, Reason, Rejections, Step, conditions, plan,
 };
 
-use crate::observed;
+use crate::fixtures::STABLE;
+use crate::text::observed;
 
 /// Returns why the operator waits, and why the cluster is not up to date.
 fn describe_wait(input: PlanInput<'_>) -> String {
@@ -34,7 +35,7 @@ fn rejected(kind: &str, name: &str) -> Rejections {
 
 #[test]
 fn a_storage_class_without_expansion_is_reported() {
-    let mut observed = observed("replicas 3 bootstrapped\n0 voter leader\n1 voter\n2 voter");
+    let mut observed = observed(STABLE);
     observed.cluster.spec.storage.size = "16Gi".into();
     let rejections = Rejections {
         expansion: Some("the class forbids it".into()),
@@ -57,7 +58,7 @@ fn a_new_cluster_waits_for_its_headless_service() {
 #[test]
 fn a_template_waits_for_its_signing_key() {
     let mut observed = observed(
-        "replicas 3 bootstrapped changed\n0 voter leader outdated\n1 voter outdated\n2 voter outdated",
+        "replicas 3 bootstrapped changed; 0 voter leader outdated; 1 voter outdated; 2 voter outdated",
     );
     observed.cluster.spec.auth = serde_yaml::from_str("{jwt: {secretName: app}}").unwrap();
     let input = PlanInput {

@@ -72,7 +72,7 @@ fn the_pod_of_the_only_member_is_kept_and_a_solution_is_reported() {
     check_degraded(
         &observed(single),
         expect![
-            "the claim data-orders-0 is terminating, and the data of orders-0 will be deleted with its pod; no other member has them: set `replicas` to 3 until it is replaced"
+            "the claim data-orders-0 is terminating, and the data of orders-0 will be deleted with its pod; no other member has this data: set `replicas` to 3 until it is replaced"
         ],
     );
     for text in [

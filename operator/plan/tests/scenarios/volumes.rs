@@ -5,7 +5,7 @@ use metastore_crd::{ConditionType, VolumeRetention};
 use metastore_plan::build::{claim_annotation_patches, claim_owner_patches};
 use metastore_plan::{Health, ObservedCluster, volumes};
 
-use crate::checks::{check_observed, check_up_to_date, find_condition};
+use crate::checks::{check_observed, find_condition};
 use crate::fixtures::STABLE;
 use crate::text::{STORAGE, observed};
 
