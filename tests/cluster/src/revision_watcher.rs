@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use metastore_harness::Clients;
 use metastore_harness::requests::{RangeExt, get};
+use metastore_history::Acknowledgements;
 use tokio::task::JoinSet;
 
 use crate::client::lazy_clients;
-use crate::load::Acknowledgements;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Every n-th read is linearizable.

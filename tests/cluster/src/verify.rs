@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use metastore_harness::requests::{RangeExt, get, prefix_end, range};
 use metastore_harness::{Clients, Cluster};
+use metastore_history::{Writes, value_of};
 use metastore_proto::etcdserverpb::{HashKvRequest, HashKvResponse};
 use metastore_proto::mvccpb::KeyValue;
 
 use crate::client::{lazy_clients, retry};
-use crate::load::{Load, PREFIX, Writes, value_of};
+use crate::load::{Load, PREFIX};
 
 const PAGE: i64 = 2_000;
 /// Timeout for catching up, which can require a snapshot of several gigabytes.

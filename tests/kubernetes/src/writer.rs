@@ -2,20 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use metastore_history::{History, Registers, Shape, check};
+use metastore_history::{Client, History, Registers, Shape, Writers, Writes, check};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
-use metastore_proto::etcdserverpb::{AuthenticateRequest, RangeRequest};
-use metastore_proto::requests::{prefix, put};
+use metastore_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
+use metastore_proto::requests::prefix;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use tonic::Status;
+use tokio::sync::oneshot;
+use tokio::time::{Interval, MissedTickBehavior};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use crate::cluster::Cluster;
@@ -53,15 +52,14 @@ pub struct Writer {
     /// Name of the cluster.
     name: String,
     endpoint: Endpoint,
-    stop: Arc<AtomicBool>,
+    /// The clients stop when this is dropped.
+    stop: oneshot::Sender<()>,
     writing: JoinHandle<Result<Responses>>,
 }
 
 /// The responses to all clients.
 struct Responses {
-    acknowledged: BTreeSet<String>,
-    /// Error of the first failed put.
-    failure: Option<Status>,
+    writes: Writes,
     longest_gap: Duration,
     history: History,
 }
@@ -79,9 +77,9 @@ impl Cluster {
     }
 
     fn write_to(&self, endpoint: Endpoint) -> Result<Writer> {
-        let stop = Arc::new(AtomicBool::new(false));
-        let (to, stop_requested) = (endpoint.clone(), stop.clone());
-        let writing = thread::spawn(move || runtime()?.block_on(run_clients(&to, &stop_requested)));
+        let (stop, stopped) = oneshot::channel();
+        let to = endpoint.clone();
+        let writing = thread::spawn(move || runtime()?.block_on(run_clients(to, stopped)));
         Ok(Writer {
             name: self.name.clone(),
             endpoint,
@@ -160,24 +158,21 @@ impl Writer {
     /// Like [`Self::finish`], and fails if a single put has failed. Reads the written keys with the current client
     /// certificate.
     pub fn finish_without_failure(self, cluster: &Cluster) -> Result<()> {
-        match self
-            .finish_with_goal(&cluster.endpoint()?, Some(PLANNED_GOAL))?
-            .failure
-        {
-            Some(status) => Err(status).context("a write has failed"),
-            None => Ok(()),
-        }
+        let responses = self.finish_with_goal(&cluster.endpoint()?, Some(PLANNED_GOAL))?;
+        let errors = responses.writes.errors;
+        ensure!(errors.is_empty(), "writes have failed: {errors:?}");
+        Ok(())
     }
 
     /// Stops the writers, and fails if a single put was acknowledged.
     pub fn finish_without_success(self) -> Result<()> {
-        let acknowledged = self.join()?.acknowledged;
+        let acknowledged = self.join()?.writes.acknowledged;
         ensure!(acknowledged.is_empty(), "acknowledged: {acknowledged:?}");
         Ok(())
     }
 
     fn join(self) -> Result<Responses> {
-        self.stop.store(true, Ordering::Relaxed);
+        drop(self.stop);
         self.writing
             .join()
             .map_err(|_| anyhow!("the writer panicked"))?
@@ -187,7 +182,8 @@ impl Writer {
     fn finish_with_goal(self, from: &Endpoint, goal: Option<Duration>) -> Result<Responses> {
         let name = self.name.clone();
         let responses = self.join()?;
-        let (gap, writes) = (responses.longest_gap, responses.acknowledged.len());
+        let acknowledged = &responses.writes.acknowledged;
+        let (gap, writes) = (responses.longest_gap, acknowledged.len());
         // `case.sh` shows this line. Standard output is shown only for failed cases.
         writeln!(
             std::io::stderr(),
@@ -204,7 +200,10 @@ impl Writer {
         let is_allowed = goal.is_none() || gap < max_gap;
         ensure!(is_allowed, "no write for {gap:?}");
         let stored = runtime()?.block_on(read_with_retries(from))?;
-        let lost: Vec<_> = responses.acknowledged.difference(&stored).collect();
+        let lost: Vec<_> = acknowledged
+            .keys()
+            .filter(|key| !stored.contains(*key))
+            .collect();
         ensure!(lost.is_empty(), "acknowledged, and lost: {lost:?}");
         check(&responses.history)?;
         Ok(responses)
@@ -224,50 +223,54 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
         .context("a runtime")
 }
 
-async fn run_clients(to: &Endpoint, stop: &AtomicBool) -> Result<Responses> {
+async fn run_clients(to: Endpoint, stopped: oneshot::Receiver<()>) -> Result<Responses> {
     let members = (0..CONNECTIONS).map(|_| KvClient::new(to.connect_lazy()));
     let members: Vec<_> = members.collect();
     let mut random = StdRng::seed_from_u64(seed()?);
     let registers = Registers::start_with("registers/", &members, REGISTERS, &mut random);
-    let mut responses = write(to, stop).await;
-    responses.history = registers.finish().await?;
-    Ok(responses)
+    let mut ticks = tokio::time::interval(WRITE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The first tick would be immediate.
+    ticks.reset();
+    let client = ReconnectingClient {
+        kv: KvClient::new(to.connect_lazy()),
+        endpoint: to,
+        failures: 0,
+        ticks,
+    };
+    let start = Instant::now();
+    let writers = Writers::start(PREFIX, 1, [client]);
+    let _ = stopped.await;
+    let writes = writers.finish().await?;
+    Ok(Responses {
+        longest_gap: writes.longest_pause(start, Instant::now()),
+        writes,
+        history: registers.finish().await?,
+    })
 }
 
-async fn write(to: &Endpoint, stop: &AtomicBool) -> Responses {
-    let mut client = KvClient::new(to.connect_lazy());
-    let mut responses = Responses {
-        acknowledged: BTreeSet::new(),
-        failure: None,
-        longest_gap: Duration::ZERO,
-        history: History::new(),
-    };
-    let (mut last_success, mut failures) = (Instant::now(), 0);
-    let mut ticks = tokio::time::interval(WRITE_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    for number in 0.. {
-        ticks.tick().await;
-        let key = format!("{PREFIX}{number:08}");
-        match client.put(put(key.clone(), "x")).await {
-            Ok(_) => {
-                responses.acknowledged.insert(key);
-                responses.longest_gap = responses.longest_gap.max(last_success.elapsed());
-                (last_success, failures) = (Instant::now(), 0);
-            }
-            Err(status) => {
-                responses.failure.get_or_insert(status);
-                failures += 1;
-                if failures == MAX_FAILURES {
-                    (client, failures) = (KvClient::new(to.connect_lazy()), 0);
-                }
-            }
+struct ReconnectingClient {
+    endpoint: Endpoint,
+    kv: KvClient<Channel>,
+    /// Consecutive failures on the current connection.
+    failures: u32,
+    ticks: Interval,
+}
+
+impl Client for ReconnectingClient {
+    async fn put(&mut self, request: PutRequest) -> Result<i64, String> {
+        let result = self.kv.put(request).await;
+        self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
+        if self.failures == MAX_FAILURES {
+            (self.kv, self.failures) = (KvClient::new(self.endpoint.connect_lazy()), 0);
         }
-        if stop.load(Ordering::Relaxed) {
-            break;
-        }
+        let response = result.map_err(|status| status.to_string())?;
+        Ok(response.into_inner().header.unwrap_or_default().revision)
     }
-    responses.longest_gap = responses.longest_gap.max(last_success.elapsed());
-    responses
+
+    async fn pause(&mut self) {
+        self.ticks.tick().await;
+    }
 }
 
 /// Like [`read`], with retries: the connected member may be terminating.

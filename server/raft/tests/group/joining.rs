@@ -87,8 +87,8 @@ async fn write_while_a_slow_member_joins() -> Duration {
     both_vote(&members).await;
     load.progress(100).await;
     let written = load.finish().await;
-    check_no_lost_writes(&written.keys, &members).await;
-    written.slowest
+    check_no_lost_writes(written.acknowledged.keys(), &members).await;
+    written.slowest_response()
 }
 
 /// Without other members there are no heartbeats. They start when a member joins, although nothing is written.

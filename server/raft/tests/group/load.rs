@@ -1,13 +1,11 @@
-//! Clients that write to members in this process and record what was acknowledged.
+//! Writers that propose their puts to members in this process.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::time::{Duration, Instant};
-
+use metastore_history::{Client, Writers, Writes};
 use metastore_mvcc::Query;
+use metastore_proto::commandpb::command::Request;
+use metastore_proto::etcdserverpb::PutRequest;
 use metastore_proto::requests::command;
 use metastore_raft::{ProposeError, RaftHandle};
-use tokio::task::JoinSet;
 
 use crate::member::{Member, put_request, until, within};
 
@@ -18,85 +16,46 @@ pub(crate) async fn put(raft: RaftHandle, key: String, bytes: usize) -> Result<(
     Ok(())
 }
 
-#[derive(Default)]
-pub(crate) struct Written {
-    /// The acknowledged keys.
-    pub(crate) keys: Vec<String>,
-    /// The longest time until a put was acknowledged.
-    pub(crate) slowest: Duration,
-    /// A put that has failed, and its error.
-    pub(crate) failure: Option<(String, ProposeError)>,
+struct Proposer(RaftHandle);
+
+impl Client for Proposer {
+    async fn put(&mut self, request: PutRequest) -> Result<i64, String> {
+        let proposed = self.0.propose(command(Request::Put(request))).await;
+        let outcome = proposed.map_err(|error| error.to_string())?;
+        Ok(outcome.expect("nothing rejects a put here").revision)
+    }
 }
 
-/// Clients that write different keys. Each waits for a response before its next put.
-pub(crate) struct Load {
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<AtomicUsize>,
-    writers: JoinSet<Written>,
-}
+pub(crate) struct Load(Writers);
 
 impl Load {
-    /// Starts one client for each of these members; a member can be given several times.
+    /// Starts one writer for each of these members; a member can be given several times.
     pub(crate) fn start(members: &[&Member]) -> Self {
-        let (stop, acknowledged) = (Arc::default(), Arc::default());
-        let mut writers = JoinSet::new();
-        for (number, member) in members.iter().enumerate() {
-            let name = format!("load/{number}");
-            let (stop, acknowledged) = (Arc::clone(&stop), Arc::clone(&acknowledged));
-            writers.spawn(write(member.raft.clone(), name, stop, acknowledged));
-        }
-        Self {
-            stop,
-            acknowledged,
-            writers,
-        }
+        let clients = members.iter().map(|member| Proposer(member.raft.clone()));
+        Self(Writers::start("load/", 8, clients))
     }
 
     /// Waits until `puts` more puts have been acknowledged.
     pub(crate) async fn progress(&self, puts: usize) {
-        let acknowledged = self.acknowledged.load(SeqCst);
-        let description = format!("{puts} puts after {acknowledged}");
-        until(&description, || {
-            self.acknowledged.load(SeqCst) >= acknowledged + puts
+        let count = || self.0.acknowledgements().lock().acknowledged.len();
+        let before = count();
+        until(&format!("{puts} puts after {before}"), || {
+            count() >= before + puts
         })
         .await;
     }
 
-    pub(crate) async fn finish(self) -> Written {
-        self.stop.store(true, SeqCst);
-        let mut total = Written::default();
-        for written in within("the writers end", self.writers.join_all()).await {
-            total.keys.extend(written.keys);
-            total.failure = total.failure.or(written.failure);
-            total.slowest = total.slowest.max(written.slowest);
-        }
-        total
+    pub(crate) async fn finish(self) -> Writes {
+        let writes = within("the writers end", self.0.finish()).await;
+        writes.expect("no writer panics")
     }
-}
-
-async fn write(
-    raft: RaftHandle,
-    name: String,
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<AtomicUsize>,
-) -> Written {
-    let mut written = Written::default();
-    for number in (0..).take_while(|_| !stop.load(SeqCst)) {
-        let (key, since) = (format!("{name}/{number}"), Instant::now());
-        if let Err(error) = put(raft.clone(), key.clone(), 8).await {
-            // The key may exist or not.
-            written.failure = Some((key, error));
-            continue;
-        }
-        written.slowest = written.slowest.max(since.elapsed());
-        written.keys.push(key);
-        acknowledged.fetch_add(1, SeqCst);
-    }
-    written
 }
 
 /// Checks that each of these members has all keys, after it can serve reads.
-pub(crate) async fn check_no_lost_writes(keys: &[String], members: &[Member]) {
+pub(crate) async fn check_no_lost_writes(
+    keys: impl IntoIterator<Item = &String> + Clone,
+    members: &[Member],
+) {
     for member in members {
         let id = member.id();
         member.read().await;
@@ -104,7 +63,7 @@ pub(crate) async fn check_no_lost_writes(keys: &[String], members: &[Member]) {
             let page = member.store.range(&Query::for_key((*key).clone()));
             page.expect("a page").count == 0
         };
-        let lost: Vec<&String> = keys.iter().filter(is_lost).collect();
+        let lost: Vec<&String> = keys.clone().into_iter().filter(is_lost).collect();
         assert!(lost.is_empty(), "member {id} lacks {lost:?}");
     }
 }

@@ -23,7 +23,7 @@ async fn a_failed_leader_is_replaced_without_an_election_timeout() {
     let now = members[0].raft.leadership();
     assert_eq!(now.term, term + 1, "the first election was won: {now:?}");
     let written = load.finish().await;
-    check_no_lost_writes(&written.keys, &members).await;
+    check_no_lost_writes(written.acknowledged.keys(), &members).await;
 }
 
 /// The follower detects that the leader's connections were closed and that its address refuses connections; the third
@@ -44,5 +44,5 @@ async fn a_disconnected_follower_does_not_replace_a_working_leader() {
     assert_eq!(members[0].term(), previous.term);
     members.push(leader);
     let written = load.finish().await;
-    check_no_lost_writes(&written.keys, &members).await;
+    check_no_lost_writes(written.acknowledged.keys(), &members).await;
 }

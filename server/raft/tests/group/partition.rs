@@ -33,7 +33,7 @@ async fn a_disconnected_follower_does_not_cause_elections() {
     until("a leader is known again", || disconnected.leader() != 0).await;
     load.progress(50).await;
     let written = load.finish().await;
-    check_no_lost_writes(&written.keys, &members).await;
+    check_no_lost_writes(written.acknowledged.keys(), &members).await;
 }
 
 /// It forwards to the old leader, which appends everything, can commit nothing and does not know the outcome.

@@ -108,10 +108,10 @@ async fn write_while_the_leader_fails() -> Duration {
     let elected_at = revision();
     until("writes continue", || revision() > elected_at + 200).await;
     let written = load.finish().await;
-    assert_eq!(written.failure, None);
-    check_no_lost_writes(&written.keys, &members).await;
-    for key in &written.keys {
+    assert!(written.errors.is_empty(), "{:?}", written.errors);
+    check_no_lost_writes(written.acknowledged.keys(), &members).await;
+    for key in written.acknowledged.keys() {
         assert_eq!(times_written(&members[0], key), 1, "{key}");
     }
-    written.slowest
+    written.slowest_response()
 }

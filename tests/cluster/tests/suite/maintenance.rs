@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::lazy_clients;
-use metastore_cluster_tests::load::{Load, LoadOptions, Writes};
+use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::urls;
 use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::requests::{RangeExt, get, physical_compaction, put};
 use metastore_harness::{Cluster, Engine, Metrics, Spec, Target};
+use metastore_history::Writes;
 use metastore_proto::etcdserverpb::DefragmentRequest;
 use tokio::task::JoinSet;
 
