@@ -201,6 +201,10 @@ bench:
 bench-kubernetes:
 	@benches/kubernetes/run.sh
 
+## bench-neighbours: measure what one client's load does to another on both, and write docs/performance/neighbours.md; needs root
+bench-neighbours:
+	@benches/load/neighbours.sh $(ARGS)
+
 ## bench-huge: measure a store of 10 M keys and 50 GB with 8 GiB of memory; needs root and 170 GB of disk
 bench-huge:
 	@benches/huge/run.sh

@@ -10,7 +10,7 @@ use protox::prost_reflect::{
 };
 
 /// The packages whose services are described.
-const PACKAGES: [&str; 3] = ["etcdserverpb", "v3lockpb", "v3electionpb"];
+const PACKAGES: [&str; 4] = ["etcdserverpb", "v3lockpb", "v3electionpb", "metastorepb"];
 /// Described without a service, since its messages have no other form.
 const HEALTH_REQUEST: &str = "grpc.health.v1.HealthCheckRequest";
 

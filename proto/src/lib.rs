@@ -11,11 +11,13 @@ pub mod description;
 #[cfg(feature = "gzip")]
 pub mod gzip;
 mod key_range;
+mod key_text;
 pub mod nesting;
 pub mod requests;
 mod status;
 
 pub use key_range::{KeyRange, RangeEnd};
+pub use key_text::printable_key;
 
 /// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
@@ -49,6 +51,11 @@ pub mod v3electionpb {
 
 pub mod healthpb {
     include!(concat!(env!("OUT_DIR"), "/grpc.health.v1.rs"));
+}
+
+/// The client API that etcd does not have.
+pub mod metastorepb {
+    include!(concat!(env!("OUT_DIR"), "/metastorepb.rs"));
 }
 
 /// The entries and commands of the raft log.

@@ -22,6 +22,7 @@ mod progress;
 mod snapshot;
 mod snapshot_file;
 mod stopped_member;
+mod top;
 mod values;
 
 use std::io::Write;
@@ -84,6 +85,12 @@ pub const COMMANDS: &[Command] = &[
         about: "Check that a cluster serves requests: put a key, read it and delete it.",
         run: check::run,
         definition: check::Arguments::command,
+    },
+    Command {
+        name: "top",
+        about: "Show what fills the store and which clients load it, from members or a snapshot file.",
+        run: top::run,
+        definition: top::Arguments::command,
     },
     Command {
         name: "gateway",

@@ -3,7 +3,7 @@
 //! Guarantees that etcd 3.7 would have started with the same configuration, and that what etcd rejects is rejected with
 //! its message ([`ConfigError`]). [`Config::members_of_new_cluster`] checks what only matters for an empty data
 //! directory (the initial cluster), because etcd ignores it otherwise. Opens no files except for the configuration
-//! file.
+//! file and the memory limit of the control group.
 
 mod advertise;
 mod auth;
@@ -16,6 +16,7 @@ mod error;
 mod load;
 mod log_config;
 mod log_options;
+mod quota;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use metastore_data_dir::Location;
-use metastore_node::{AutoCompaction, ConsistencyChecks, MemberRules, RaftSettings};
+use metastore_node::{AutoCompaction, ConsistencyChecks, MemberRules, QuotaRules, RaftSettings};
 use metastore_transport::tls::TlsOptions;
 use metastore_transport::url::Url;
 
@@ -49,6 +50,7 @@ pub struct Config {
     /// TLS of the peer port, in both directions.
     pub peer_tls: TlsOptions,
     pub limits: Limits,
+    pub quota_rules: QuotaRules,
     pub grpc: Grpc,
     pub http: Http,
     pub auth: Auth,
@@ -73,6 +75,10 @@ pub struct DataStorage {
     pub location: Location,
     pub value_cache_bytes: usize,
     pub engine_memory_bytes: usize,
+    /// Maximum size of the applied writes that wait for the engine.
+    pub pending_bytes: usize,
+    /// --group-depth.
+    pub group_depth: usize,
 }
 
 /// Outgoing connections to other members.
@@ -135,6 +141,9 @@ pub struct Limits {
     pub max_concurrent_streams: u32,
     /// --quota-backend-bytes with the default applied; `None` if there is no quota.
     pub quota_backend_bytes: Option<u64>,
+    /// --response-memory-bytes with the default applied.
+    pub response_memory_bytes: u64,
+    pub max_response_memory_bytes: u64,
 }
 
 /// gRPC on the client port.

@@ -14,6 +14,7 @@ pub mod fuzzing;
 pub mod init_daemon;
 pub mod jwt;
 pub mod logging;
+pub mod memory_limit;
 pub mod process;
 pub mod profiles;
 pub mod serve;

@@ -63,7 +63,7 @@ pub(crate) async fn fill(
     lease: i64,
 ) -> Result<i64> {
     let next = Arc::new(AtomicU64::new(0));
-    let random = Bytes::from(bytes(RANDOM_BYTES + value_bytes));
+    let random = Bytes::from(random_bytes(RANDOM_BYTES + value_bytes));
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..4 {
         let kv = KvClient::new(connect(url).await?);
@@ -110,7 +110,7 @@ async fn write(
     Ok(header.map_or(0, |header| header.revision))
 }
 
-fn bytes(count: usize) -> Vec<u8> {
+pub(crate) fn random_bytes(count: usize) -> Vec<u8> {
     // The bytes differ, so that an engine with compression has no advantage.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     (0..count)
@@ -124,7 +124,7 @@ fn bytes(count: usize) -> Vec<u8> {
 }
 
 /// Latencies in milliseconds, gathered by any number of tasks.
-fn percentiles(mut latencies: Vec<f64>, elapsed: Duration) -> Sample {
+pub(crate) fn percentiles(mut latencies: Vec<f64>, elapsed: Duration) -> Sample {
     let mut sample = Sample::default();
     sample.set("rate", latencies.len() as f64 / elapsed.as_secs_f64());
     latencies.sort_by(f64::total_cmp);
@@ -157,7 +157,7 @@ where
 /// due.
 pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> Result<Sample> {
     let kv = KvClient::new(connect(url).await?);
-    let (started, value) = (Instant::now(), bytes(256));
+    let (started, value) = (Instant::now(), random_bytes(256));
     let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / per_second));
     let (mut waiting, mut latencies, mut number) = (FuturesUnordered::new(), Vec::new(), 0_u64);
     while started.elapsed() < time {

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_harness::{self as harness, Engine, Member, Metrics, Spec};
+use metastore_harness::{self as harness, Engine, Exit, Member, Metrics, Spec};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
+use crate::memory_limit::MemoryLimit;
 use crate::process;
 
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +40,7 @@ pub(crate) struct Binaries {
 
 const FLAGS: [&str; 2] = ["--quota-backend-bytes=8589934592", "--log-level=warn"];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A running cluster with its data. Its methods block, so they must not be called in a task.
@@ -50,8 +52,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a new cluster and waits until it serves clients.
-    pub(crate) fn start(
+    /// Returns a new cluster whose members are not started.
+    pub(crate) fn prepare(
         target: Target,
         binaries: &Binaries,
         size: usize,
@@ -73,21 +75,35 @@ impl Cluster {
         for index in 0..size {
             cluster.member(index).set_binary(Some(binary.clone()));
         }
-        let mut started = Self {
+        Ok(Self {
             cluster,
             runtime,
             command_line: format!("{} {}", target.name(), flags.join(" ")),
-        };
-        started.start_members()?;
-        Ok(started)
+        })
+    }
+
+    /// Starts the members and waits until they serve clients.
+    pub(crate) fn start_members(&mut self) -> Result<()> {
+        for index in 0..self.size() {
+            self.launch(index)?;
+        }
+        self.wait_for_members()
+    }
+
+    /// Gives the first member a memory limit from its next start on.
+    pub(crate) fn limit_memory(&mut self, limit: &MemoryLimit) {
+        self.cluster.member(0).set_runner(limit.runner());
+    }
+
+    /// Returns how the member of [`Cluster::url`] has ended, or `None` if it runs.
+    pub(crate) fn exit(&mut self) -> Result<Option<Exit>> {
+        let process = self.cluster.member(0).process()?;
+        Ok(self.runtime.block_on(process.wait(EXIT_TIMEOUT)).ok())
     }
 
     /// Polls `/health`, because at the level `warn` members do not log that they are ready.
-    fn start_members(&mut self) -> Result<()> {
+    fn wait_for_members(&mut self) -> Result<()> {
         let size = self.size();
-        for index in 0..size {
-            self.launch(index)?;
-        }
         let all_healthy = async {
             for index in 0..size {
                 let member = self.cluster.member(index);

@@ -8,12 +8,14 @@ use anyhow::{Result, bail};
 /// The prefix of a gRPC message: whether it is compressed, and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// Counts the fields with one number in a gRPC message that arrives in chunks.
+/// Counts the fields with one number in gRPC messages that arrive in chunks.
 #[derive(Debug)]
 pub(crate) struct Elements {
     field: u64,
     count: u64,
+    /// The bytes of the prefix and of the message that have not arrived.
     prefix: usize,
+    message: u32,
     state: ParserState,
     /// The position in the varint that is being read.
     value: u64,
@@ -36,6 +38,7 @@ impl Elements {
             field,
             count: 0,
             prefix: PREFIX_BYTES,
+            message: 0,
             state: ParserState::Tag,
             value: 0,
             shift: 0,
@@ -44,9 +47,30 @@ impl Elements {
 
     /// Processes the next bytes.
     pub(crate) fn read(&mut self, mut bytes: &[u8]) -> Result<()> {
-        let prefix_part = self.prefix.min(bytes.len());
-        self.prefix -= prefix_part;
-        bytes = &bytes[prefix_part..];
+        while let Some((&byte, rest)) = bytes.split_first() {
+            if self.prefix > 0 {
+                // The four bytes of the length shift the first byte out.
+                self.message = self.message << 8 | u32::from(byte);
+                self.prefix -= 1;
+                bytes = rest;
+            } else if self.message == 0 {
+                self.prefix = PREFIX_BYTES;
+            } else {
+                let (fields, rest) = bytes.split_at(bytes.len().min(self.message as usize));
+                self.message -= fields.len() as u32;
+                self.read_fields(fields)?;
+                bytes = rest;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of elements that have begun to arrive.
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
+    fn read_fields(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             bytes = match self.state {
                 ParserState::Bytes(remaining) => self.skip_bytes(remaining, bytes),
@@ -60,7 +84,7 @@ impl Elements {
 
     /// Returns the number of elements, or an error if the message is truncated.
     pub(crate) fn end(self) -> Result<u64> {
-        if self.prefix > 0 || self.state != ParserState::Tag || self.shift > 0 {
+        if self.prefix > 0 || self.message > 0 || self.state != ParserState::Tag || self.shift > 0 {
             bail!("a truncated response");
         }
         Ok(self.count)
@@ -119,12 +143,12 @@ impl Elements {
 mod tests {
     use metastore_proto::etcdserverpb::{RangeResponse, ResponseHeader};
     use metastore_proto::mvccpb::KeyValue;
-    use prost::Message;
 
     use super::*;
+    use crate::raw_grpc::encode;
 
     #[test]
-    fn elements_are_counted_across_chunks_of_the_response() {
+    fn elements_are_counted_across_chunks_and_messages() {
         let kv = |key: &'static [u8]| KeyValue {
             key: key.into(),
             value: vec![b'\x12'; 300].into(),
@@ -139,18 +163,18 @@ mod tests {
             more: true,
             count: 900,
         };
-        let bytes = [vec![0; PREFIX_BYTES], response.encode_to_vec()].concat();
+        let bytes = encode(&response).repeat(2);
         for size in 1..=bytes.len() {
             let mut elements = Elements::of(2);
             for piece in bytes.chunks(size) {
                 elements.read(piece).expect("well formed");
             }
-            assert_eq!(elements.end().expect("whole"), 3, "pieces of {size}");
+            assert_eq!(elements.end().expect("whole"), 6, "pieces of {size}");
         }
         let mut truncated = Elements::of(2);
         truncated.read(&bytes[..bytes.len() - 1]).expect("so far");
         assert!(truncated.end().is_err());
         assert!(Elements::of(2).end().is_err(), "no answer at all");
-        assert!(Elements::of(2).read(&[0, 0, 0, 0, 0, 7]).is_err());
+        assert!(Elements::of(2).read(&[0, 0, 0, 0, 1, 7]).is_err());
     }
 }

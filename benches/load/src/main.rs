@@ -13,15 +13,20 @@ mod large_deletion;
 mod loads;
 mod longest_wait;
 mod many_users;
+#[path = "../../../tests/cluster/src/memory_limit.rs"]
+#[expect(unreachable_pub, dead_code, reason = "the cluster tests export it")]
+mod memory_limit;
+mod neighbours;
 mod page;
 mod process;
+mod raw_grpc;
 mod record;
 mod report;
 mod sample;
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 
 use bench::{Bench, Scale};
@@ -39,8 +44,14 @@ struct Arguments {
     #[arg(long)]
     metastore: PathBuf,
     /// etcd's benchmark client.
-    #[arg(long)]
+    #[arg(long, default_value = "benchmark")]
     benchmark: PathBuf,
+    /// Instead of the usual loads, prints a table of what the load of one client does to another one.
+    #[arg(long, conflicts_with_all = ["members", "runs", "output"])]
+    neighbours: bool,
+    /// Adds the time of `metastore top` with 10 M keys to that table.
+    #[arg(long, requires = "neighbours")]
+    usage: bool,
     /// Members of each cluster.
     #[arg(long, default_value_t = 1)]
     members: usize,
@@ -82,6 +93,9 @@ fn main() -> Result<()> {
     if arguments.target.is_some() && arguments.output.is_some() {
         bail!("--output is for measurements of both targets");
     }
+    if arguments.neighbours {
+        return neighbours::run(&arguments);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -122,11 +136,7 @@ fn measure(
     arguments: &Arguments,
     runtime: &tokio::runtime::Runtime,
 ) -> Result<Measurement> {
-    let binaries = Binaries {
-        etcd: arguments.etcd.clone(),
-        metastore: arguments.metastore.clone(),
-        benchmark: arguments.benchmark.clone(),
-    };
+    let binaries = arguments.binaries();
     let mut measurement = Measurement {
         commit: arguments.commit.clone(),
         date: arguments.date.clone(),
@@ -135,7 +145,7 @@ fn measure(
     };
     for _ in 0..arguments.runs {
         for target in arguments.targets()? {
-            let mut cluster = Cluster::start(
+            let mut cluster = Cluster::prepare(
                 target,
                 &binaries,
                 arguments.members,
@@ -143,6 +153,7 @@ fn measure(
                 load.metastore_flags,
                 runtime.handle().clone(),
             )?;
+            cluster.start_members()?;
             let mut bench = Bench {
                 binaries: &binaries,
                 cluster: &mut cluster,
@@ -173,7 +184,22 @@ fn is_selected(name: &str, only: &[String]) -> bool {
     only.is_empty() || only.iter().any(|part| name.contains(part.as_str()))
 }
 
+/// [`memory_limit`] calls this before it creates a control group.
+fn ensure_root() -> Result<()> {
+    let is_root = rustix::process::geteuid().is_root();
+    ensure!(is_root, "a memory limit needs root");
+    Ok(())
+}
+
 impl Arguments {
+    fn binaries(&self) -> Binaries {
+        Binaries {
+            etcd: self.etcd.clone(),
+            metastore: self.metastore.clone(),
+            benchmark: self.benchmark.clone(),
+        }
+    }
+
     fn targets(&self) -> Result<Vec<Target>> {
         Ok(match self.target.as_deref() {
             None => vec![Target::Etcd, Target::MetaStore],

@@ -499,8 +499,8 @@ spec:
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
-                - message: name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields
-                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-backend-bytes', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+                - message: name, version, addresses, folders, membership, quotas, certificates and engine are set by the operator from other fields
+                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
               extraMetadata:
                 description: Additional labels and annotations of the cluster's objects. A change restarts no member.
                 properties:
@@ -909,6 +909,74 @@ spec:
                 format: int64
                 minimum: 16777216.0
                 type: integer
+              quotas:
+                description: Limits for parts of the data, and the recovery of a full store. A change restarts the members.
+                properties:
+                  groupDepth:
+                    description: Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
+                    format: int32
+                    maximum: 8.0
+                    minimum: 1.0
+                    type: integer
+                  groupMode:
+                    description: Whether a group above its share only causes a warning, or cannot grow; `Warn` if absent.
+                    enum:
+                    - Warn
+                    - Enforce
+                    type: string
+                  groupPercent:
+                    description: |-
+                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
+                      absent.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: integer
+                  prefixes:
+                    description: Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes continue.
+                    items:
+                      description: Limits for the keys with a prefix.
+                      properties:
+                        bytes:
+                          description: Maximum size of the keys and their values, such as `512Mi`; no limit if absent.
+                          maxLength: 24
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: not a size such as 512Mi
+                            rule: self.matches('^([0-9]{1,18}|[0-9]{1,6}([.][0-9]{1,6})?([KMGT]i|[kMGT]))$') && self.matches('[1-9]')
+                        keys:
+                          description: Maximum number of keys; no limit if absent.
+                          format: int64
+                          minimum: 1.0
+                          type: integer
+                        prefix:
+                          description: The prefix, such as `/registry/events/`.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: a prefix cannot contain commas or control characters, or start or end with a space
+                            rule: '!self.matches(''[,\\p{Cc}]|^\\p{Z}|\\p{Z}$'')'
+                      required:
+                      - prefix
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set bytes, keys or both
+                        rule: has(self.bytes) || has(self.keys)
+                    maxItems: 200
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - prefix
+                    x-kubernetes-list-type: map
+                  recovery:
+                    description: Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
+                    enum:
+                    - Kubernetes
+                    - Always
+                    - Never
+                    type: string
+                type: object
               replicas:
                 default: 3
                 description: 'Number of voting members. Use an odd number: four members tolerate no more failures than three.'
@@ -2412,8 +2480,8 @@ spec:
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
-                - message: name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields
-                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-backend-bytes', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+                - message: name, version, addresses, folders, membership, quotas, certificates and engine are set by the operator from other fields
+                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
               extraMetadata:
                 description: Additional labels and annotations of the cluster's objects. A change restarts no member.
                 properties:
@@ -2822,6 +2890,74 @@ spec:
                 format: int64
                 minimum: 16777216.0
                 type: integer
+              quotas:
+                description: Limits for parts of the data, and the recovery of a full store. A change restarts the members.
+                properties:
+                  groupDepth:
+                    description: Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
+                    format: int32
+                    maximum: 8.0
+                    minimum: 1.0
+                    type: integer
+                  groupMode:
+                    description: Whether a group above its share only causes a warning, or cannot grow; `Warn` if absent.
+                    enum:
+                    - Warn
+                    - Enforce
+                    type: string
+                  groupPercent:
+                    description: |-
+                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
+                      absent.
+                    format: int32
+                    maximum: 100.0
+                    minimum: 0.0
+                    type: integer
+                  prefixes:
+                    description: Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes continue.
+                    items:
+                      description: Limits for the keys with a prefix.
+                      properties:
+                        bytes:
+                          description: Maximum size of the keys and their values, such as `512Mi`; no limit if absent.
+                          maxLength: 24
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: not a size such as 512Mi
+                            rule: self.matches('^([0-9]{1,18}|[0-9]{1,6}([.][0-9]{1,6})?([KMGT]i|[kMGT]))$') && self.matches('[1-9]')
+                        keys:
+                          description: Maximum number of keys; no limit if absent.
+                          format: int64
+                          minimum: 1.0
+                          type: integer
+                        prefix:
+                          description: The prefix, such as `/registry/events/`.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: a prefix cannot contain commas or control characters, or start or end with a space
+                            rule: '!self.matches(''[,\\p{Cc}]|^\\p{Z}|\\p{Z}$'')'
+                      required:
+                      - prefix
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set bytes, keys or both
+                        rule: has(self.bytes) || has(self.keys)
+                    maxItems: 200
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - prefix
+                    x-kubernetes-list-type: map
+                  recovery:
+                    description: Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
+                    enum:
+                    - Kubernetes
+                    - Always
+                    - Never
+                    type: string
+                type: object
               replicas:
                 default: 3
                 description: 'Number of voting members. Use an odd number: four members tolerate no more failures than three.'

@@ -9,8 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BackupSource, ExtraMetadata, MetaStoreClusterStatus, PodOverrides, Rollout, Scheduling, Tls,
-    name_rules,
+    BackupSource, ExtraMetadata, MetaStoreClusterStatus, PodOverrides, Quotas, Rollout, Scheduling,
+    Tls, name_rules,
 };
 
 /// A cluster of MetaStore: its members, their storage, and how clients reach them.
@@ -91,6 +91,10 @@ pub struct MetaStoreClusterSpec {
     #[schemars(range(min = 16_777_216))]
     pub quota_backend_bytes: Option<i64>,
 
+    /// Limits for parts of the data, and the recovery of a full store. A change restarts the members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quotas: Option<Quotas>,
+
     /// How much history the members retain automatically. If absent, they remove none, as kube-apiserver requires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_compaction: Option<AutoCompaction>,
@@ -165,7 +169,7 @@ pub struct MetaStoreClusterSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     #[x_kube(validation = Rule::new(OWN_FLAGS_RULE).message(
-        "name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields"
+        "name, version, addresses, folders, membership, quotas, certificates and engine are set by the operator from other fields"
     ))]
     pub extra_args: BTreeMap<String, String>,
 
@@ -210,8 +214,8 @@ const BOOTSTRAP_CHANGE_RULE: &str = "!has(self.spec.bootstrap) || !has(oldSelf.s
 /// learners.
 const OWN_FLAGS_RULE: &str = "self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', \
     'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', \
-    'quota-backend-bytes', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', \
-    'unsafe-', '-'].exists(own, flag.startsWith(own)))";
+    'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', \
+    'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))";
 
 /// Where the state is stored. The log is always on the volume.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]

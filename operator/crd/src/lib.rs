@@ -27,6 +27,7 @@ mod destination;
 mod extra_metadata;
 mod name_rules;
 mod pod;
+mod quotas;
 mod reference;
 mod rollout;
 mod schedule;
@@ -57,6 +58,7 @@ pub use destination::{
 pub use extra_metadata::{ExtraMetadata, Metadata};
 pub use name_rules::{RESERVED_LABELS, RESERVED_PREFIX};
 pub use pod::{PodOverrides, Scheduling, Spread};
+pub use quotas::{GroupQuotaMode, PrefixQuota, QuotaRecovery, Quotas};
 pub use reference::reference;
 pub use rollout::{FailedTemplate, RestartStatus, Rollout, RolloutStatus};
 pub use schedule::{

@@ -3,11 +3,13 @@
 use crate::backup::BackupArgs;
 use crate::common_arguments::{ClusterArgs, KubeArgs};
 use crate::task::TaskCommand;
+use crate::top::TopArgs;
 
 const EXAMPLES: &str = "\
 Examples:
   kubectl metastore status                          all clusters of the namespace
   kubectl metastore status orders --namespace shop
+  kubectl metastore top orders                      what fills and loads the store
   kubectl metastore move-leader orders orders-2
   kubectl metastore backup orders                   to the destination of its schedule
   kubectl metastore recover orders orders-2         shows what would be lost; --yes recovers the cluster
@@ -38,6 +40,10 @@ pub(crate) enum PluginCommand {
         /// Name of the cluster; all clusters of the namespace if absent.
         cluster: Option<String>,
     },
+    /// Show which keys and clients fill and load the store.
+    ///
+    /// It runs `metastore top` in the pod of a member, so you need the permission for `kubectl exec`.
+    Top(TopArgs),
     /// Create a backup and verify it.
     Backup(BackupArgs),
     /// Approve a supervised rollout for the last member.

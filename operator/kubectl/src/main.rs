@@ -2,7 +2,7 @@
 //!
 //! Every change is an object or annotation for the operator. The plugin writes it and prints the progress. It
 //! therefore has the permissions of its user, and interrupting it does not stop the operation. It does not connect to
-//! members.
+//! members: `top` runs in the pod of one.
 
 mod approve;
 mod arguments;
@@ -15,6 +15,7 @@ mod operator;
 mod restart;
 mod status;
 mod task;
+mod top;
 
 #[cfg(test)]
 #[path = "../../help/snapshot.rs"]
@@ -48,6 +49,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
         PluginCommand::Status { cluster } => {
             status::print_status(&kubernetes, cluster.as_deref()).await
         }
+        PluginCommand::Top(args) => top::run_top(&kubernetes, &arguments.target, args).await,
         PluginCommand::Backup(args) => backup::create_backup(&kubernetes, args).await,
         PluginCommand::Approve(cluster_args) => approve::approve(&kubernetes, cluster_args).await,
         PluginCommand::Restart(cluster_args) => restart::restart(&kubernetes, cluster_args).await,

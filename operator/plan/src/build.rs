@@ -16,6 +16,7 @@ mod ownership;
 mod password_port;
 mod pod;
 mod pod_patch;
+mod quota_flags;
 mod security_context;
 mod service;
 mod stateful_set;

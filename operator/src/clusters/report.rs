@@ -1,12 +1,13 @@
 //! Reports a reconcile pass in the log, as events, and in the metrics.
 
 use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use kube::runtime::events::{Event, EventType};
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::{
-    Plan, PlanInput, Reason, Step, conditions, even_members, low_limit_message, object_conflict,
-    reason_details,
+    ConditionUpdate, Plan, PlanInput, Reason, Step, conditions, even_members, low_limit_message,
+    object_conflict, reason_details,
 };
 
 use super::Context;
@@ -68,7 +69,7 @@ pub(super) async fn publish_step(
 }
 
 /// Publishes an event when the cluster starts to wait for a user, when a conflict occurs, when an even number of members is
-/// requested, and when the memory limit becomes too low. The previous status shows whether this is new.
+/// requested, when the memory limit becomes too low, and when the store becomes full. The previous status shows whether this is new.
 pub(super) async fn publish_warnings(
     context: &Context,
     object: &MetaStoreCluster,
@@ -96,6 +97,10 @@ pub(super) async fn publish_warnings(
     if let Some(note) = new_memory_warning(object, input, plan) {
         publish_warning(context, object, (Reason::MemoryLimitTooLow, note), "Advise").await;
     }
+    let before = status.map_or(&[][..], |status| &status.conditions);
+    if let Some(warning) = new_space_warning(before, conditions(input, plan)) {
+        publish_warning(context, object, warning, "Report").await;
+    }
 }
 
 /// Returns the warning about the memory limit if the condition `UpToDate` contains it now, and did not before.
@@ -113,6 +118,19 @@ fn new_memory_warning(
     (is_current && !was_reported).then_some(note)
 }
 
+/// Returns the reason and the message of the condition `Degraded` if it reports a full store now, and had another reason before.
+fn new_space_warning(
+    before: &[Condition],
+    current: Vec<ConditionUpdate>,
+) -> Option<(Reason, String)> {
+    let mut current = current.into_iter();
+    let degraded = current.find(|update| update.condition == ConditionType::Degraded)?;
+    let is_full = matches!(degraded.reason, Reason::NoSpace | Reason::StoreFull);
+    let before = ConditionType::Degraded.find_in(before);
+    let was_reported = before.is_some_and(|condition| condition.reason == degraded.reason.name());
+    (is_full && !was_reported).then_some((degraded.reason, degraded.message))
+}
+
 /// Publishes a warning. `action` says how the operator reacts.
 async fn publish_warning(
     context: &Context,
@@ -128,4 +146,31 @@ async fn publish_warning(
         secondary: None,
     };
     publish(&context.recorder, object, &event).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_full_store_is_reported_once() {
+        let warning = |before: Reason, now: Reason| {
+            let before = json!({
+                "type": "Degraded", "status": "True", "reason": before.name(), "message": "",
+                "lastTransitionTime": "2026-12-01T03:00:00Z",
+            });
+            let current = ConditionUpdate::new(ConditionType::Degraded, true, now, "full");
+            new_space_warning(&[serde_json::from_value(before).unwrap()], vec![current])
+        };
+        for reason in [Reason::NoSpace, Reason::StoreFull] {
+            assert_eq!(
+                warning(Reason::AsWanted, reason),
+                Some((reason, "full".into()))
+            );
+            assert_eq!(warning(reason, reason), None);
+            assert_eq!(warning(reason, Reason::NoQuorum), None);
+        }
+    }
 }

@@ -8,6 +8,8 @@ use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, HashKvRequest, HashKvResponse,
 };
+use metastore_proto::metastorepb::usage_client::UsageClient;
+use metastore_proto::metastorepb::{GroupUsage, UsageRequest};
 use tonic::{Code, Status};
 
 use super::{MemberClient, REQUEST_TIMEOUT};
@@ -39,6 +41,21 @@ impl MemberClient {
             MaintenanceClient::new(self.connect_for(url, MAINTENANCE_TIMEOUT).await?);
         let response = maintenance.hash_kv(HashKvRequest { revision }).await?;
         Ok(response.into_inner())
+    }
+
+    /// Returns the groups of keys, the largest first; none if the member is of an earlier version.
+    pub(crate) async fn groups(&self) -> Result<Vec<GroupUsage>, Status> {
+        self.read_any(|channel| async move {
+            match UsageClient::new(channel)
+                .usage(UsageRequest::default())
+                .await
+            {
+                // An error would close the connection.
+                Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+                response => Ok(response?.into_inner().groups),
+            }
+        })
+        .await
     }
 
     /// Compacts the history before a revision. Returns when its space can be reused.

@@ -12,9 +12,14 @@ use metastore_plan::{
     Alarm, AlarmKind, ClusterObject, DataHash, DatabaseSize, MaintenanceState, Ordinal, RevisionAt,
 };
 use metastore_proto::etcdserverpb::{AlarmType, StatusResponse};
+use metastore_proto::metastorepb::GroupUsage;
+use metastore_proto::printable_key;
 
 use super::cluster::ordinal;
 use crate::members::MemberClient;
+
+/// Clients choose the prefixes of groups, and the size of a condition is limited.
+const MAX_GROUP_NAME_BYTES: usize = 256;
 
 /// Returns the state that maintenance needs. Only a quorum knows whether an alarm is still active.
 pub(crate) async fn observe_maintenance(
@@ -33,6 +38,16 @@ pub(crate) async fn observe_maintenance(
         hashes(cluster, members, statuses).await
     } else {
         BTreeMap::new()
+    };
+    let is_full = alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace)
+        || has_quorum
+            && statuses
+                .values()
+                .any(|status| database_size(status).is_full());
+    let groups = if is_full {
+        members.groups().await.unwrap_or_default()
+    } else {
+        Vec::new()
     };
     let recorded = object.status.clone().unwrap_or_default();
     let last_defragmented = recorded.members.iter().filter_map(|member| {
@@ -54,6 +69,7 @@ pub(crate) async fn observe_maintenance(
             .filter_map(|(ordinal, status)| Some((*ordinal, required_memory(status)?)))
             .collect(),
         alarms,
+        largest_group: largest_group(&groups),
         hashes,
         defragmented: last_defragmented.collect(),
         compacted: recorded.compaction.as_ref().map(revision_at),
@@ -77,6 +93,17 @@ fn database_size(status: &StatusResponse) -> DatabaseSize {
         in_use: status.size_without_history(),
         quota: Some(status.db_size_quota).filter(|quota| *quota > 0),
     }
+}
+
+/// Returns the prefix of the first group that is not a sum of several, as text for messages.
+fn largest_group(groups: &[GroupUsage]) -> Option<String> {
+    let group = groups.iter().find(|group| !group.is_other)?;
+    let mut name = printable_key(&group.prefix);
+    if name.len() > MAX_GROUP_NAME_BYTES {
+        name.truncate(name.floor_char_boundary(MAX_GROUP_NAME_BYTES));
+        name.push('…');
+    }
+    Some(name)
 }
 
 fn revision_at(recorded: &RevisionAtTime) -> RevisionAt {
@@ -160,6 +187,20 @@ mod tests {
             });
             assert_eq!((size.total, size.in_use), (900, 300));
         }
+    }
+
+    #[test]
+    fn the_name_of_the_largest_group_is_printable_and_short() {
+        let group = |prefix: &str, is_other| GroupUsage {
+            prefix: prefix.to_owned().into(),
+            is_other,
+            ..GroupUsage::default()
+        };
+        let groups = [group("", true), group("/a\n/", false), group("/b/", false)];
+        assert_eq!(largest_group(&groups).unwrap(), r"/a\n/");
+        let long = largest_group(&[group(&"键".repeat(1_000), false)]);
+        assert_eq!(long.unwrap(), format!("{}…", "键".repeat(85)));
+        assert_eq!(largest_group(&[]), None);
     }
 
     #[test]

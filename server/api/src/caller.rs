@@ -5,7 +5,6 @@
 //! `server/etcdserver/v3_server.go`, and `AuthAdmin` in `api/v3rpc/auth.go`.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,19 +13,19 @@ use metastore_node::Node;
 use metastore_proto::commandpb::Caller;
 use metastore_state_machine::{self as state_machine, StateView};
 
+use crate::connection::ConnectionState;
 use crate::error::{self, RpcError};
 use crate::rpc::Permission;
 use crate::token::{self, TokenProvider};
 
 /// The credentials in a request and its connection.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Credentials {
     /// The token from `Authenticate` in the metadata.
     pub(crate) token: Option<HeaderValue>,
     /// The common name of the connection's verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
-    /// The address of the client for the log, if it uses TCP.
-    pub(crate) remote: Option<SocketAddr>,
+    pub(crate) connection: Arc<ConnectionState>,
 }
 
 impl fmt::Debug for Credentials {
@@ -35,7 +34,7 @@ impl fmt::Debug for Credentials {
             .debug_struct("Credentials")
             .field("token", &self.token.is_some())
             .field("common_name", &self.common_name)
-            .field("remote", &self.remote)
+            .field("remote", &self.connection.remote)
             .finish()
     }
 }

@@ -11,9 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::caller::Authorizer;
 use crate::check;
+use crate::clients::Clients;
 use crate::http::{AccessControl, Endpoints};
 use crate::interceptor::{Interceptor, monitor_leader};
 use crate::metrics::{CallMetrics, Exporter, Feature, Metrics};
+use crate::response_budget::ResponseBudget;
 use crate::services::{self, ReadPeerUrls, Services};
 use crate::slow_log::SlowLog;
 use crate::token::TokenProvider;
@@ -36,6 +38,12 @@ pub struct Options {
     pub watch_progress_interval: Duration,
     /// Maximum time in which a client must read one MiB of a snapshot.
     pub snapshot_read_timeout: Duration,
+    /// Memory for large responses that are not sent yet (`--response-memory-bytes`).
+    pub response_memory_bytes: u64,
+    /// Maximum memory for one response that is built as a whole.
+    pub max_response_memory_bytes: u64,
+    /// Time without progress after which a large response is cut off.
+    pub response_stall_timeout: Duration,
     /// Parses the peer URLs of a new member.
     pub read_peer_urls: ReadPeerUrls,
     /// Access control of the HTTP endpoints.
@@ -60,13 +68,16 @@ pub struct ClientApi {
     pub(crate) interceptor: Arc<Interceptor>,
     pub(crate) endpoints: Endpoints,
     pub(crate) exporter: Exporter,
+    pub(crate) clients: Arc<Clients>,
 }
 
 impl ClientApi {
     /// Must be called in a tokio runtime; the background task exits when the API is dropped.
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
         let metrics = Arc::new(Metrics::default());
+        let clients = Arc::<Clients>::default();
         let exporter = Exporter {
+            responses: Arc::new(response_budget(&options)),
             node: node.clone(),
             metrics: metrics.clone(),
             calls: Arc::new(CallMetrics::new(options.extensive_metrics)),
@@ -95,6 +106,7 @@ impl ClientApi {
             snapshot_read_timeout: options.snapshot_read_timeout,
             read_peer_urls: options.read_peer_urls,
             bcrypt_cost: options.bcrypt_cost,
+            clients: clients.clone(),
             stopping: stopping.clone(),
         };
         let interceptor = Arc::new(Interceptor {
@@ -107,6 +119,7 @@ impl ClientApi {
                 service_options,
             ),
             metrics: exporter.calls.clone(),
+            authorizer,
             tracing,
             slow_log,
             status: status.clone(),
@@ -130,8 +143,20 @@ impl ClientApi {
             interceptor,
             endpoints,
             exporter,
+            clients,
         }))
     }
+}
+
+fn response_budget(options: &Options) -> ResponseBudget {
+    // Half of the threads remain for other work. With two readers, one long sort does not stop all lists.
+    let readers = (tokio::runtime::Handle::current().metrics().num_workers() / 2).max(2);
+    ResponseBudget::new(
+        options.response_memory_bytes,
+        options.max_response_memory_bytes,
+        readers,
+        options.response_stall_timeout,
+    )
 }
 
 impl Collect for ClientApi {

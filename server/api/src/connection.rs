@@ -6,9 +6,9 @@ mod own_wakeups;
 mod request_body;
 mod requests;
 mod socket;
+mod state;
 mod write_buffer;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use metastore_grpc::ConnectionBudget;
@@ -19,6 +19,7 @@ pub(crate) use header_timeout::{HEADER_READ_TIMEOUT, HeaderTimer};
 pub(crate) use request_body::RequestBody;
 pub(crate) use requests::{ConnectionEvent, RequestExecutor, cancel_when};
 pub(crate) use socket::Socket;
+pub(crate) use state::ConnectionState;
 pub(crate) use write_buffer::buffer_writes;
 
 pub(crate) struct ConnectionInfo<'a> {
@@ -26,8 +27,7 @@ pub(crate) struct ConnectionInfo<'a> {
     pub(crate) secure: bool,
     /// The common name of the verified client certificate.
     pub(crate) client: Option<&'a Arc<str>>,
-    /// The address of the client, if it uses TCP.
-    pub(crate) remote: Option<SocketAddr>,
+    pub(crate) state: Arc<ConnectionState>,
     /// The budget for its incomplete requests.
     pub(crate) connection_budget: ConnectionBudget,
     /// Runs the connection after it has been upgraded to another protocol.

@@ -185,6 +185,9 @@ impl From<node::Error> for RpcError {
             node::Error::BadLeaderTransferee => BAD_LEADER_TRANSFEREE,
             node::Error::LeaderTransferTimeout => LEADER_TRANSFER_TIMEOUT,
             node::Error::LeaseNotFound => LEASE_NOT_FOUND,
+            node::Error::QuotaExceeded(error) => {
+                Self::with_text(Code::ResourceExhausted, format!("etcdserver: {error}"))
+            }
             node::Error::Downgrade(error) => error.into(),
             node::Error::Apply(error) => error.into(),
             node::Error::Store(error) => error.into(),

@@ -14,7 +14,6 @@ mod reply;
 mod route;
 mod websocket;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
@@ -22,7 +21,7 @@ use http::{HeaderMap, Method, Request, Response};
 use metastore_grpc::{Body, Encoding, RequestStream, StreamBody};
 use parking_lot::Mutex;
 
-use crate::connection::{ConnectionInfo, RequestBody};
+use crate::connection::{ConnectionInfo, ConnectionState, RequestBody};
 use crate::error::RpcError;
 use crate::interceptor::Interceptor;
 use crate::rpc::Kind;
@@ -41,21 +40,29 @@ pub(crate) async fn handle_request(
     }
     let (head, body) = request.into_parts();
     let text = BodyText::of(body, connection_info.connection_budget);
-    let (path, remote) = (head.uri.path(), connection_info.remote);
-    respond(interceptor, &head.method, path, &head.headers, remote, text).await
+    let (path, connection) = (head.uri.path(), &connection_info.state);
+    respond(
+        interceptor,
+        &head.method,
+        path,
+        &head.headers,
+        connection,
+        text,
+    )
+    .await
 }
 
-/// Handles a request with the body `text`. Each chunk of the response body is one line.
+/// Handles a request with the body `text`. Each message of a stream ends with a line break.
 async fn respond(
     interceptor: &Arc<Interceptor>,
     verb: &Method,
     path: &str,
     headers: &HeaderMap,
-    remote: Option<SocketAddr>,
+    connection: &Arc<ConnectionState>,
     text: BodyText,
 ) -> Response<Body> {
     let result = match Route::find(verb, path) {
-        Ok(route) => call_route(interceptor, route, headers, remote, text).await,
+        Ok(route) => call_route(interceptor, route, headers, connection, text).await,
         Err(rpc_error) => Err(rpc_error),
     };
     result.unwrap_or_else(|rpc_error| reply::error_response(&rpc_error))
@@ -94,7 +101,7 @@ async fn call_route(
     interceptor: &Arc<Interceptor>,
     route: Route,
     headers: &HeaderMap,
-    remote: Option<SocketAddr>,
+    connection: &Arc<ConnectionState>,
     text: BodyText,
 ) -> Result<Response<Body>, RpcError> {
     let metadata = metadata::of(headers)?;
@@ -104,9 +111,10 @@ async fn call_route(
     let request_stream = match route.method.kind() {
         Kind::Unary => {
             let message = messages.into_first().await?;
-            let call = interceptor.intercept(route.method, &metadata, None, remote)?;
+            let call = interceptor.intercept(route.method, &metadata, None, connection)?;
             let response = interceptor.run_unary(call, async { Ok(message) }).await?;
-            return Ok(reply::unary(route.response, response).await);
+            let (message, reservation) = response.into_whole(connection).await?;
+            return Ok(reply::unary(route.response, message, reservation).await);
         }
         Kind::ServerStream => {
             let message = messages.into_first().await?;
@@ -123,7 +131,7 @@ async fn call_route(
             )
         }
     };
-    let admitted = interceptor.intercept(route.method, &metadata, None, remote);
+    let admitted = interceptor.intercept(route.method, &metadata, None, connection);
     let interceptor = interceptor.clone();
     let responses = StreamBody::new(counters, Encoding::Identity, move |sink| async move {
         let result = interceptor

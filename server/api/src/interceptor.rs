@@ -5,7 +5,6 @@ mod leader_monitor;
 mod metadata;
 
 use std::future::Future;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,11 +20,12 @@ use metastore_node::Status;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::caller::Credentials;
+use crate::caller::{Authorizer, Credentials};
+use crate::connection::ConnectionState;
 use crate::error::{self, RpcError};
 use crate::metrics::{CallMetrics, RequestMetricsGuard};
 use crate::rpc::{Kind, Method, OnLearner};
-use crate::services::{Reply, Services};
+use crate::services::{LargeReply, Services};
 use crate::slow_log::{SlowLog, SlowRequestGuard};
 use crate::trace::{self, Tracing};
 pub(crate) use leader_monitor::monitor_leader;
@@ -34,6 +34,7 @@ pub(crate) use metadata::Metadata;
 pub(crate) struct Interceptor {
     pub(crate) services: Services,
     pub(crate) metrics: Arc<CallMetrics>,
+    pub(crate) authorizer: Authorizer,
     pub(crate) tracing: Tracing,
     pub(crate) slow_log: SlowLog,
     pub(crate) status: watch::Receiver<Status>,
@@ -66,16 +67,16 @@ impl Interceptor {
     }
 
     /// Accepts or rejects a gRPC request. `client` is the common name of the verified client certificate,
-    /// `remote` the client's address, and `connection_budget` the budget of its connection.
+    /// and `connection_budget` the budget for incomplete requests of its connection.
     pub(crate) fn accept(
         &self,
         request: Request<Incoming>,
         client: Option<&Arc<str>>,
-        remote: Option<SocketAddr>,
+        connection: &Arc<ConnectionState>,
         connection_budget: ConnectionBudget,
     ) -> Result<(AcceptedCall, RequestStream), RpcError> {
         let method = Method::find(request.uri().path())?;
-        let call = self.intercept(method, request.headers(), client, remote)?;
+        let call = self.intercept(method, request.headers(), client, connection)?;
         if let Some(span) = call.request_metrics.span()
             && let Some(address) = request.extensions().get()
         {
@@ -103,10 +104,15 @@ impl Interceptor {
         match call.method.kind() {
             Kind::Unary => {
                 let message = pin!(request_stream.into_single_message());
-                match self.run_unary(call, message).await {
-                    Ok(response) => grpc::unary(response, encoding).await,
-                    Err(rpc_error) => grpc::status_response(&rpc_error.into()),
-                }
+                let connection = call.call_metadata.credentials.connection.clone();
+                let response = match self.run_unary(call, message).await {
+                    Ok(response) if response.is_small() => {
+                        return grpc::unary(response.message, encoding).await;
+                    }
+                    Ok(response) => Box::pin(response.into_large_grpc(encoding, &connection)).await,
+                    Err(rpc_error) => Err(rpc_error),
+                };
+                response.unwrap_or_else(|rpc_error| grpc::status_response(&rpc_error.into()))
             }
             Kind::ServerStream | Kind::BidiStream => {
                 let counters = self.metrics.method(call.method).clone();
@@ -128,13 +134,13 @@ impl Interceptor {
         method: Method,
         metadata: &HeaderMap,
         client: Option<&Arc<str>>,
-        remote: Option<SocketAddr>,
+        connection: &Arc<ConnectionState>,
     ) -> Result<AcceptedCall, RpcError> {
         let mut request_metrics = RequestMetricsGuard::start(self.metrics.method(method));
         if let Some(tracer) = self.tracing.tracer() {
             request_metrics.trace(tracer.call_span(method, metadata));
         }
-        match self.read_call_metadata(method, metadata, client, remote) {
+        match self.read_call_metadata(method, metadata, client, connection) {
             Ok(call_metadata) => Ok(AcceptedCall {
                 method,
                 call_metadata,
@@ -152,7 +158,7 @@ impl Interceptor {
         method: Method,
         metadata: &HeaderMap,
         client: Option<&Arc<str>>,
-        remote: Option<SocketAddr>,
+        connection: &Arc<ConnectionState>,
     ) -> Result<CallMetadata, RpcError> {
         let status = self.status.borrow();
         if status.is_learner && method.on_learner() == OnLearner::Rejected {
@@ -161,6 +167,7 @@ impl Interceptor {
         let metadata = Metadata::read(metadata)?;
         self.metrics
             .count_version(method.kind(), metadata.client_version);
+        connection.count_request(metadata.token, |token| self.authorizer.known_user(token));
         if metadata.requires_leader && !status.has_leader() {
             return Err(error::NO_LEADER);
         }
@@ -170,7 +177,7 @@ impl Interceptor {
             credentials: Credentials {
                 token: metadata.token.cloned(),
                 common_name: client.filter(|_| !metadata.from_gateway).cloned(),
-                remote,
+                connection: connection.clone(),
             },
             encoding: metadata.encoding,
         })
@@ -181,7 +188,7 @@ impl Interceptor {
         &self,
         call: AcceptedCall,
         message: impl Future<Output = Result<Bytes, grpc::Status>>,
-    ) -> Reply {
+    ) -> LargeReply {
         let AcceptedCall {
             method,
             call_metadata,
@@ -206,7 +213,11 @@ impl Interceptor {
             }
         };
         let code = result.as_ref().map_or_else(RpcError::code, |_| Code::Ok);
-        slow_log.finish(request_metrics.finish(code), code, result.as_ref().ok());
+        let took = request_metrics.finish(code);
+        credentials
+            .connection
+            .count(|client| client.microseconds.add(took.as_micros() as u64));
+        slow_log.finish(took, code, result.as_ref().ok());
         result
     }
 
@@ -216,7 +227,7 @@ impl Interceptor {
         credentials: &Credentials,
         message: impl Future<Output = Result<Bytes, grpc::Status>>,
         slow_log: &mut SlowRequestGuard<'_>,
-    ) -> Reply {
+    ) -> LargeReply {
         let message = message.await?;
         slow_log.set_request(&message);
         let counters = self.metrics.method(method);

@@ -13,6 +13,7 @@
 mod caller;
 mod check;
 mod client_api;
+mod clients;
 mod connection;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -21,12 +22,14 @@ mod gateway;
 mod http;
 mod interceptor;
 mod metrics;
+mod response_budget;
 mod rpc;
 mod serve;
 mod services;
 mod slow_log;
 mod token;
 mod trace;
+mod unary_response;
 
 pub use self::http::AccessControl;
 pub use client_api::{ClientApi, Options};

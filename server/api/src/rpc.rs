@@ -70,6 +70,9 @@ macro_rules! with_rpcs {
                 RoleGrantPermission   "RoleGrantPermission"   Unary  role_grant       ByHandler  Rejected  ["auth/role/grant"];
                 RoleRevokePermission  "RoleRevokePermission"  Unary  role_revoke      ByHandler  Rejected  ["auth/role/revoke"];
             }
+            "metastorepb.Usage" usage {
+                Usage  "Usage"  Unary  usage  Root  Served  [];
+            }
             "grpc.health.v1.Health" health {
                 HealthCheck  "Check"  Unary         check  Public  Rejected  [];
                 HealthList   "List"   Unary         list   Public  Rejected  [];

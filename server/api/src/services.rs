@@ -4,7 +4,7 @@
 //!
 //! | kind | parameters | result |
 //! |---|---|---|
-//! | `Unary` | `Bytes` | [`Reply`] |
+//! | `Unary` | `Bytes` | [`Reply`], or [`LargeReply`] |
 //! | `ServerStream` | `Bytes`, `&mut ResponseSink` | `Result<(), RpcError>` |
 //! | `BidiStream` | `&mut RequestStream`, `&mut ResponseSink` | `Result<(), RpcError>` |
 
@@ -19,6 +19,7 @@ mod lock_queue;
 mod maintenance;
 mod proposer;
 mod response_writer;
+mod usage;
 mod watch;
 
 use std::sync::Arc;
@@ -33,15 +34,19 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::caller::{Authorizer, Credentials};
+use crate::clients::Clients;
 use crate::error::RpcError;
 use crate::metrics::Metrics;
 use crate::rpc::{Method, with_rpcs};
 use crate::slow_log::SlowLog;
 use crate::trace::Tracing;
+use crate::unary_response::UnaryResponse;
 pub use cluster::ReadPeerUrls;
 
 /// The result of a unary method.
 pub(crate) type Reply = Result<EncodedMessage, RpcError>;
+/// The result of a unary method whose response may need a reservation.
+pub(crate) type LargeReply = Result<UnaryResponse, RpcError>;
 
 /// What single services need. [`crate::Options`] describes the settings.
 pub(crate) struct Options {
@@ -49,6 +54,7 @@ pub(crate) struct Options {
     pub(crate) snapshot_read_timeout: Duration,
     pub(crate) read_peer_urls: ReadPeerUrls,
     pub(crate) bcrypt_cost: u32,
+    pub(crate) clients: Arc<Clients>,
     /// Is cancelled when the server stops.
     pub(crate) stopping: CancellationToken,
 }
@@ -61,6 +67,7 @@ pub(crate) struct Services {
     cluster: cluster::ClusterService,
     maintenance: maintenance::MaintenanceService,
     auth: auth::AuthService,
+    usage: usage::UsageService,
     health: health::HealthService,
     lock: lock::LockService,
     election: election::ElectionService,
@@ -75,12 +82,7 @@ impl Services {
         slow_log: &SlowLog,
         options: Options,
     ) -> Self {
-        let proposer = proposer::Proposer {
-            node: node.clone(),
-            authorizer: authorizer.clone(),
-            metrics: metrics.clone(),
-            tracing: tracing.clone(),
-        };
+        let proposer = proposer::Proposer::new(node, authorizer, metrics, tracing);
         let kv = kv::KvService {
             node: node.clone(),
             authorizer: authorizer.clone(),
@@ -137,6 +139,10 @@ impl Services {
                 metrics: metrics.clone(),
                 password_hasher: auth::PasswordHasher::new(options.bcrypt_cost),
             },
+            usage: usage::UsageService {
+                node: node.clone(),
+                clients: options.clients,
+            },
             health: health::HealthService,
             lock: lock::LockService(queues.clone()),
             election: election::ElectionService {
@@ -150,17 +156,17 @@ impl Services {
     /// Checks the permission of a unary method, then runs its handler. Is not inlined, so that frequent calls need no
     /// stack for the futures of rare ones.
     #[inline(never)]
-    fn boxed<'a, F: Future<Output = Reply> + Send>(
+    fn boxed<'a, R: Into<UnaryResponse>, F: Future<Output = Result<R, RpcError>> + Send>(
         &'a self,
         method: Method,
         credentials: &'a Credentials,
         handler: impl FnOnce() -> F + Send + 'a,
-    ) -> BoxFuture<'a, Reply> {
+    ) -> BoxFuture<'a, LargeReply> {
         Box::pin(async move {
             self.authorizer
                 .authorize(method.permission(), credentials)
                 .await?;
-            handler().await
+            handler().await.map(Into::into)
         })
     }
 }
@@ -168,7 +174,7 @@ impl Services {
 /// The arm of a row in [`Services::call`]. An `inline` method with another permission matches no rule.
 macro_rules! unary_arm {
     (Unary inline ByHandler, $boxed:expr, $handler:expr) => {
-        return $handler.await
+        return $handler.await.map(Into::into)
     };
     (Unary $permission:ident, $boxed:expr, $handler:expr) => {
         $boxed
@@ -202,7 +208,7 @@ macro_rules! dispatch {
     })*) => {
         impl Services {
             /// Calls a unary method with an encoded request.
-            pub(crate) async fn call(&self, method: Method, credentials: &Credentials, message: Bytes) -> Reply {
+            pub(crate) async fn call(&self, method: Method, credentials: &Credentials, message: Bytes) -> LargeReply {
                 let boxed = match method {
                     $($(Method::$variant => unary_arm!(
                         $kind $($inline)? $permission,

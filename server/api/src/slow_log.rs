@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use metastore_grpc::{Code, EncodedMessage, decode};
+use metastore_grpc::{Code, decode};
 use metastore_node::{Node, request_text};
 use metastore_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use prost::Message;
@@ -19,6 +19,7 @@ use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::RpcError;
 use crate::rpc::Method;
+use crate::unary_response::UnaryResponse;
 
 /// Tags of fields in responses.
 const RANGE_KVS: u32 = 2;
@@ -72,7 +73,7 @@ impl<'a> SlowRequestGuard<'a> {
         }
     }
 
-    pub(crate) fn finish(&mut self, took: Duration, code: Code, response: Option<&EncodedMessage>) {
+    pub(crate) fn finish(&mut self, took: Duration, code: Code, response: Option<&UnaryResponse>) {
         self.is_finished = true;
         let limit = self.log.slow_request;
         if took > limit && !limit.is_zero() {
@@ -81,7 +82,7 @@ impl<'a> SlowRequestGuard<'a> {
     }
 
     #[cold]
-    fn warn(&self, took: Duration, code: Code, response: Option<&EncodedMessage>) {
+    fn warn(&self, took: Duration, code: Code, response: Option<&UnaryResponse>) {
         let (log, method) = (self.log, self.method);
         let message = self.request.as_ref();
         let request = message.and_then(|message| log.decode_for_log(method, message));
@@ -125,7 +126,7 @@ impl SlowLog {
         credentials: &Credentials,
         method: Method,
         message: &Bytes,
-        result: &Result<EncodedMessage, RpcError>,
+        result: &Result<UnaryResponse, RpcError>,
         took: Duration,
     ) {
         let is_range = method == Method::Range;
@@ -191,7 +192,7 @@ impl Stats {
 impl KvRequest {
     /// Returns the numbers for a request of `size` encoded bytes. Of a transaction with a response, only the executed
     /// branch counts.
-    fn stats(&self, size: usize, response: Option<&EncodedMessage>) -> Stats {
+    fn stats(&self, size: usize, response: Option<&UnaryResponse>) -> Stats {
         let number = |tag| {
             let mut fields = response.into_iter().flat_map(response_fields);
             let field = fields.find(|field| field.tag == tag);
@@ -221,7 +222,7 @@ impl KvRequest {
             request_count: signed(request_count),
             request_size: signed(request_size),
             response_count: response_count.cast_signed(),
-            response_size: signed(response.map_or(0, EncodedMessage::len)),
+            response_size: signed(response.map_or(0, UnaryResponse::len)),
         }
     }
 }
@@ -238,7 +239,7 @@ fn content(request: Option<&KvRequest>) -> impl Display {
 
 /// Returns the client's address as Go prints it; `@` stands for a Unix socket.
 fn remote(credentials: &Credentials) -> impl Display {
-    from_fn(|f| match credentials.remote {
+    from_fn(|f| match credentials.connection.remote {
         Some(address) => SocketAddr::new(address.ip().to_canonical(), address.port()).fmt(f),
         None => f.write_str("@"),
     })
@@ -254,13 +255,14 @@ fn user(authorizer: &Authorizer, credentials: &Credentials) -> impl Display {
     })
 }
 
-fn write_range_response(f: &mut fmt::Formatter<'_>, response: &EncodedMessage) -> fmt::Result {
+fn write_range_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) -> fmt::Result {
     let kvs = response_fields(response).filter(|field| field.tag == RANGE_KVS);
-    let (count, size) = (kvs.count(), response.len());
+    let unread = response.unread().map_or(0, |unread| unread.count);
+    let (count, size) = (kvs.count() + unread, response.len());
     write!(f, "range_response_count:{count} size:{size}")
 }
 
-fn write_txn_response(f: &mut fmt::Formatter<'_>, response: &EncodedMessage) -> fmt::Result {
+fn write_txn_response(f: &mut fmt::Formatter<'_>, response: &UnaryResponse) -> fmt::Result {
     let ranges = response_fields(response)
         .filter(|field| field.tag == TXN_RESPONSES)
         .flat_map(|operation| fields(operation.content))
@@ -282,8 +284,8 @@ struct Field {
 }
 
 /// Returns the fields of a response without copying it: it can be very large. Its chunks consist of whole fields.
-fn response_fields(response: &EncodedMessage) -> impl Iterator<Item = Field> {
-    response.clone().into_content().flat_map(fields)
+fn response_fields(response: &UnaryResponse) -> impl Iterator<Item = Field> {
+    response.message.clone().into_content().flat_map(fields)
 }
 
 fn fields(mut message: Bytes) -> impl Iterator<Item = Field> {

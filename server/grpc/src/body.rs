@@ -10,7 +10,7 @@ use hyper::body::{Frame, SizeHint};
 
 use crate::message::{EncodedMessage, MessageChunks};
 use crate::response_sink::StreamBody;
-use crate::status::trailers;
+use crate::status::{Status, trailers};
 
 /// A response body. A gRPC response ends with its status as trailers.
 pub struct Body(BodyState);
@@ -18,6 +18,8 @@ pub struct Body(BodyState);
 enum BodyState {
     Document(Bytes),
     Message(MessageChunks),
+    /// The parts of one message, and its length.
+    Parts(BoxStream<'static, Result<Bytes, Status>>, usize),
     Trailers,
     Stream(Box<StreamBody>),
     Pieces(BoxStream<'static, Bytes>),
@@ -47,6 +49,10 @@ impl Body {
     #[inline]
     pub(crate) fn message(message: EncodedMessage) -> Self {
         Self(BodyState::Message(message.into_chunks()))
+    }
+
+    pub(crate) fn parts(parts: BoxStream<'static, Result<Bytes, Status>>, length: usize) -> Self {
+        Self(BodyState::Parts(parts, length))
     }
 
     pub(crate) fn stream(stream: StreamBody) -> Self {
@@ -98,6 +104,11 @@ impl hyper::body::Body for Body {
                     return Poll::Ready(None);
                 }
             },
+            BodyState::Parts(parts, _) => match ready!(parts.poll_next_unpin(context)) {
+                Some(Ok(part)) => Frame::data(part),
+                Some(Err(status)) => self.end(trailers(Err(status))),
+                None => self.end(trailers(Ok(()))),
+            },
             BodyState::Trailers => self.end(trailers(Ok(()))),
             BodyState::Stream(stream) => match stream.poll_chunk(context) {
                 Poll::Pending => return Poll::Pending,
@@ -118,15 +129,19 @@ impl hyper::body::Body for Body {
         match &self.0 {
             BodyState::Done => SizeHint::with_exact(0),
             BodyState::Document(content) => SizeHint::with_exact(content.len() as u64),
-            BodyState::Message(chunks) => {
-                // The hint is not exact, because hyper would send a content length, which etcd does not.
-                let mut hint = SizeHint::default();
-                hint.set_lower(chunks.len() as u64);
-                hint
-            }
+            BodyState::Message(chunks) => at_least(chunks.len()),
+            BodyState::Parts(_, length) => at_least(*length),
             BodyState::Trailers | BodyState::Stream(_) | BodyState::Pieces(_) => {
                 SizeHint::default()
             }
         }
     }
+}
+
+/// The hint is not exact, because hyper would send a content length, which etcd does not.
+#[inline]
+fn at_least(length: usize) -> SizeHint {
+    let mut hint = SizeHint::default();
+    hint.set_lower(length as u64);
+    hint
 }

@@ -60,7 +60,7 @@ impl Encoding {
     }
 
     /// Returns a message as it is sent.
-    pub(crate) async fn encode(self, message: EncodedMessage) -> EncodedMessage {
+    pub async fn encode(self, message: EncodedMessage) -> EncodedMessage {
         if self == Self::Identity || message.is_empty() {
             return message;
         }

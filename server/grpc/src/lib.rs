@@ -25,7 +25,7 @@ pub use counters::MethodCounters;
 pub use deadline::parse_timeout;
 pub use message::{EncodedMessage, MessageChunks, message_buffer};
 pub use receive_budget::{ConnectionBudget, PartialRequest};
-pub use reply::{status_response, streamed, unary, unsupported_media_type};
+pub use reply::{status_response, streamed, unary, unary_in_parts, unsupported_media_type};
 pub use request_stream::{RequestStream, decode, decode_streamed, for_each_message, too_large};
 pub use response_sink::{ResponseSink, StreamBody};
 pub use status::Status;

@@ -3,6 +3,8 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::stream::BoxStream;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 
@@ -21,6 +23,16 @@ const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 pub async fn unary(message: EncodedMessage, encoding: Encoding) -> Response<Body> {
     let message = encoding.encode(message).await;
     encoded_response(Body::message(message), encoding)
+}
+
+/// Creates a response with one message of `length` bytes, whose parts start with its prefix and are already in `encoding`.
+/// After an error the message stays incomplete.
+pub fn unary_in_parts(
+    parts: BoxStream<'static, Result<Bytes, Status>>,
+    length: usize,
+    encoding: Encoding,
+) -> Response<Body> {
+    encoded_response(Body::parts(parts, length), encoding)
 }
 
 /// Creates a response with the messages that `write` sends, followed by the status that it returns. Like grpc-go, it

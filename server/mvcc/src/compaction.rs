@@ -143,7 +143,7 @@ fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]
                 // together.
                 let entry = index.tree.get(key);
                 if !entry.is_some_and(|entry| entry.has_version(deletion.revision())) {
-                    index.count_removal(deletion);
+                    index.count_removal(key, deletion);
                     garbage.push(*deletion);
                 }
             }
@@ -217,7 +217,7 @@ fn remove_garbage_batch<'k>(
             index.remove_key(key);
         }
         for version in &garbage[first..] {
-            index.count_removal(version);
+            index.count_removal(key, version);
         }
         if !is_drained {
             return &keys[at..];

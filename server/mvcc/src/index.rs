@@ -11,6 +11,7 @@ mod old_versions;
 mod tree;
 #[cfg(test)]
 mod tree_tests;
+mod usage_table;
 mod value_cache;
 mod write;
 
@@ -18,8 +19,9 @@ use std::ops::ControlFlow;
 
 use crate::revision::Revision;
 use crate::size::{EMPTY_STORE_BYTES, revision_bytes};
-use crate::{Event, IndexSize};
+use crate::{Event, IndexSize, Options};
 use metastore_proto::KeyRange;
+use usage_table::UsageTable;
 use value_cache::Cache;
 
 pub(crate) use entry::{KeyVersions, Version};
@@ -41,6 +43,7 @@ pub(crate) struct Index {
     /// Total size of all revisions in the tree, and of the current ones.
     logical: u64,
     in_use: u64,
+    pub(crate) usage: UsageTable,
     size: IndexSize,
     cache: Cache,
 }
@@ -58,10 +61,10 @@ pub(crate) struct DeletedSizes {
 }
 
 impl Index {
-    /// Creates an empty index that caches at most `value_cache_bytes` of values.
-    pub(crate) fn new(value_cache_bytes: usize) -> Self {
+    pub(crate) fn new(options: &Options) -> Self {
         Self {
-            cache: Cache::new(value_cache_bytes),
+            cache: Cache::new(options.value_cache_bytes),
+            usage: UsageTable::new(options.grouping, &options.tracked_prefixes),
             ..Self::default()
         }
     }
@@ -102,7 +105,13 @@ impl Index {
     }
 
     /// Updates the sums after a write. `superseded` is the previous current version.
-    pub(crate) fn count_write(&mut self, version: &Version, superseded: Option<&Version>) {
+    pub(crate) fn count_write(
+        &mut self,
+        key: &[u8],
+        version: &Version,
+        superseded: Option<&Version>,
+    ) {
+        self.usage.count_write(key.into(), version, superseded);
         self.size.versions += 1;
         let bytes = revision_bytes(version.record_len);
         self.logical += bytes;
@@ -123,7 +132,8 @@ impl Index {
     }
 
     /// Updates the sums after a superseded version was removed.
-    pub(crate) fn count_removal(&mut self, version: &Version) {
+    pub(crate) fn count_removal(&mut self, key: &[u8], version: &Version) {
+        self.usage.count_removal(key, version);
         self.size.versions -= 1;
         self.logical -= revision_bytes(version.record_len);
     }

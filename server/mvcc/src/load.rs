@@ -7,13 +7,13 @@ use std::ops::ControlFlow;
 
 use metastore_engine::{Engine, Keyspace};
 
-use crate::Error;
 use crate::index::{Index, KeyVersions, Tree, Version, sort_prefix};
 use crate::meta_row::MetaRow;
 use crate::revision::Revision;
 use crate::system_rows::{
     APPLIED_KEY, FINISHED_REVISION_KEY, SCHEDULED_REVISION_KEY, system_revision,
 };
+use crate::{Error, Options};
 
 /// Size of the first batches of rows. The index is built from the first one, which is faster than adding keys to it.
 const MIN_BATCH_BYTES: usize = 10 << 20;
@@ -30,21 +30,20 @@ pub(crate) struct LoadedStore {
     pub(crate) applied: Option<Vec<u8>>,
 }
 
-/// Loads the whole store. The index caches at most `value_cache_bytes` of values.
-pub(crate) fn load(engine: &dyn Engine, value_cache_bytes: usize) -> Result<LoadedStore, Error> {
-    load_in_batches(engine, value_cache_bytes, MIN_BATCH_BYTES)
+pub(crate) fn load(engine: &dyn Engine, options: &Options) -> Result<LoadedStore, Error> {
+    load_in_batches(engine, options, MIN_BATCH_BYTES)
 }
 
 fn load_in_batches(
     engine: &dyn Engine,
-    value_cache_bytes: usize,
+    options: &Options,
     min_batch_bytes: usize,
 ) -> Result<LoadedStore, Error> {
     let scheduled = system_revision(engine, SCHEDULED_REVISION_KEY)?;
     let finished = system_revision(engine, FINISHED_REVISION_KEY)?;
     let applied = engine.get(Keyspace::System, APPLIED_KEY)?;
     let mut loader = IndexLoader {
-        index: Index::new(value_cache_bytes),
+        index: Index::new(options),
         compacted: finished,
         batch: RowBatch::default(),
         min_batch_bytes,
@@ -55,6 +54,7 @@ fn load_in_batches(
     let revision = loader.newest.max(scheduled);
     let mut index = loader.index;
     index.tip = revision;
+    index.usage.reset_writes();
     Ok(LoadedStore {
         index,
         revision,
@@ -146,7 +146,7 @@ fn add_version(index: &mut Index, key: &[u8], row: &Row, compacted: i64) {
     if is_new {
         index.count_key(key);
     }
-    index.count_write(&row.version, superseded.as_ref());
+    index.count_write(key, &row.version, superseded.as_ref());
 }
 
 /// Converts the sorted rows of a batch to index entries, one at a time, as the tree requests them.
@@ -169,11 +169,12 @@ impl<'b> Iterator for BatchEntries<'b, '_> {
             match &mut item {
                 Some((item, _)) if *item != key => break,
                 Some((_, entry)) => {
-                    self.index.count_write(&row.version, Some(&entry.current));
+                    self.index
+                        .count_write(key, &row.version, Some(&entry.current));
                     entry.push_version(row.version, row.lease);
                 }
                 None => {
-                    self.index.count_write(&row.version, None);
+                    self.index.count_write(key, &row.version, None);
                     item = row.new_entry(self.compacted).map(|entry| (key, entry));
                 }
             }
@@ -329,11 +330,14 @@ mod tests {
         ] {
             let directory = tempfile::tempdir().expect("a directory");
             let engine = filled_engine(directory.path(), &[(1, true)], 0);
-            assert!(load(&*engine, 0).is_ok());
+            assert!(load(&*engine, &crate::Options::default()).is_ok());
             let mut batch = Batch::new();
             batch.put(keyspace, name, value);
             engine.write(&batch).expect("written");
-            assert!(load(&*engine, 0).is_err_and(|error| error.is_corruption()));
+            assert!(
+                load(&*engine, &crate::Options::default())
+                    .is_err_and(|error| error.is_corruption())
+            );
         }
     }
 
@@ -345,7 +349,7 @@ mod tests {
         ) {
             let directory = tempfile::tempdir().expect("a directory");
             let engine = filled_engine(directory.path(), &writes, compacted);
-            let load = |batch| load_in_batches(&*engine, 0, batch).expect("loaded");
+            let load = |batch| load_in_batches(&*engine, &crate::Options::default(), batch).expect("loaded");
             let (single, multiple) = (load(usize::MAX), load(1));
             prop_assert_eq!(single.revision, multiple.revision);
             let (single, multiple) = (single.index, multiple.index);

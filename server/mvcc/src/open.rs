@@ -64,7 +64,7 @@ fn start(
     options: Options,
     carried: CarriedState,
 ) -> Result<(Arc<StoreInner>, Vec<JoinHandle>), Error> {
-    let loaded = load(&*engine, options.value_cache_bytes)?;
+    let loaded = load(&*engine, &options)?;
     let shared = Arc::new(StoreInner {
         engine,
         options,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::usage::Grouping;
+
 /// Limits of memory and background work. The defaults suit a production member.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -28,6 +30,10 @@ pub struct Options {
     /// Maximum time for which a compaction does not remove anything, because readers at older revisions or watches
     /// still need it. After that their reads fail.
     pub pin_timeout: Duration,
+    /// The groups whose usage is counted.
+    pub grouping: Grouping,
+    /// Prefixes whose usage is counted, too. Each write is compared with all of them.
+    pub tracked_prefixes: Vec<Box<[u8]>>,
 }
 
 impl Default for Options {
@@ -43,6 +49,8 @@ impl Default for Options {
             compaction_pause: Duration::from_millis(1),
             hashed_bytes: 256 << 20,
             pin_timeout: Duration::from_secs(10),
+            grouping: Grouping::default(),
+            tracked_prefixes: Vec::new(),
         }
     }
 }

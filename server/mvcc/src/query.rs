@@ -52,6 +52,17 @@ impl Query {
         }
     }
 
+    /// Returns the limit as a number of keys.
+    pub fn max_keys(&self) -> usize {
+        let limit = usize::try_from(self.limit).ok();
+        limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+    }
+
+    /// Returns whether the limit can end the scan, because the first keys of the range are those of the result.
+    pub fn stops_at_limit(&self) -> bool {
+        self.target == SortTarget::Key && !self.has_revision_filters()
+    }
+
     /// Returns the direction of the scan if the keys are sorted by key.
     pub(crate) fn direction(&self) -> Direction {
         match self.order {

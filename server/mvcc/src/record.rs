@@ -92,6 +92,24 @@ pub(crate) fn deletion_len(key_len: usize) -> u32 {
     (1 + encoded_len_varint(key_len as u64) + key_len) as u32
 }
 
+/// Returns the length of a record with a key and a value of these lengths, and with these revisions, version and lease.
+pub(crate) fn encoded_len(key_len: usize, value_len: usize, numbers: [i64; 4]) -> usize {
+    let field = |number: u64| {
+        if number == 0 {
+            0
+        } else {
+            1 + encoded_len_varint(number)
+        }
+    };
+    let numbers: usize = numbers.into_iter().map(|number| field(number as u64)).sum();
+    field(key_len as u64) + key_len + field(value_len as u64) + value_len + numbers
+}
+
+/// Returns the length of an element of a repeated field whose content has `length` bytes.
+pub(crate) fn element_len(length: usize) -> u64 {
+    (1 + encoded_len_varint(length as u64) + length) as u64
+}
+
 /// Appends an element of a repeated field: tag, length, bytes.
 pub(crate) fn put_element(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.reserve(bytes.len() + 6);

@@ -1,5 +1,7 @@
 //! The handle for reads of the store.
 
+mod usage;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,6 +12,7 @@ use metastore_engine::{Engine, EngineSnapshot, Keyspace, RowVisitor};
 use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::{KeyRange, RangeEnd};
 
+use crate::read::count::count_from_index;
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 use crate::system_rows::{APPLIED_KEY, scan_prefix};
@@ -67,6 +70,34 @@ impl Store {
         let shared = self.slot.load_full();
         shared.metrics.ranges.inc();
         RangeCursor::new(shared, query)
+    }
+
+    /// Returns an upper bound for the memory that [`Store::range`] needs now, without reading values. Returns `None` if
+    /// the request visits more than about `max_entries` keys.
+    pub fn range_memory(&self, query: &Query, max_entries: usize) -> Result<Option<u64>, Error> {
+        self.shared().range_memory(query, max_entries)
+    }
+
+    /// Returns the number of keys in a range in O(log n). It includes the writes of an open transaction.
+    pub fn count_keys(&self, key: &[u8], end: &[u8]) -> u64 {
+        let count = count_from_index(
+            &self.shared().index.read(),
+            KeyRange::decode(key, end),
+            i64::MAX,
+        );
+        count.map_or(0, i64::unsigned_abs)
+    }
+
+    /// Returns the events of some ranges from revision `from` on, without a scan of the other events. Returns `None` if
+    /// the caller must use [`Store::events`]: the ranges have too many keys, the first revision is too large, or it is
+    /// compacted. The result has at most `limits.events` events.
+    pub fn key_events(
+        &self,
+        ranges: &[KeyRange<&[u8]>],
+        from: i64,
+        limits: &EventLimits,
+    ) -> Result<Option<Events>, Error> {
+        self.shared().key_events(ranges, from, limits)
     }
 
     /// Returns the events from revision `from` on: from memory, or from the engine if they are older.

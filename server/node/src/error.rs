@@ -49,6 +49,8 @@ pub enum Error {
     #[error("requested lease not found")]
     LeaseNotFound,
     #[error(transparent)]
+    QuotaExceeded(Box<QuotaExceeded>),
+    #[error(transparent)]
     Downgrade(#[from] DowngradeError),
     /// The command was applied and rejected.
     #[error(transparent)]
@@ -58,6 +60,16 @@ pub enum Error {
     /// A disk error of the raft log or the engine.
     #[error("storage: {0}")]
     Storage(String),
+}
+
+/// A prefix or a group is at its limit. Nothing was written.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("quota of prefix \"{prefix}\" exceeded: {used} {unit} used, limit {limit}")]
+pub struct QuotaExceeded {
+    pub(crate) prefix: String,
+    pub(crate) unit: &'static str,
+    pub(crate) used: u64,
+    pub(crate) limit: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

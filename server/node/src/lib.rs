@@ -29,20 +29,24 @@ mod simple_tokens;
 mod start;
 mod status;
 mod token_file;
+mod usage;
 mod versions;
 
 pub use downgrade::ClusterDowngrade;
-pub use error::{DowngradeError, Error};
+pub use error::{DowngradeError, Error, QuotaExceeded};
 pub use membership::Membership;
 pub use metastore_raft::{
-    Connect, ExistingCluster, Failure, PeerStream, PeerStreamFuture, Routes, SENDER_HEADER,
-    Settings as RaftSettings, fetch_existing_cluster, plain_tcp,
+    Connect, ExistingCluster, Failure, PeerStream, PeerStreamFuture, ProposalFlow, Routes,
+    SENDER_HEADER, Settings as RaftSettings, fetch_existing_cluster, plain_tcp,
 };
 pub use metastore_state_machine::membership::identity::InitialMember;
 pub use metrics::NodeMetrics;
 pub use node::Node;
-pub use options::{AutoCompaction, ConsistencyChecks, Limits, MemberRules, Options};
-pub use quota::Quota;
+pub use options::{
+    AutoCompaction, ConsistencyChecks, Limits, MemberRules, Options, PrefixQuota, QuotaRecovery,
+    QuotaRules,
+};
+pub use quota::{PendingGrowth, PendingWrite, Quota};
 pub use request_kind::RequestKind;
 pub use simple_tokens::{SimpleTokens, TokenHash};
 pub use start::{StartError, min_lease_ttl};

@@ -12,14 +12,16 @@ use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{
     AlarmType, LeaseCheckpoint, LeaseCheckpointRequest, ResponseHeader,
 };
+use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
 use metastore_proto::requests::command;
-use metastore_raft::{Failure, PeerQuery, RaftHandle, Routes};
+use metastore_raft::{Failure, PeerQuery, ProposalFlow, RaftHandle, Routes};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
 use metastore_watch::WatchableStore;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::command_cost;
 use crate::downgrade::ClusterDowngrade;
 use crate::error::Error;
 use crate::lessor::Lessor;
@@ -31,6 +33,7 @@ use crate::quota::Quota;
 use crate::simple_tokens::SimpleTokens;
 use crate::status::{ReportedIndexes, Status};
 use crate::token_file::TokenFile;
+use crate::usage;
 use crate::versions::Versions;
 
 pub(crate) struct NodeInner {
@@ -79,13 +82,20 @@ pub struct Node {
 }
 
 impl Node {
-    /// Proposes a command. The future resolves with its outcome on this member.
-    pub fn propose(
+    /// Proposes a command of this member, before those of clients. Resolves with its outcome on this member.
+    pub async fn propose(&self, command: Command) -> Result<AppliedCommand, Error> {
+        Ok(self.inner.raft.propose(command).await??)
+    }
+
+    /// Proposes a command of a client in the turn of its connection. The future resolves with its outcome on this member.
+    pub fn propose_for_client(
         &self,
+        flow: &ProposalFlow,
         command: Command,
     ) -> impl Future<Output = Result<AppliedCommand, Error>> + Send {
+        let work = command_cost::work(&command, self.store(), self.view());
         // The command is queued here, so the future does not contain it.
-        let proposed = self.inner.raft.propose(command);
+        let proposed = self.inner.raft.propose_for_client(flow, work, command);
         async move {
             match proposed.await {
                 Ok(Ok(applied)) => Ok(applied),
@@ -140,6 +150,14 @@ impl Node {
     /// Returns leases, alarms, members and users, according to the applied log.
     pub fn view(&self) -> &StateView {
         &self.inner.view
+    }
+
+    /// Returns what fills the store, without the clients. Blocks while it reads the index.
+    pub fn usage(&self, request: &UsageRequest) -> UsageResponse {
+        UsageResponse {
+            header: Some(self.header(self.store().revision())),
+            ..usage::describe(request, self.store(), self.watchable(), self.quota())
+        }
     }
 
     pub fn simple_tokens(&self) -> &SimpleTokens {
@@ -408,6 +426,8 @@ impl Collect for Node {
         self.inner.raft.collect_metrics(scrape);
         self.inner.store.collect_metrics(scrape);
         self.inner.watchable.collect_metrics(scrape);
+        self.inner.quota.collect_metrics(scrape);
+        usage::report_groups(self.store(), self.watchable(), scrape);
         let (status, members) = (self.status(), self.view().members());
         let indexes = self.reported_indexes(&status);
         let hex = |id: u64| format!("{id:x}");

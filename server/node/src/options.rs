@@ -37,6 +37,33 @@ impl Limits {
     }
 }
 
+/// The limits for parts of the store, and what happens when the whole store is full.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct QuotaRules {
+    pub recovery: QuotaRecovery,
+    /// The share of the quota for any one group, in percent; 0 for none.
+    pub group_percent: u64,
+    /// If false, a group that exceeds its share only causes a warning.
+    pub is_group_share_enforced: bool,
+    pub prefixes: Vec<PrefixQuota>,
+}
+
+/// For which stores a member compacts the history at the quota, instead of raising the alarm NOSPACE.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum QuotaRecovery {
+    #[default]
+    Kubernetes,
+    Always,
+    Never,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PrefixQuota {
+    pub prefix: Box<[u8]>,
+    pub max_bytes: Option<u64>,
+    pub max_keys: Option<u64>,
+}
+
 /// The history that automatic compaction retains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AutoCompaction {
@@ -84,6 +111,7 @@ pub struct Options {
     pub auto_compaction: Option<AutoCompaction>,
     pub member_rules: MemberRules,
     pub limits: Limits,
+    pub quota_rules: QuotaRules,
     /// Interval of progress notifications for watches with progress_notify.
     pub watch_progress_interval: Duration,
     /// Interval of lease checkpoints, if they are enabled (feature gate LeaseCheckpoint).

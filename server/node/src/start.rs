@@ -132,13 +132,7 @@ impl Node {
                     view: view.clone(),
                     changed: Notify::new(),
                 },
-                quota: Quota {
-                    limit: options.limits.quota_backend_bytes,
-                    member_id: options.member_id,
-                    raft: raft.clone(),
-                    store: store.clone(),
-                    view: view.clone(),
-                },
+                quota: Quota::new(&options, raft.clone(), store.clone(), view.clone()),
                 raft,
                 store,
                 view,
@@ -310,7 +304,11 @@ async fn initial_consistency_check(
 async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine), StartError> {
     let path = options.state_directory.clone();
     let (kind, engine_options) = (options.engine, options.engine_options.clone());
-    let store_options = options.store_options.clone();
+    let limited = options.quota_rules.prefixes.iter();
+    let store_options = metastore_mvcc::Options {
+        tracked_prefixes: limited.map(|quota| quota.prefix.clone()).collect(),
+        ..options.store_options.clone()
+    };
     let identity = metastore_state_machine::Options {
         member_id: options.member_id,
         cluster_id: options.cluster_id,

@@ -7,7 +7,7 @@ mod peer_port;
 mod start;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::commandpb::Command;
@@ -19,8 +19,7 @@ use crate::error::{Failure, ProposeError, ReadError};
 use crate::leadership::transfer;
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
-use crate::proposal::proposer;
-use crate::proposal::queue::Queue;
+use crate::proposal::queue::{Origin, ProposalFlow, Queue};
 use crate::read::batcher::ReadIndexBatcher;
 use crate::read::read_index;
 use crate::replica::Replica;
@@ -29,6 +28,7 @@ use crate::rpc::grpc_service::PeerService;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::request_handler::PeerRequestHandler;
 use crate::shared_state::Leadership;
+use crate::shared_state::waiters::Waiter;
 
 pub use options::{Options, Settings};
 
@@ -72,12 +72,24 @@ impl Collect for RaftHandle {
 }
 
 impl RaftHandle {
-    /// Appends a command to the log. The future resolves when this member has applied it.
+    /// Appends a command of this member to the log, before those of clients. The future resolves when this member has
+    /// applied it.
     pub fn propose(
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
-        self.propose_in(None, command)
+        self.propose_from(Origin::Member, command)
+    }
+
+    /// As [`Self::propose`], for a command of a client, which waits for its connection's turn. `work` is the cost of
+    /// applying it, in bytes that take as long to write.
+    pub fn propose_for_client(
+        &self,
+        flow: &ProposalFlow,
+        work: u64,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
+        self.propose_from(Origin::Client(flow, work), command)
     }
 
     /// As [`Self::propose`], for a command that this member proposes as the leader of `term`. When that term has ended
@@ -87,14 +99,14 @@ impl RaftHandle {
         term: u64,
         command: Command,
     ) -> Result<Outcome, ProposeError> {
-        self.propose_in(Some(term), command).await
+        self.propose_from(Origin::Leader(term), command).await
     }
 
     /// Queues the command before it returns, so that the future does not contain it. The futures of all writes contain this
     /// one, and are moved several times.
-    fn propose_in(
+    fn propose_from(
         &self,
-        term: Option<u64>,
+        origin: Origin<'_>,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
         let proposing = self.replica.shared.group_metrics.start_proposal();
@@ -102,7 +114,8 @@ impl RaftHandle {
         let queued = if self.replica.disk_space.rejects_command(&command) {
             Err(ProposeError::NoSpace)
         } else {
-            proposer::enqueue(&self.queue, command, term)
+            let (waiter, outcome) = Waiter::new(Instant::now());
+            self.queue.push(command, waiter, origin).map(|()| outcome)
         };
         async move {
             let outcome = match queued {

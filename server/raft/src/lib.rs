@@ -40,6 +40,7 @@ pub use metastore_peer::{
     Connect, PeerStream, PeerStreamFuture, SENDER_KEY as SENDER_HEADER, plain_tcp,
 };
 pub use proposal::proposer::MAX_COMMAND_BYTES;
+pub use proposal::queue::ProposalFlow;
 pub use replica::disk_space::{NeedsSpace, free_bytes};
 pub use replica::progress::LogProgress;
 pub use rpc::grpc_service::LocalMemberInfo;

@@ -12,10 +12,11 @@ use super::load::Source;
 use super::{
     Advertise, Auth, Cluster, ClusterState, Compaction, Config, ConfigError, DataStorage,
     Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, PeerDial, Tracing, advertise, auth,
-    bootstrap, compaction, discovery,
+    bootstrap, compaction, discovery, quota,
 };
 use crate::flag::values::Values;
 use crate::logging::DeferredEvent;
+use crate::memory_limit::MemoryLimit;
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
 const DEFAULT_WATCH_PROGRESS: Duration = Duration::from_secs(600);
@@ -24,7 +25,7 @@ const DEFAULT_WARNING_UNARY: Duration = Duration::from_millis(300);
 const MIN_RAFT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
-/// The options of tokens are invalid, which no earlier check detects.
+/// The options of tokens or quotas are invalid, which no earlier check detects.
 pub(super) fn build(
     values: &Values,
     source: Source,
@@ -35,16 +36,18 @@ pub(super) fn build(
     let gates = values.gates("feature-gates").clone();
     let positive =
         |flag: &str, default: Duration| values.duration(flag).positive().unwrap_or(default);
+    let memory = MemoryLimit::detect();
     Ok(Config {
-        data: data(values, &name, events),
-        raft: raft(values, events),
+        data: data(values, &name, memory, events),
+        raft: raft(values, memory, events),
         peer_dial: peer_dial(values, &addresses.advertise, events),
         listen: listen(values),
         cluster: cluster(values, source, &addresses),
         advertise: addresses.advertise,
         client_tls: client_tls(values, source),
         peer_tls: peer_tls(values, source),
-        limits: limits(values),
+        limits: limits(values, memory),
+        quota_rules: quota::rules(values)?,
         grpc: grpc(values),
         http: http(values),
         auth: Auth {
@@ -92,7 +95,16 @@ fn path(values: &Values, flag: &str) -> Option<PathBuf> {
     values.some_text(flag).map(PathBuf::from)
 }
 
-fn data(values: &Values, name: &str, events: &mut Vec<DeferredEvent>) -> DataStorage {
+fn data(
+    values: &Values,
+    name: &str,
+    memory: MemoryLimit,
+    events: &mut Vec<DeferredEvent>,
+) -> DataStorage {
+    let cache_bytes = |flag| match size(values, flag) {
+        bytes if values.is_set(flag) => bytes,
+        default => memory.cache_bytes(default),
+    };
     let directory = path(values, "data-dir").unwrap_or_else(|| {
         let directory = format!("{name}.etcd");
         events.push(
@@ -110,8 +122,10 @@ fn data(values: &Values, name: &str, events: &mut Vec<DeferredEvent>) -> DataSto
                 .parse()
                 .expect("the table lists only valid engines"),
         },
-        value_cache_bytes: size(values, "value-cache-bytes"),
-        engine_memory_bytes: size(values, "engine-memory-bytes"),
+        value_cache_bytes: cache_bytes("value-cache-bytes"),
+        engine_memory_bytes: cache_bytes("engine-memory-bytes"),
+        pending_bytes: memory.write_queue_bytes(),
+        group_depth: size(values, "group-depth"),
     }
 }
 
@@ -125,7 +139,7 @@ fn raft_timeout(values: &Values, flag: &str, events: &mut Vec<DeferredEvent>) ->
     duration.max(MIN_RAFT_TIMEOUT)
 }
 
-fn raft(values: &Values, events: &mut Vec<DeferredEvent>) -> RaftSettings {
+fn raft(values: &Values, memory: MemoryLimit, events: &mut Vec<DeferredEvent>) -> RaftSettings {
     let heartbeat = values.unsigned("heartbeat-interval");
     // As in etcd, the election timeout is a whole number of heartbeats.
     let ticks = values.unsigned("election-timeout") / heartbeat;
@@ -135,6 +149,7 @@ fn raft(values: &Values, events: &mut Vec<DeferredEvent>) -> RaftSettings {
         pre_vote: values.bool("pre-vote"),
         early_election: values.bool("initial-election-tick-advance"),
         log_retention_bytes: values.unsigned("raft-log-retention-bytes"),
+        max_queued_bytes: memory.write_queue_bytes(),
         fsync: !values.bool("unsafe-no-fsync"),
         peer_idle_timeout: raft_timeout(values, "raft-read-timeout", events),
         slow_apply: values
@@ -259,7 +274,7 @@ fn allowed(names: &[String], source: Source) -> Vec<String> {
     }
 }
 
-fn limits(values: &Values) -> Limits {
+fn limits(values: &Values, memory: MemoryLimit) -> Limits {
     Limits {
         max_request_bytes: size(values, "max-request-bytes"),
         max_txn_ops: size(values, "max-txn-ops"),
@@ -269,6 +284,11 @@ fn limits(values: &Values) -> Limits {
             ..0 => None,
             0 => Some(DEFAULT_QUOTA),
             quota => Some(quota.unsigned_abs()),
+        },
+        max_response_memory_bytes: memory.max_response_bytes(),
+        response_memory_bytes: match values.unsigned("response-memory-bytes") {
+            0 => memory.response_bytes(),
+            bytes => bytes,
         },
     }
 }

@@ -19,6 +19,12 @@ pub enum ConfigError {
     Logging(#[from] logging::Error),
     #[error("v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"")]
     DiscoveryProxy,
+    #[error("invalid value {value:?} for --{flag}: {reason}")]
+    Quota {
+        flag: &'static str,
+        value: String,
+        reason: &'static str,
+    },
     #[error("expected IP in URL for binding ({0})")]
     BindName(Url),
     #[error(

@@ -338,6 +338,7 @@ mod tests {
             ("cipher-suites", _) => "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
             ("auth-token", _) => "jwt,sign-method=HS256",
             ("metrics", _) => "extensive",
+            ("prefix-quota-bytes" | "prefix-quota-keys", _) => "/a/=7",
             ("log-level", _) => "debug",
             ("log-format", _) => "console",
             ("log-rotation-config-json", _) => "{\"maxsize\":7}",

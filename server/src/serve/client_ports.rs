@@ -28,6 +28,8 @@ use crate::trace_export::TraceExporter;
 /// Maximum time that a client may take for one MiB of a snapshot. Until it has finished, compacted data stays on the
 /// disk.
 const SNAPSHOT_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time without progress after which a large response is cut off, so that its memory is released.
+const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The opened ports. Clients can connect before the member is ready, as with etcd, and wait for it to serve them.
 pub(super) struct BoundPorts {
@@ -223,6 +225,9 @@ fn client_api_options(
         features: features(config),
         watch_progress_interval: config.watch_progress_interval,
         snapshot_read_timeout: SNAPSHOT_CLIENT_TIMEOUT,
+        response_memory_bytes: config.limits.response_memory_bytes,
+        max_response_memory_bytes: config.limits.max_response_memory_bytes,
+        response_stall_timeout: RESPONSE_STALL_TIMEOUT,
         access: AccessControl {
             hosts: config.http.hosts.iter().cloned().collect(),
             origins: config.http.origins.iter().cloned().collect(),

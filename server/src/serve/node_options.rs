@@ -51,6 +51,7 @@ pub(super) async fn node_options(
             max_txn_ops: config.limits.max_txn_ops,
             quota_backend_bytes: config.limits.quota_backend_bytes.unwrap_or(0),
         },
+        quota_rules: config.quota_rules.clone(),
         watch_progress_interval: config.watch_progress_interval,
         lease_checkpoint_interval: lease_checkpoint_interval(config),
         checks: config.checks,
@@ -77,6 +78,8 @@ fn store_options(config: &Config) -> metastore_mvcc::Options {
     } = config.compaction;
     metastore_mvcc::Options {
         value_cache_bytes: config.data.value_cache_bytes,
+        pending_bytes: config.data.pending_bytes,
+        grouping: metastore_mvcc::Grouping::Resources(config.data.group_depth),
         compaction_rows: batch_limit.unwrap_or(defaults.compaction_rows),
         compaction_pause: sleep_interval.unwrap_or(defaults.compaction_pause),
         // Values that are compared must be hashed, regardless of the cost.
@@ -172,6 +175,10 @@ mod tests {
         let options = |arguments: &[&str]| store_options(&config(arguments));
         // The effect in the store is tested by `values_beyond_the_cache_are_read_from_the_engine` in metastore-mvcc.
         assert_eq!(options(&["--value-cache-bytes=7"]).value_cache_bytes, 7);
+        assert_eq!(
+            options(&["--group-depth=3"]).grouping,
+            metastore_mvcc::Grouping::Resources(3)
+        );
         let compaction = options(&[
             "--compaction-batch-limit=8",
             "--compaction-sleep-interval=9ms",

@@ -91,6 +91,10 @@ impl Leases {
             .collect()
     }
 
+    pub(crate) fn key_count(&self, id: i64) -> usize {
+        self.by_id.get(&id).map_or(0, |granted| granted.keys.len())
+    }
+
     /// Returns the first and the last key of a lease, or None if it has no keys.
     pub(crate) fn first_and_last_key(&self, id: i64) -> Option<[Box<[u8]>; 2]> {
         match &self.by_id.get(&id)?.keys {

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use metastore_proto::commandpb::Caller;
+use metastore_proto::commandpb::{Caller, Command};
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmType, TxnRequest};
 use parking_lot::RwLock;
 
 use crate::Error;
 use crate::alarm::Alarms;
-use crate::auth::{Access, Auth, check_lease_keys, check_txn};
+use crate::auth::{Access, Auth, check_command, check_lease_keys, check_txn};
 use crate::lease::{Lease, LeaseTableSize, Leases};
 use crate::membership::Members;
 
@@ -61,6 +61,10 @@ impl StateView {
         self.tables.leases.read().size()
     }
 
+    pub fn lease_key_count(&self, id: i64) -> usize {
+        self.tables.leases.read().key_count(id)
+    }
+
     /// Returns the keys of a lease in ascending order, or None if the lease does not exist.
     pub fn lease_keys(&self, id: i64) -> Option<Vec<Box<[u8]>>> {
         let mut keys = Vec::new();
@@ -96,6 +100,11 @@ impl StateView {
 
     pub fn is_auth_enabled(&self) -> bool {
         self.tables.auth.load().is_enabled()
+    }
+
+    /// Rejects a command for which its caller has no permission now.
+    pub fn check_command(&self, command: &Command) -> Result<(), Error> {
+        check_command(&self.tables.auth.load(), &self.tables.leases, command)
     }
 
     /// Rejects a read-only transaction if any of its ranges or compares is not allowed.

@@ -42,3 +42,12 @@ async fn members_accept_64_mib_from_each_other_for_any_max_request_bytes() -> Re
     ensure!(response.kvs[0].value.len() == 63 * MIB);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_response_budget_follows_its_flag() -> Result<()> {
+    let flags = ["--response-memory-bytes=4194304"];
+    let mut cluster = Cluster::start(&member(Engine::Memory, &flags)).await?;
+    let metrics = metastore_harness::Metrics::scrape(cluster.member(0).client_url()).await?;
+    ensure!(metrics.value("metastore_response_budget_bytes")? == 4_194_304.0);
+    Ok(())
+}

@@ -9,6 +9,8 @@ use std::sync::{Arc, OnceLock};
 
 use metastore_mvcc::{Event, EventKind, EventLimits, PrevKv, Revision, Store};
 
+use crate::key_range::KeyRange;
+
 /// All changes of one main revision.
 #[derive(Debug)]
 pub(crate) struct Commit {
@@ -62,6 +64,13 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     fn compact_revision(&self) -> i64;
     /// Returns commits from revision `from` on: at least one, if it exists.
     fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError>;
+    /// Returns only the changes of some ranges from revision `from` on; `None` if [`EventSource::history`] must be used.
+    fn key_history(
+        &self,
+        ranges: &[KeyRange],
+        from: i64,
+        limits: &EventLimits,
+    ) -> Result<Option<History>, HistoryError>;
     /// Returns changes of the commit `from.main`, from `from` on: at least one, if it exists.
     fn commit_part(&self, from: Revision, limits: &EventLimits)
     -> Result<CommitPart, HistoryError>;
@@ -202,6 +211,22 @@ impl EventSource for Store {
             through: (page.next - 1).min(page.revision),
             commits: commits_of(page.events),
         })
+    }
+
+    fn key_history(
+        &self,
+        ranges: &[KeyRange],
+        from: i64,
+        limits: &EventLimits,
+    ) -> Result<Option<History>, HistoryError> {
+        let ranges = ranges
+            .iter()
+            .map(|range| metastore_proto::KeyRange::decode(&range.from, range.to.encode()));
+        let page = self.key_events(&ranges.collect::<Vec<_>>(), from, limits)?;
+        Ok(page.map(|page| History {
+            through: page.next - 1,
+            commits: commits_of(page.events),
+        }))
     }
 
     fn commit_part(

@@ -9,6 +9,7 @@ mod event_encoding;
 mod event_source;
 mod interval_tree;
 mod key_range;
+mod large_batches;
 mod metrics;
 mod options;
 mod registry;

@@ -188,6 +188,11 @@ impl Registry {
         });
     }
 
+    pub(crate) fn watched_keys(&self) -> impl Iterator<Item = (Arc<[u8]>, usize)> {
+        let sets = self.group.iter();
+        sets.map(|(range, set)| (range.from.clone(), set.streams.len()))
+    }
+
     pub(crate) fn queues(&self) -> impl Iterator<Item = &Arc<RevisionQueue>> {
         self.streams.iter().flatten().map(|entry| &entry.queue)
     }

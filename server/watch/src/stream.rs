@@ -19,7 +19,6 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use metastore_proto::etcdserverpb::WatchCreateRequest;
-use tokio::sync::OwnedSemaphorePermit;
 
 use self::batching::{FetchStep, HistoryFetch};
 use self::delivery::Fragments;
@@ -58,8 +57,10 @@ pub struct WatchStream {
     /// Whether the synced watches wait for commits from the store.
     is_synced_waiting: bool,
     batch: EventBatch,
-    /// The permit for large batches, while the client is behind.
-    large_batches: Option<OwnedSemaphorePermit>,
+    /// Whether the stream has got a permit for large batches, because the client is behind.
+    has_large_batches: bool,
+    /// Whether few of the commits in the last batch of the unsynced watches had changes for them.
+    is_sparse: bool,
     fragments: Option<Fragments>,
     /// The previous key-values of the next watch's changes, while they are being loaded.
     prevs: Option<PendingRead<()>>,
@@ -94,7 +95,8 @@ impl WatchStream {
             unsynced_first: false,
             is_synced_waiting: false,
             batch: EventBatch::default(),
-            large_batches: None,
+            has_large_batches: false,
+            is_sparse: true,
             fragments: None,
             prevs: None,
             fetch: None,
@@ -335,6 +337,7 @@ impl WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
+        self.release_large_batches();
         let events = self.queue.counters.events.load(Ordering::Relaxed);
         self.core
             .remove_stream(self.id, self.group.ranges(), events);

@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use self::large_commit::SharedCommits;
 use crate::event_source::{Commit, EventSource, History, HistoryError, check_compaction};
 use crate::key_range::KeyRange;
+use crate::large_batches::LargeBatchPermits;
 use crate::options::Options;
 use crate::registry::{Registry, StreamId};
 use crate::revision_queue::{RevisionQueue, RevisionSpan};
@@ -72,7 +73,7 @@ pub(crate) struct Dispatcher {
     notifier: Arc<CommitNotifier>,
     readers: Arc<Semaphore>,
     /// See [`Options::large_batch_streams`].
-    pub(crate) large_batches: Arc<Semaphore>,
+    pub(crate) large_batches: LargeBatchPermits,
     /// Number of events that streams delivered before they were dropped.
     retired_events: AtomicU64,
 }
@@ -109,7 +110,7 @@ impl WatchableStore {
             shared_commits: Arc::default(),
             notifier: Arc::default(),
             readers: Arc::new(Semaphore::new(options.history_readers.max(1))),
-            large_batches: Arc::new(Semaphore::new(options.large_batch_streams)),
+            large_batches: LargeBatchPermits::new(options.large_batch_streams),
             retired_events: AtomicU64::new(0),
             source,
         };
@@ -169,6 +170,11 @@ impl WatchableStore {
             counts.pending_events += counters.pending.load(Ordering::Relaxed);
         }
         counts
+    }
+
+    /// Returns the first key of each watched range, with the number of streams that watch it.
+    pub fn watched_keys(&self) -> Vec<(Arc<[u8]>, usize)> {
+        self.core.registry.lock().watched_keys().collect()
     }
 
     #[cfg(test)]
@@ -366,10 +372,20 @@ impl Dispatcher {
         }
     }
 
-    /// Reads commits for a stream that has not caught up, on a thread for blocking work.
-    pub(crate) fn read_history(&self, from: i64, limits: EventLimits) -> PendingRead<History> {
+    /// Reads commits for a stream that has not caught up, on a thread for blocking work. With `ranges`, the changes of other
+    /// keys may be missing.
+    pub(crate) fn read_history(
+        &self,
+        from: i64,
+        ranges: Option<Vec<KeyRange>>,
+        limits: EventLimits,
+    ) -> PendingRead<History> {
         self.read(move |source| {
-            let history = source.history(from, &limits)?;
+            let of_keys = ranges.map(|ranges| source.key_history(&ranges, from, &limits));
+            let history = match of_keys.transpose()?.flatten() {
+                Some(history) => history,
+                None => source.history(from, &limits)?,
+            };
             check_compaction(source, from, &limits)?;
             if history.through < from {
                 return Err(HistoryError::Failed(format!(

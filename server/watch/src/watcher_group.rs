@@ -30,8 +30,12 @@ struct Entry<S> {
 }
 
 impl<S> WatcherGroup<S> {
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len() - self.free.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.len() == self.free.len()
+        self.len() == 0
     }
 
     pub(crate) fn find(&self, range: &KeyRange) -> Option<SetId> {
@@ -80,7 +84,14 @@ impl<S> WatcherGroup<S> {
     }
 
     pub(crate) fn ranges(&self) -> impl Iterator<Item = &KeyRange> {
-        self.entries.iter().flatten().map(|entry| &entry.range)
+        self.iter().map(|(range, _)| range)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&KeyRange, &S)> {
+        self.entries
+            .iter()
+            .flatten()
+            .map(|entry| (&entry.range, &entry.set))
     }
 
     /// Calls `visit` with each watcher set whose range contains `key`.

@@ -21,4 +21,4 @@ pub use kubectl::{Kubectl, KubectlOutput};
 pub use runner::{Fixture, Setup, check};
 pub use version::Version;
 pub use watch_stream::{Change, WatchStream};
-pub use workload::{create_config_maps, create_many, for_each};
+pub use workload::{create_config_maps, create_many, define_widgets, for_each};

@@ -28,6 +28,7 @@ const KUBEADM: [&str; 3] = [
 pub struct Setup {
     size: usize,
     member_flags: Vec<String>,
+    metastore_flags: Vec<String>,
     flags: Vec<String>,
     environment: Vec<(String, String)>,
     tls: bool,
@@ -39,6 +40,7 @@ impl Default for Setup {
         Self {
             size: 1,
             member_flags: Vec::new(),
+            metastore_flags: Vec::new(),
             flags: Vec::new(),
             environment: Vec::new(),
             tls: false,
@@ -71,6 +73,14 @@ impl Setup {
     #[must_use]
     pub fn member_flags(mut self, flags: &[&str]) -> Self {
         self.member_flags
+            .extend(flags.iter().map(|flag| (*flag).to_owned()));
+        self
+    }
+
+    /// Flags of the members that etcd does not have.
+    #[must_use]
+    pub fn metastore_flags(mut self, flags: &[&str]) -> Self {
+        self.metastore_flags
             .extend(flags.iter().map(|flag| (*flag).to_owned()));
         self
     }
@@ -112,6 +122,9 @@ impl Fixture {
         let mut spec = Spec::new(target, setup.size)
             .with_flags(KUBEADM)
             .with_flags(setup.member_flags.clone());
+        if target != Target::Etcd {
+            spec = spec.with_flags(setup.metastore_flags.clone());
+        }
         if setup.tls {
             spec = spec.with_client_tls().with_peer_tls();
         }

@@ -1,11 +1,14 @@
 //! Concurrent requests.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
+use metastore_harness::retry;
 use serde_json::Value;
 
 use crate::client::Client;
-use crate::objects::{CONFIG_MAPS, config_map, version};
+use crate::objects::{CONFIG_MAPS, DEFINITIONS, WIDGETS, config_map, definition, version, widget};
 
 /// Runs `work` for every item, `width` at a time, until the first failure. Returns the results in the order of the
 /// items.
@@ -30,6 +33,17 @@ pub async fn create_many(
 ) -> Result<Vec<u64>> {
     for_each(objects, 32, async |object| {
         version(&api.create(path, &object).await?)
+    })
+    .await
+}
+
+/// Creates the definition of widgets, and the widget `first` as soon as the apiserver serves them.
+pub async fn define_widgets(api: &Client) -> Result<()> {
+    api.create(DEFINITIONS, &definition()).await?;
+    retry(Duration::from_secs(60), async || {
+        api.create(WIDGETS, &widget("first", "small"))
+            .await
+            .map(drop)
     })
     .await
 }

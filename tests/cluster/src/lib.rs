@@ -28,6 +28,11 @@ use rand::rngs::StdRng;
 /// stall a member for this long. The first election and the one after a kill do not wait for the timeout.
 pub const STABLE_LEADER: &str = "--election-timeout=10000";
 
+/// Flags for cases that measure memory. Without them, the caches follow the memory limit of the machine that runs the
+/// tests.
+pub const ENGINE_MEMORY: &str = "--engine-memory-bytes=67108864";
+pub const VALUE_CACHE: &str = "--value-cache-bytes=41943040";
+
 /// Returns the source of a case's random choices. Prints the seed, which is shown if the case fails.
 pub fn seeded_random() -> StdRng {
     let seed = metastore_harness::seed();

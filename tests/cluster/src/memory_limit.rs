@@ -1,5 +1,6 @@
 //! A control group with a memory limit, like that of a container.
 
+use std::ffi::OsString;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -44,6 +45,13 @@ impl MemoryLimit {
     /// Moves a process into the group.
     pub fn add(&self, process: u32) -> Result<()> {
         self.set("cgroup.procs", &process.to_string())
+    }
+
+    /// Returns a command that runs its arguments in the group, so that a member sees the limit when it starts.
+    pub fn runner(&self) -> Vec<OsString> {
+        let script = r#"echo $$ >"$0" && exec "$@""#;
+        let processes = self.directory.join("cgroup.procs");
+        vec!["sh".into(), "-c".into(), script.into(), processes.into()]
     }
 
     fn set(&self, file: &str, value: &str) -> Result<()> {

@@ -23,14 +23,14 @@ enum State {
     Silent,
 }
 
-/// Forwards what others send to a member's peer URL.
+/// Forwards what others send to a member's peer URL or client URL.
 pub struct Proxy {
     forwarded: Arc<AtomicU64>,
     /// A new value closes the connections of the previous one.
     generation: watch::Sender<(u64, State)>,
     pace: watch::Sender<Duration>,
     accepting: JoinHandle<()>,
-    /// The port on which the member listens.
+    /// The port that was reserved for the member or for the proxy.
     _port: Port,
 }
 
@@ -40,12 +40,15 @@ pub(crate) async fn listen_before(member: &mut Member) -> Result<(TcpListener, P
     let listen = format!("--listen-peer-urls=http://127.0.0.1:{}", port.number());
     member.add_flag(listen);
     let url = member.peer_url();
-    let peer_port = url.rsplit(':').next().context("a port")?;
-    let listener = TcpListener::bind(("127.0.0.1", peer_port.parse()?)).await;
+    let listener = TcpListener::bind(("127.0.0.1", port_of(url)?)).await;
     Ok((
         listener.with_context(|| format!("listening at {url}"))?,
         port,
     ))
+}
+
+fn port_of(url: &str) -> Result<u16> {
+    Ok(url.rsplit(':').next().context("a port")?.parse()?)
 }
 
 impl Proxy {
@@ -53,7 +56,18 @@ impl Proxy {
     /// direction. Connections with little traffic, such as heartbeats, are not delayed.
     pub async fn before(member: &mut Member, pace: Duration) -> Result<Self> {
         let (listener, port) = listen_before(member).await?;
-        let member_port = port.number();
+        Ok(Self::start(listener, port.number(), port, pace))
+    }
+
+    /// Creates a proxy for clients, with the pauses of [`Self::before`]. Returns it with its URL.
+    pub async fn for_clients(member: &Member, pace: Duration) -> Result<(Self, String)> {
+        let (port, member_port) = (Port::reserve()?, port_of(member.client_url())?);
+        let listener = TcpListener::bind(("127.0.0.1", port.number())).await?;
+        let url = port.url();
+        Ok((Self::start(listener, member_port, port, pace), url))
+    }
+
+    fn start(listener: TcpListener, member_port: u16, port: Port, pace: Duration) -> Self {
         let forwarded = Arc::new(AtomicU64::new(0));
         let (generation, generation_receiver) = watch::channel((0, State::Open));
         let (pace, pace_receiver) = watch::channel(pace);
@@ -70,13 +84,13 @@ impl Proxy {
                 });
             }
         });
-        Ok(Self {
+        Self {
             forwarded,
             generation,
             pace,
             accepting,
             _port: port,
-        })
+        }
     }
 
     /// Returns the number of bytes that were forwarded to the member.

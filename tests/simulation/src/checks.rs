@@ -1,6 +1,7 @@
 //! Checks of what clients and members have recorded. They are pure, so each of them has tests with histories that it must
 //! reject.
 
+pub(crate) mod groups;
 pub(crate) mod history_recorder;
 pub(crate) mod leases;
 pub(crate) mod lists;
@@ -22,7 +23,7 @@ use owners::Ownership;
 use revisions::Response;
 use store_history::StoreHistory;
 use watches::Watch;
-use writes::Write;
+use writes::{Rejection, Write};
 
 /// What the faults of a simulation allow.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,6 +53,7 @@ pub(crate) struct Records {
     pub(crate) leaders: Vec<Ownership>,
     /// The leaders that the observer has seen in each of its sessions; see [`owners::check_observed`].
     pub(crate) observed: Vec<Vec<(i64, i64)>>,
+    pub(crate) rejections: Vec<Rejection>,
     pub(crate) responses: Vec<Response>,
     pub(crate) watches: Vec<Watch>,
     pub(crate) writes: Vec<Write>,
@@ -66,6 +68,7 @@ impl Records {
             locks = self.locks.len(),
             leaders = self.leaders.len(),
             observed = self.observed.iter().flatten().count(),
+            rejections = self.rejections.len(),
             responses = self.responses.len(),
             watches = self.watches.len(),
             writes = self.writes.len(),
@@ -88,6 +91,9 @@ impl Records {
         }
         for write in &self.writes {
             writes::check(write, history)?;
+        }
+        for rejection in &self.rejections {
+            writes::check_rejected(rejection, history)?;
         }
         Ok(responses)
     }

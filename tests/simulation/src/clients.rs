@@ -3,6 +3,7 @@
 //! Each simulation has clients that use registers, and two other kinds that follow from the seed, so that it stays fast.
 
 mod endpoints;
+mod flood;
 mod kubernetes;
 mod leases;
 pub(crate) mod probe;
@@ -34,6 +35,8 @@ use sessions::Contest;
 
 /// The number of kinds of clients in a simulation, in addition to the registers.
 const KINDS: usize = 2;
+/// In one of so many seeds, the last of these kinds is the flood.
+const FLOOD_SEEDS: u64 = 5;
 
 /// What clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -45,15 +48,20 @@ pub(crate) enum ClientKind {
     Kubernetes,
     Readers,
     Watches,
+    Flood,
 }
 
 /// Returns the clients of a seed.
 pub(crate) fn select(seed: u64) -> Vec<ClientKind> {
     let mut others = ClientKind::value_variants().to_vec();
-    others.retain(|kind| *kind != ClientKind::Registers);
+    others.retain(|kind| !matches!(kind, ClientKind::Registers | ClientKind::Flood));
     let selected = others.sample(&mut StdRng::seed_from_u64(seed.rotate_left(32)), KINDS);
     let kinds = [ClientKind::Registers].into_iter().chain(selected.copied());
-    kinds.collect()
+    let mut kinds: Vec<_> = kinds.collect();
+    if seed.is_multiple_of(FLOOD_SEEDS) {
+        kinds[KINDS] = ClientKind::Flood;
+    }
+    kinds
 }
 
 /// What all clients share.
@@ -158,6 +166,7 @@ async fn run(context: &Context, kinds: &[ClientKind], reads_stale_data: bool) ->
             ClientKind::Kubernetes => kubernetes::start(context, &mut clients),
             ClientKind::Readers => readers::start(context, &mut clients),
             ClientKind::Watches => watches::start(context, &mut clients),
+            ClientKind::Flood => flood::start(context, &mut clients),
         }
     }
     while let Some(ended) = clients.join_next().await {

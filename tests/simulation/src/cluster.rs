@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use metastore_node::Node;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
@@ -26,6 +26,7 @@ pub(crate) struct Cluster {
     pub(crate) history: HistoryRecorder,
     /// The member that joins or is being replaced.
     pub(crate) changing: Option<Address>,
+    has_limits: bool,
     /// The addresses of the initial members.
     addresses: Range<Address>,
     /// All members of the cluster, from their addition until their removal.
@@ -37,11 +38,12 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the cluster on the calling thread, which must be new. Its files are in the current directory, because their
     /// paths are the same in each run.
-    pub(crate) fn start(seed: u64, members: usize) -> Result<Self> {
+    pub(crate) fn start(seed: u64, members: usize, has_limits: bool) -> Result<Self> {
         let mut cluster = Self {
             world: World::new(seed, members + 1)?,
             history: HistoryRecorder::default(),
             changing: None,
+            has_limits,
             addresses: 1..members + 1,
             configs: BTreeMap::new(),
             members: BTreeMap::new(),
@@ -51,6 +53,7 @@ impl Cluster {
             let config = MemberConfig {
                 id,
                 joins: false,
+                has_limits,
                 members: ids.clone(),
             };
             cluster.configs.insert(address, config);
@@ -104,6 +107,7 @@ impl Cluster {
         let config = MemberConfig {
             id,
             joins: true,
+            has_limits: self.has_limits,
             members: others.chain([(address, id)]).collect(),
         };
         self.configs.insert(address, config);
@@ -136,8 +140,32 @@ impl Cluster {
         self.addresses().filter_map(node).collect()
     }
 
-    /// Adds the last changes to the history. Must be called more often than clients compact it.
-    pub(crate) fn record_history(&mut self) {
+    /// Runs the cluster for `time`, and records its history.
+    pub(crate) fn run(&mut self, time: Duration) {
+        let end = self.world.elapsed() + time;
+        while self.world.elapsed() < end {
+            self.run_turn();
+        }
+    }
+
+    /// Runs the cluster until `is_so` returns true, and records its history.
+    pub(crate) fn run_until(
+        &mut self,
+        what: &str,
+        limit: Duration,
+        mut is_so: impl FnMut() -> bool,
+    ) -> Result<()> {
+        let end = self.world.elapsed() + limit;
+        while !is_so() {
+            ensure!(self.world.elapsed() < end, "not within {limit:?}: {what}");
+            self.run_turn();
+        }
+        Ok(())
+    }
+
+    /// Records the history after each turn, because a member at its quota can compact the newest revision.
+    fn run_turn(&mut self) {
+        self.world.run_turn();
         for (address, node) in self.nodes() {
             // Another member, or the next call, adds what is missing.
             if let Err(error) = self.history.read(node.store()) {
@@ -203,9 +231,7 @@ impl Cluster {
     pub(crate) fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let members = self.members();
         let are_ready = || members.iter().all(Member::is_ready);
-        let ended = self
-            .world
-            .run_until("all members serve clients", limit, are_ready);
+        let ended = self.run_until("all members serve clients", limit, are_ready);
         self.check_no_failure()?;
         ended
     }

@@ -92,14 +92,13 @@ impl Faults {
                 });
             }
             let left = end - cluster.world.elapsed();
-            cluster.world.run(left.min(POLL_INTERVAL));
+            cluster.run(left.min(POLL_INTERVAL));
             let has_failed = |fault: &mut Fault| cluster.world.disk(fault.member).has_failed();
             let due: Vec<Fault> = self.waiting.extract_if(.., has_failed).collect();
             for fault in due {
                 self.begin(cluster, fault)?;
             }
             cluster.check_no_failure()?;
-            cluster.record_history();
             if let Some(change) = &mut self.change {
                 change.advance(cluster)?;
             }

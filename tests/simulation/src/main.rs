@@ -17,6 +17,7 @@ mod panics;
 mod seeds;
 mod shrink;
 mod simulation;
+mod small_limits;
 mod system_calls;
 mod trace;
 mod trace_writer;

@@ -25,6 +25,7 @@ use tokio::time::sleep;
 use crate::address::Address;
 use crate::checks::metrics;
 use crate::network::{Network, Stream};
+use crate::small_limits;
 
 const CLUSTER_ID: u64 = 0xc1;
 /// etcd's defaults.
@@ -41,6 +42,8 @@ pub(crate) struct MemberConfig {
     pub(crate) id: u64,
     /// Whether the member was added to a running cluster.
     pub(crate) joins: bool,
+    /// Whether the member has the [`small_limits`].
+    pub(crate) has_limits: bool,
     /// The ids of all members.
     pub(crate) members: BTreeMap<Address, u64>,
 }
@@ -78,6 +81,7 @@ pub(crate) struct Member {
     node: Arc<Mutex<Option<Node>>>,
     failure: Arc<Mutex<Option<MemberFailure>>>,
     is_ready: Arc<Mutex<bool>>,
+    registry: Registry,
 }
 
 impl Member {
@@ -115,6 +119,11 @@ impl Member {
         *self.is_ready.lock()
     }
 
+    /// Returns a metric without labels, if the member serves clients.
+    pub(crate) fn metric(&self, name: &str) -> Option<f64> {
+        metrics::value(&self.registry.gather(), name)
+    }
+
     /// Returns why the member has failed.
     pub(crate) fn failure(&self) -> Option<MemberFailure> {
         self.failure.lock().clone()
@@ -127,7 +136,11 @@ impl Member {
         location: &Location,
     ) -> Result<MemberFailure> {
         let directory = DataDirectory::open(location)?;
-        let options = options(network, self.address, config, &directory);
+        let mut options = options(network, self.address, config, &directory);
+        if config.has_limits {
+            options.limits.quota_backend_bytes = small_limits::QUOTA_BYTES;
+            options.quota_rules = small_limits::quota_rules();
+        }
         let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await?;
         directory.record_log_path()?;
@@ -135,7 +148,7 @@ impl Member {
         serve_members(network, self.address, &node);
         let serve = async {
             node.wait_ready(&name, &client_urls).await;
-            self.serve(network, &node).await
+            self.serve(network, &node, config).await
         };
         tokio::select! {
             () = node.membership().wait_removed() => Ok(MemberFailure::Removed),
@@ -145,14 +158,17 @@ impl Member {
     }
 
     /// Serves clients until a metric exceeds its limit.
-    async fn serve(&self, network: &Network, node: &Node) -> Result<()> {
-        let registry = Registry::new();
-        let api = ClientApi::new(node.clone(), api_options(registry.clone()))?;
+    async fn serve(&self, network: &Network, node: &Node, config: &MemberConfig) -> Result<()> {
+        let mut options = api_options(self.registry.clone());
+        if config.has_limits {
+            options.response_memory_bytes = small_limits::RESPONSE_MEMORY_BYTES;
+        }
+        let api = ClientApi::new(node.clone(), options)?;
         serve_clients(network, self.address, api);
         *self.is_ready.lock() = true;
         loop {
             sleep(METRICS_INTERVAL).await;
-            metrics::check(&registry.gather())?;
+            metrics::check(&self.registry.gather())?;
         }
     }
 }
@@ -209,6 +225,9 @@ fn api_options(registry: Registry) -> metastore_api::Options {
         features: Vec::new(),
         watch_progress_interval: PROGRESS_INTERVAL,
         snapshot_read_timeout: Duration::from_secs(30),
+        response_memory_bytes: 256 << 20,
+        max_response_memory_bytes: 4 << 30,
+        response_stall_timeout: Duration::from_secs(30),
         read_peer_urls: |urls| Some(urls.to_vec()),
         access: AccessControl::default(),
         gateway: true,
@@ -259,11 +278,13 @@ fn options(
             early_election: true,
             // Little, so that a member that does not run for a while needs a snapshot.
             log_retention_bytes: 256 << 10,
+            max_queued_bytes: 256 << 20,
             fsync: true,
             peer_idle_timeout: Duration::from_secs(5),
             slow_apply: Duration::from_millis(100),
         },
         auto_compaction: None,
+        quota_rules: metastore_node::QuotaRules::default(),
         limits: Limits {
             max_request_bytes: 1_572_864,
             max_txn_ops: 128,

@@ -12,7 +12,7 @@ use metastore_node::Node;
 use parking_lot::Mutex;
 
 use crate::address::CLIENTS;
-use crate::checks::Conditions;
+use crate::checks::{Conditions, groups};
 use crate::clients::{ClientKind, Clients, probe};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
@@ -67,7 +67,8 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     if !plan.conditions.is_empty() {
         return conditions::simulate(plan);
     }
-    let mut cluster = Cluster::start(plan.seed, plan.members)?;
+    let has_limits = plan.clients.contains(&ClientKind::Flood);
+    let mut cluster = Cluster::start(plan.seed, plan.members, has_limits)?;
     if !plan.from_first_start {
         cluster.wait_ready(RECOVERY_LIMIT)?;
     }
@@ -92,11 +93,10 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     }
     clients.stop();
     let have_ended = || clients.have_ended();
-    cluster
-        .world
-        .run_until("the clients end", CLIENTS_LIMIT, have_ended)?;
+    cluster.run_until("the clients end", CLIENTS_LIMIT, have_ended)?;
     let records = clients.finish()?;
     let revision = check_equal_data(&mut cluster)?;
+    check_usage(&mut cluster)?;
     let member = cluster.members().into_iter().next();
     let node = member.and_then(|member| member.node());
     let history = std::mem::take(&mut cluster.history);
@@ -135,7 +135,24 @@ fn wait_served(cluster: &mut Cluster) -> Result<()> {
     let have_responded = || probes.iter().all(|probe| probe.load(Relaxed));
     let left = end.saturating_sub(cluster.world.elapsed());
     let what = "each member executes a write and a read";
-    cluster.world.run_until(what, left, have_responded)
+    cluster.run_until(what, left, have_responded)
+}
+
+/// Checks that each member has counted its groups correctly, and releases the memory of all responses.
+fn check_usage(cluster: &mut Cluster) -> Result<()> {
+    for member in cluster.members() {
+        let address = member.address;
+        let node = member.node().context("a member does not run")?;
+        groups::check(node.store()).with_context(|| format!("member{address}"))?;
+        let is_released = || member.metric("metastore_response_reserved_bytes") == Some(0.0);
+        let what = "a member releases the memory of its responses";
+        cluster.run_until(what, RECOVERY_LIMIT, is_released)?;
+        let waits = member
+            .metric("metastore_response_waits_total")
+            .unwrap_or(0.0);
+        tracing::info!(address, waits, "a member has released its responses");
+    }
+    Ok(())
 }
 
 /// Waits until all members have applied the same writes, and compares their data. Returns the revision.
@@ -146,11 +163,11 @@ pub(crate) fn check_equal_data(cluster: &mut Cluster) -> Result<i64> {
     let are_equal = |pair: &[Node]| position(&pair[0]) == position(&pair[1]);
     let have_same_position = || nodes.windows(2).all(are_equal);
     let what = "all members have the same revision";
-    cluster
-        .world
-        .run_until(what, RECOVERY_LIMIT, have_same_position)?;
+    cluster.run_until(what, RECOVERY_LIMIT, have_same_position)?;
     // Leases that expire meanwhile create new revisions.
     let revision = nodes.first().map_or(0, |node| node.store().revision());
+    let compacted = || nodes.iter().map(|node| position(node).1).max();
+    let compacted_before = compacted();
     let hashes = Arc::new(Mutex::new(Vec::new()));
     for (node, member) in nodes.iter().zip(&members) {
         let (node, hashes) = (node.clone(), hashes.clone());
@@ -162,11 +179,15 @@ pub(crate) fn check_equal_data(cluster: &mut Cluster) -> Result<i64> {
         });
     }
     let have_answered = || hashes.lock().len() == nodes.len();
-    cluster.world.run_until(
+    cluster.run_until(
         "all members return their hash",
         RECOVERY_LIMIT,
         have_answered,
     )?;
+    // A member at its quota can have proposed a compaction before the clients ended.
+    if compacted() != compacted_before {
+        return check_equal_data(cluster);
+    }
     let hashes: Result<Vec<_>, _> = hashes.lock().drain(..).collect();
     let hashes = hashes?;
     match hashes.first() {

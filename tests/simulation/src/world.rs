@@ -198,32 +198,8 @@ impl World {
         self.elapsed
     }
 
-    /// Runs all processes for `time`.
-    pub(crate) fn run(&mut self, time: Duration) {
-        let end = self.elapsed + time;
-        while self.elapsed < end {
-            self.run_turn();
-        }
-    }
-
-    /// Runs all processes until `is_so` returns true.
-    pub(crate) fn run_until(
-        &mut self,
-        what: &str,
-        limit: Duration,
-        mut is_so: impl FnMut() -> bool,
-    ) -> Result<()> {
-        let end = self.elapsed + limit;
-        while !is_so() {
-            if self.elapsed >= end {
-                bail!("not within {limit:?}: {what}");
-            }
-            self.run_turn();
-        }
-        Ok(())
-    }
-
-    fn run_turn(&mut self) {
+    /// Runs all processes for the minimum delay of the network.
+    pub(crate) fn run_turn(&mut self) {
         if let Some(pause) = self.throttle {
             self.throttle_members(pause);
         }

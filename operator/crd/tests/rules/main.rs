@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod backups;
+mod quotas;
 
 use expect_test::{Expect, expect};
 use kube_cel::{ValidationError, Validator, apply_defaults};
@@ -250,12 +251,13 @@ fn flags_that_other_fields_determine_are_rejected() {
         "--log-level: debug",
         "strict-reconfig-check: 'false'",
         "max-learners: '0'",
+        "prefix-quota-keys: /a/=1",
         "version: 'true'",
     ] {
         check_cluster(
             &format!("{{version: 1.4.2, extraArgs: {{{flag}}}}}"),
             expect![
-                "spec.extraArgs: name, version, addresses, folders, membership, certificates and engine are set by the operator from other fields"
+                "spec.extraArgs: name, version, addresses, folders, membership, quotas, certificates and engine are set by the operator from other fields"
             ],
         );
     }

@@ -143,6 +143,42 @@ const ALERTS: &[Alert] = &[
         summary: "more than half of the data of {{ $labels.pod }} could be compacted away",
     },
     Alert {
+        name: "metastoreGroupGrowing",
+        severity: Warning,
+        // The history grows between two compactions of a kube-apiserver, but not for this long.
+        minutes: 5,
+        // Without the second comparison every group would be named when no space is left.
+        condition: "max by (job, namespace, group) (\
+            3600 * (deriv(metastore_group_bytes{$job}[15m]) + deriv(metastore_group_history_bytes{$job}[15m])) \
+            > on (job, namespace, pod) group_left () \
+            ((etcd_server_quota_backend_bytes{$job} > 0) - etcd_mvcc_db_total_size_in_bytes{$job}) \
+            > on (job, namespace, pod) group_left () (etcd_server_quota_backend_bytes{$job} / 100))",
+        summary: "the group {{ $labels.group }} grows by {{ $value | humanize1024 }}B an hour, and fills the quota within an hour",
+    },
+    Alert {
+        name: "metastoreGroupAboveShare",
+        severity: Warning,
+        minutes: 10,
+        condition: "max by (job, namespace, group) (\
+            100 * (metastore_group_bytes{$job, group!=\"other\"} + metastore_group_history_bytes{$job}) \
+            / on (job, namespace, pod) group_left () (metastore_group_quota_bytes{$job} > 0)) > 100",
+        summary: "the group {{ $labels.group }} takes {{ $value | humanize }} % of its share of the quota",
+    },
+    Alert {
+        name: "metastoreQuotaRejectsWrites",
+        severity: Warning,
+        minutes: 1,
+        condition: "sum by (job, namespace, quota) (increase(metastore_quota_rejections_total{$job, quota!=\"store\"}[5m])) > 0",
+        summary: "a {{ $labels.quota }} is at its limit: {{ $value | humanize }} writes were rejected within 5 minutes",
+    },
+    Alert {
+        name: "metastoreQuotaRejectsWrites",
+        severity: Critical,
+        minutes: 1,
+        condition: "sum by (job, namespace, quota) (increase(metastore_quota_rejections_total{$job, quota=\"store\"}[5m])) > 0",
+        summary: "the store is full: {{ $value | humanize }} writes were rejected within 5 minutes",
+    },
+    Alert {
         name: "metastoreStorageErrors",
         severity: Critical,
         minutes: 1,

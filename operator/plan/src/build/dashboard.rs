@@ -55,6 +55,78 @@ const PANELS: &[Panel] = &[
         ],
     },
     Panel {
+        title: "Writes that a quota rejected, and compactions at the quota",
+        unit: "ops",
+        lines: &[
+            (
+                "sum by (quota) (rate(metastore_quota_rejections_total{$job}[5m]))",
+                "rejected: {{quota}}",
+            ),
+            (
+                "sum(rate(metastore_quota_compactions_total{$job}[5m]))",
+                "compactions",
+            ),
+        ],
+    },
+    Panel {
+        title: "Groups: current data, and the share of the quota",
+        unit: "bytes",
+        lines: &[
+            (
+                "topk(10, max by (group) (metastore_group_bytes{$job}))",
+                "{{group}}",
+            ),
+            ("min(metastore_group_quota_bytes{$job} > 0)", "share"),
+        ],
+    },
+    Panel {
+        title: "Groups: history",
+        unit: "bytes",
+        lines: &[(
+            "topk(10, max by (group) (metastore_group_history_bytes{$job}))",
+            "{{group}}",
+        )],
+    },
+    Panel {
+        title: "Groups: writes",
+        unit: "wps",
+        // Each member counts every write, but only its own watchers.
+        lines: &[(
+            "topk(10, max by (group) (rate(metastore_group_writes_total{$job}[5m])))",
+            "{{group}}",
+        )],
+    },
+    Panel {
+        title: "Groups: keys",
+        unit: "short",
+        lines: &[(
+            "topk(10, max by (group) (metastore_group_keys{$job}))",
+            "{{group}}",
+        )],
+    },
+    Panel {
+        title: "Groups: watchers",
+        unit: "short",
+        lines: &[(
+            "topk(10, sum by (group) (metastore_group_watchers{$job}))",
+            "{{group}}",
+        )],
+    },
+    Panel {
+        title: "Prefixes: used part of their limits",
+        unit: "percentunit",
+        lines: &[
+            (
+                "max by (prefix) (metastore_prefix_bytes{$job} / metastore_prefix_quota_bytes{$job})",
+                "{{prefix}} bytes",
+            ),
+            (
+                "max by (prefix) (metastore_prefix_keys{$job} / metastore_prefix_quota_keys{$job})",
+                "{{prefix}} keys",
+            ),
+        ],
+    },
+    Panel {
         title: "Sync of the log: 99 of 100 are faster",
         unit: "s",
         lines: &[(

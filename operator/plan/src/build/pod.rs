@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::certificate::trust_secret;
 use super::password_port::{LOOPBACK_URL, PASSWORD_PORT_LABEL, proxy_container};
 use super::pod_patch::patched;
+use super::quota_flags::quota_flags;
 use super::security_context::{pod_security_context, restricted_security_context};
 use super::{
     CLIENT_PORT, ClusterObject, METRICS_PORT, PEER_PORT, PLAINTEXT_PORT, client_url, engine,
@@ -342,6 +343,7 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
     if let Some(bytes) = spec.quota_backend_bytes {
         flags.push(("quota-backend-bytes", bytes.to_string()));
     }
+    flags.extend(spec.quotas.iter().flat_map(quota_flags));
     if let Some(compaction) = &spec.auto_compaction {
         let mode = match compaction.mode {
             CompactionMode::Periodic => "periodic",

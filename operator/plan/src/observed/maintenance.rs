@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::{Health, Member, ObservedCluster, Ordinal};
 
+/// The members' default for the size of a request.
+const MAX_REQUEST_BYTES: i64 = 1536 << 10;
+
 /// Input of the maintenance decisions. Times are Unix times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MaintenanceState {
@@ -17,6 +20,9 @@ pub struct MaintenanceState {
     /// report it.
     pub required_memory: BTreeMap<Ordinal, u64>,
     pub alarms: Vec<Alarm>,
+    /// Prefix of the largest group of keys, as printable text. It is requested only while the store is full or has the alarm
+    /// NOSPACE. Members of earlier versions do not report it.
+    pub largest_group: Option<String>,
     /// Hashes of the members' data by member ID. They are requested only while an alarm reports inconsistent data.
     pub hashes: BTreeMap<u64, DataHash>,
     /// Time of each member's last defragmentation.
@@ -50,6 +56,13 @@ impl DatabaseSize {
     /// Returns whether at least a tenth of the quota is free, so that it is not exceeded again immediately.
     pub fn has_headroom(&self) -> bool {
         self.quota.is_none_or(|quota| self.total <= quota / 10 * 9)
+    }
+
+    /// Returns whether the current data leaves no room for a large write, even after a compaction. A member that recovers from a
+    /// full store rejects such a write without an alarm, so its size may never reach the quota.
+    pub fn is_full(&self) -> bool {
+        self.quota
+            .is_some_and(|quota| self.in_use > quota - MAX_REQUEST_BYTES)
     }
 }
 

@@ -53,10 +53,15 @@ fn major_and_minor(version: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 
+/// Members that recover from a full store exceed their quota without an alarm. That prevents only a change that lowers the quota:
+/// another one may be the remedy, such as a limit for a prefix.
 pub(crate) fn quota_below_data_size(observed: &ObservedCluster) -> Option<String> {
     let quota = desired_quota(observed);
+    let has_alarm = observed.has_alarm(AlarmKind::NoSpace);
+    let is_lowered = |size: &DatabaseSize| size.quota.is_none_or(|actual| quota < actual);
     let mut members = observed.maintenance.database_sizes.iter();
-    let (ordinal, _) = members.find(|(_, size)| size.total >= quota)?;
+    let (ordinal, _) =
+        members.find(|(_, size)| size.total >= quota && (has_alarm || is_lowered(size)))?;
     // The message omits the database size: it changes with every write, and the status would be written as often.
     Some(format!(
         "{} has more data than a quotaBackendBytes of {quota} allows, and would reject writes",

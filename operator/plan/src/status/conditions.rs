@@ -138,6 +138,9 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if let Some(message) = terminating_volumes {
         return degraded_condition(true, Reason::VolumeLeaving, message);
     }
+    if let Some(condition) = maintenance::full_store_condition(observed).filter(|_| !lost) {
+        return condition;
+    }
     let (reason, message) = if lost {
         let reason = Reason::NoQuorum;
         let message = append_cause(observed, reason.sentence().into());

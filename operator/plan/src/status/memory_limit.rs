@@ -14,9 +14,14 @@ pub fn low_limit_message(observed: &ObservedCluster) -> Option<String> {
         format!(
             "the memory limit of {limit} is too low for the current data and clients, and the kernel may kill members: set \
              `resources.limits.memory` to {}Mi or more",
-            round_up(*required) >> 20
+            round_up(sufficient_limit(allowed, *required)) >> 20
         )
     })
+}
+
+/// Returns a limit that still suffices after the caches have grown with it. They take less than a seventh of the additional memory.
+fn sufficient_limit(allowed: u64, required: u64) -> u64 {
+    required + (required - allowed) / 6
 }
 
 /// Rounds up by at most a quarter, so that the message does not change with every write.

@@ -187,6 +187,8 @@ reasons! {
         "A task with this name and spec has already run.";
     NoSpace => "NoSpace",
         "The data has reached the quota, so writes are rejected.";
+    StoreFull => "StoreFull",
+        "The current data fills the quota, so writes that need more space are rejected.";
     Corrupt => "Corrupt",
         "Members have inconsistent data, so writes are rejected.";
     Defragmenting => "Defragmenting",

@@ -37,6 +37,7 @@ mod operation;
 mod password_port;
 mod pod_template;
 mod public_names;
+mod quotas;
 mod readiness;
 mod recovery;
 mod recreated_cluster;

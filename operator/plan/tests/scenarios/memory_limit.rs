@@ -40,6 +40,18 @@ fn a_memory_limit_below_the_need_of_any_member_is_reported() {
 }
 
 #[test]
+fn the_advised_limit_leaves_room_for_larger_caches() {
+    // With a limit of 1024Mi the caches would grow by 65 MiB.
+    check(
+        Some("512Mi"),
+        &[1_000],
+        expect![
+            "3 of 3 members run the current spec; the memory limit of 512Mi is too low for the current data and clients, and the kernel may kill members: set `resources.limits.memory` to 1280Mi or more"
+        ],
+    );
+}
+
+#[test]
 fn a_sufficient_or_unknown_memory_limit_is_not_reported() {
     let expected = || expect!["3 of 3 members run the current spec"];
     check(Some("512Mi"), &[400, 512, 300], expected());

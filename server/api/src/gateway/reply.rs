@@ -1,5 +1,6 @@
 //! Creates responses like grpc-gateway (`runtime/{handler,errors}.go`).
 
+use std::convert::Infallible;
 use std::future::poll_fn;
 
 use bytes::Bytes;
@@ -11,6 +12,8 @@ use metastore_proto::description::Message;
 
 use super::json::{Escape, JsonEncoder};
 use crate::error::RpcError;
+use crate::response_budget::{MAX_UNCOUNTED_BYTES, Reservation};
+use crate::unary_response::send_reserved;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// The metadata in every response with a message.
@@ -27,6 +30,7 @@ const NOT_READABLE: RpcError =
 pub(super) async fn unary(
     descriptor: &'static Message,
     response: EncodedMessage,
+    reservation: Reservation,
 ) -> Response<Body> {
     let message = response.message();
     drop(response);
@@ -45,7 +49,14 @@ pub(super) async fn unary(
         write()
     };
     match json {
-        Some(json) => ok_response(Body::document(json)),
+        Some(json) if json.len() <= MAX_UNCOUNTED_BYTES => ok_response(Body::document(json)),
+        Some(json) => {
+            let slices = send_reserved(
+                stream::iter([Ok::<_, Infallible>(json.into())]),
+                reservation,
+            );
+            ok_response(Body::pieces(slices.map(|Ok(slice)| slice)))
+        }
         None => error_response(&NOT_READABLE),
     }
 }

@@ -70,12 +70,15 @@ mod tests {
 
     #[test]
     fn methods_have_the_paths_of_etcd() {
-        // etcd has no path for RangeStream, and no health service.
+        // etcd has no path for RangeStream, and no services for usage and health.
         let without_path = Method::ALL
             .iter()
             .filter(|method| method.json_paths().is_empty());
         let without_path: Vec<_> = without_path.map(|method| method.name()).collect();
-        assert_eq!(without_path, ["RangeStream", "Check", "List", "Watch"]);
+        assert_eq!(
+            without_path,
+            ["RangeStream", "Usage", "Check", "List", "Watch"]
+        );
     }
 
     #[test]

@@ -7,7 +7,6 @@
 mod partial;
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +29,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
 use super::messages::BodyText;
-use crate::connection::{ConnectionInfo, RequestBody};
+use crate::connection::{ConnectionInfo, ConnectionState, RequestBody};
 use crate::interceptor::Interceptor;
 use partial::{MeteredStream, PartialMessage};
 
@@ -72,7 +71,8 @@ pub(super) fn accept(
     }
     let upgraded = hyper::upgrade::on(&mut request);
     let interceptor = interceptor.clone();
-    let (remote, connection_budget) = (connection_info.remote, connection_info.connection_budget);
+    let (connection, connection_budget) =
+        (connection_info.state, connection_info.connection_budget);
     connection_info.upgrades.spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         // Longer messages cannot be valid requests.
@@ -85,7 +85,7 @@ pub(super) fn accept(
         let socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
         let path = request.uri().path().to_owned();
         let headers = forwarded(request.headers());
-        run_socket(&interceptor, &path, &headers, remote, &partial, socket).await;
+        run_socket(&interceptor, &path, &headers, &connection, &partial, socket).await;
     });
     response
 }
@@ -130,7 +130,7 @@ async fn run_socket<S>(
     interceptor: &Arc<Interceptor>,
     path: &str,
     headers: &HeaderMap,
-    remote: Option<SocketAddr>,
+    connection: &Arc<ConnectionState>,
     partial: &PartialMessage,
     socket: S,
 ) where
@@ -161,20 +161,23 @@ async fn run_socket<S>(
             pieces: pieces.map(Ok).boxed(),
             connection_budget: partial.connection_budget.clone(),
         };
-        let mut body = super::respond(interceptor, &Method::POST, path, headers, remote, text)
+        let mut body = super::respond(interceptor, &Method::POST, path, headers, connection, text)
             .await
             .into_body();
-        while let Some(Ok(frame)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await
-        {
-            let Ok(line) = frame.into_data() else {
-                continue;
-            };
-            let line = line
-                .strip_suffix(b"\n")
-                .map_or(line.clone(), |text| line.slice_ref(text));
-            let Ok(line) = line.try_into() else { return };
-            if sender.send(Message::Text(line)).await.is_err() {
-                return;
+        let (mut line, mut is_done) = (Vec::new(), false);
+        while !is_done {
+            // A large response arrives in slices, and the only one of a unary method has no line break.
+            match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+                Some(Ok(frame)) => line.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                _ => is_done = true,
+            }
+            if line.pop_if(|byte| *byte == b'\n').is_some() || is_done && !line.is_empty() {
+                let Ok(text) = std::mem::take(&mut line).try_into() else {
+                    return;
+                };
+                if sender.send(Message::Text(text)).await.is_err() {
+                    return;
+                }
             }
         }
         // The client may already be disconnected.

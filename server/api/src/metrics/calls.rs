@@ -10,8 +10,12 @@ use parking_lot::RwLock;
 use crate::rpc::{Kind, Method};
 use crate::trace::{self, Span};
 
-/// As in etcd, these services appear after their first use, and all others from the start.
-const SERVICES_SHOWN_WHEN_USED: [&str; 2] = ["v3lockpb.Lock", "v3electionpb.Election"];
+/// These services appear after their first use, so that the series at the start are those of etcd.
+const SERVICES_SHOWN_WHEN_USED: [&str; 3] = [
+    "v3lockpb.Lock",
+    "v3electionpb.Election",
+    "metastorepb.Usage",
+];
 
 /// Maximum number of versions, so that a client with changing versions cannot exhaust the memory.
 const MAX_VERSIONS: usize = 64;

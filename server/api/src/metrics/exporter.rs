@@ -8,6 +8,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::{self, Metric, MetricFamily, MetricType};
 
 use super::{CallMetrics, Metrics, process};
+use crate::response_budget::ResponseBudget;
 
 /// A feature gate and its state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +24,7 @@ pub(crate) struct Exporter {
     pub(crate) node: Node,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) calls: Arc<CallMetrics>,
+    pub(crate) responses: Arc<ResponseBudget>,
     pub(crate) features: Vec<Feature>,
 }
 
@@ -31,13 +33,14 @@ impl Collect for Exporter {
         self.node.collect_metrics(scrape);
         self.metrics.collect_metrics(scrape);
         self.calls.collect_metrics(scrape);
+        self.responses.collect_metrics(scrape);
         process::collect_metrics(scrape);
         let features = self.features.iter();
         let features = features.map(|gate| ([&gate.name, &gate.stage], gate.enabled));
         let memory = self.node.required_memory(self.metrics.connections.get());
         report! { scrape,
             Gauge "etcd_server_feature_enabled" ["name", "stage"] = features, "Whether or not a feature is enabled. 1 is enabled, 0 is not.";
-            Gauge "metastore_memory_required_bytes" = memory, "Bytes of memory that the member needs for its present content and clients.";
+            Gauge "metastore_memory_required_bytes" = memory, "Bytes of memory that the member needs for its current content and clients.";
         }
     }
 }

@@ -19,14 +19,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_util::io::InspectReader;
+use tokio_util::io::{InspectReader, InspectWriter};
 use tokio_util::sync::CancellationToken;
 
 use super::{ConnectionOptions, ListenerRole, TlsSource};
 use crate::client_api::ClientApi;
 use crate::connection::{
-    ConnectionEvent, ConnectionInfo, HEADER_READ_TIMEOUT, HeaderTimer, RequestBody,
-    RequestExecutor, Socket, UpgradedConnections, buffer_writes,
+    ConnectionEvent, ConnectionInfo, ConnectionState, HEADER_READ_TIMEOUT, HeaderTimer,
+    RequestBody, RequestExecutor, Socket, UpgradedConnections, buffer_writes,
 };
 use crate::http::EndpointSet;
 
@@ -147,18 +147,29 @@ impl ConnectionContext {
         let requests = RequestExecutor::default();
         let (shared, executor, connection_budget) =
             (self.clone(), requests.clone(), ConnectionBudget::default());
-        let address = remote.parse().ok();
+        let (clients, budget) = (
+            self.api.clients.clone(),
+            self.api.exporter.responses.clone(),
+        );
+        let state = Arc::new(ConnectionState::new(
+            client.name.clone(),
+            remote.parse().ok(),
+            clients,
+            budget,
+        ));
+        let (reader, writer) = (state.clone(), state.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             if let Some(local) = local {
                 request.extensions_mut().insert(local);
             }
             let (shared, executor) = (shared.clone(), executor.clone());
             let (client, connection_budget) = (client.clone(), connection_budget.clone());
+            let state = state.clone();
             // hyper moves this large future several times, and would keep its memory until the response is sent, which for a
             // watch is as long as the connection.
             Box::pin(async move {
                 let response = shared
-                    .handle_request(request, &client, address, connection_budget)
+                    .handle_request(request, &client, &state, connection_budget)
                     .await;
                 let bytes = response.body().size_hint().lower();
                 executor.answered(usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -177,7 +188,13 @@ impl ConnectionContext {
         let header_timer = HeaderTimer::default();
         let builder = builder(&self.options, requests.clone(), header_timer.clone());
         let stream = AuthorityFilter::new(stream);
-        let stream = InspectReader::new(stream, move |_: &[u8]| header_timer.received());
+        let stream = InspectReader::new(stream, move |bytes: &[u8]| {
+            header_timer.received();
+            reader.count(|client| client.received_bytes.add(bytes.len() as u64));
+        });
+        let stream = InspectWriter::new(stream, move |bytes: &[u8]| {
+            writer.count(|client| client.sent_bytes.add(bytes.len() as u64));
+        });
         let (stream, sender) = buffer_writes(stream);
         let connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
@@ -197,13 +214,13 @@ impl ConnectionContext {
         &self,
         request: Request<Incoming>,
         client: &ClientIdentity,
-        remote: Option<SocketAddr>,
+        state: &Arc<ConnectionState>,
         connection_budget: ConnectionBudget,
     ) -> Response<Body> {
         let served = match self.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
                 let (interceptor, name) = (&self.api.interceptor, client.name.as_ref());
-                return match interceptor.accept(request, name, remote, connection_budget) {
+                return match interceptor.accept(request, name, state, connection_budget) {
                     Ok((call, request_stream)) => interceptor.respond(call, request_stream).await,
                     Err(rpc_error) => grpc::status_response(&rpc_error.into()),
                 };
@@ -224,7 +241,7 @@ impl ConnectionContext {
             ConnectionInfo {
                 secure: client.secure,
                 client: client.name.as_ref(),
-                remote,
+                state: state.clone(),
                 connection_budget,
                 upgrades: &self.upgrades,
             },

@@ -274,7 +274,7 @@ impl AuthService {
 
     /// Issues a token for a password. An unknown user gets the same error as a wrong password, after
     /// the same time.
-    pub(super) async fn authenticate(&self, _: &Credentials, message: Bytes) -> Reply {
+    pub(super) async fn authenticate(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let AuthenticateRequest { name, password } = decode(message)?;
         self.node.read_barrier().await?;
         for _ in 0..MAX_AUTH_RETRIES {
@@ -302,7 +302,7 @@ impl AuthService {
                 );
                 return Err(error::AUTH_FAILED);
             }
-            match self.token(&name, auth.revision()).await {
+            match self.token(credentials, &name, auth.revision()).await {
                 Err(rpc_error) if rpc_error == error::AUTH_OLD_REVISION => {}
                 token => {
                     return Ok(EncodedMessage::encode(&AuthenticateResponse {
@@ -316,7 +316,12 @@ impl AuthService {
     }
 
     /// Issues a token to a user whose password was correct at this auth revision.
-    async fn token(&self, user: &str, auth_revision: u64) -> Result<String, RpcError> {
+    async fn token(
+        &self,
+        credentials: &Credentials,
+        user: &str,
+        auth_revision: u64,
+    ) -> Result<String, RpcError> {
         let user = user.to_owned();
         let secret = match &self.authorizer.tokens {
             TokenProvider::Simple => SimpleTokenSecret::new().map_err(RpcError::unknown)?,
@@ -331,7 +336,11 @@ impl AuthService {
         };
         let request = SimpleTokens::new_authentication(user, &secret.hash(), auth_revision);
         let request = Request::Authentication(request);
-        let anonymous = Credentials::default();
+        let anonymous = Credentials {
+            token: None,
+            common_name: None,
+            connection: credentials.connection.clone(),
+        };
         let applied = self.proposer.propose(&anonymous, request, 0).await?;
         match applied.response {
             Response::Authentication { index } => Ok(secret.into_token(index)),

@@ -2,6 +2,7 @@
 //!
 //! Guarantees: a put or a range of one key costs one decoding, one call of the member and one buffer for the response.
 
+mod memory;
 mod range;
 mod txn;
 
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 
 use super::proposer::Proposer;
 use super::response_writer::ResponseWriter;
-use super::{Reply, current_header};
+use super::{LargeReply, Reply, current_header};
 use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::{self, RpcError, unexpected_response_error};
@@ -25,6 +26,7 @@ use crate::metrics::Metrics;
 use crate::rpc::Method;
 use crate::slow_log::SlowLog;
 use crate::trace::Tracing;
+use crate::unary_response::UnaryResponse;
 
 /// Tags of `PutResponse` and `DeleteRangeResponse`, except the header.
 const PUT_PREV: u32 = 2;
@@ -45,7 +47,7 @@ impl KvService {
     pub(super) async fn put(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let request = Request::Put(decode(message)?);
-        self.node.quota().check(&request).await?;
+        let _pending = self.node.quota().check(&request).await?;
         if let Request::Put(put) = &request {
             check::put(put)?;
         }
@@ -59,17 +61,31 @@ impl KvService {
         }
     }
 
-    pub(super) async fn delete_range(&self, credentials: &Credentials, message: Bytes) -> Reply {
+    pub(super) async fn delete_range(
+        &self,
+        credentials: &Credentials,
+        message: Bytes,
+    ) -> LargeReply {
         let size = message.len();
         let request = decode(message)?;
         check::delete_range(&request)?;
+        let query = memory::deleted_keys(&request).filter(|query| !query.end.is_empty());
         let request = Request::DeleteRange(request);
+        let reservation = match query {
+            Some(query) => {
+                Box::pin(self.reserve_for_write(credentials, &request, size, vec![query])).await?
+            }
+            None => None,
+        };
         let applied = self.proposer.propose(credentials, request, size).await?;
         let header = self.node.header(applied.revision);
         match applied.response {
-            Response::DeleteRange { deleted, prev_kvs } => Ok(ResponseWriter::new(&header)
-                .int(DELETED, deleted)
-                .finish_with_pieces(prev_kvs.into_iter().map(Bytes::from).collect())),
+            Response::DeleteRange { deleted, prev_kvs } => {
+                let writer = ResponseWriter::new(&header).int(DELETED, deleted);
+                let message =
+                    writer.finish_with_pieces(prev_kvs.into_iter().map(Bytes::from).collect());
+                Ok(UnaryResponse::reserved(message, reservation))
+            }
             other => Err(unexpected_response_error(&other)),
         }
     }
@@ -114,7 +130,7 @@ impl KvService {
         credentials: &Credentials,
         method: Method,
         message: &Bytes,
-        result: &Reply,
+        result: &LargeReply,
         since: Instant,
     ) {
         let kind = if method == Method::Range {

@@ -12,7 +12,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use metastore_grpc::decode;
 use metastore_node::Node;
@@ -35,11 +34,11 @@ use metastore_watch::{StreamOptions, WatchResponse};
 use prost::Message;
 use tokio_util::sync::CancellationToken;
 
-use super::Reply;
 use super::kv::KvService;
 use super::lease::LeaseService;
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError};
+use crate::unary_response::UnaryResponse;
 
 /// TTL in seconds of a lease that the server grants to a caller without one (etcd: defaultSessionTTL).
 const LEASE_TTL: i64 = 60;
@@ -90,7 +89,10 @@ impl QueueClient {
     }
 
     pub(super) fn txn(&self, request: &TxnRequest) -> Call<'_, TxnResponse> {
-        call(self.queues.kv.txn(&self.credentials, encode(request)))
+        call(
+            &self.credentials,
+            self.queues.kv.txn(&self.credentials, encode(request)),
+        )
     }
 
     pub(super) fn delete_range(
@@ -98,11 +100,17 @@ impl QueueClient {
         request: &DeleteRangeRequest,
     ) -> Call<'_, DeleteRangeResponse> {
         let kv = &self.queues.kv;
-        call(kv.delete_range(&self.credentials, encode(request)))
+        call(
+            &self.credentials,
+            kv.delete_range(&self.credentials, encode(request)),
+        )
     }
 
     fn range(&self, request: &RangeRequest) -> Call<'_, RangeResponse> {
-        call(self.queues.kv.range(&self.credentials, encode(request)))
+        call(
+            &self.credentials,
+            self.queues.kv.range(&self.credentials, encode(request)),
+        )
     }
 
     /// Returns the lease of the request, or grants one.
@@ -114,8 +122,11 @@ impl QueueClient {
             ttl: LEASE_TTL,
             id: 0,
         };
-        let granted: LeaseGrantResponse =
-            call(self.queues.lease.grant(&self.credentials, encode(&request))).await?;
+        let granted: LeaseGrantResponse = call(
+            &self.credentials,
+            self.queues.lease.grant(&self.credentials, encode(&request)),
+        )
+        .await?;
         Ok(granted.id)
     }
 
@@ -270,15 +281,22 @@ fn encode(request: &impl Message) -> Bytes {
 /// Runs the handler of a method that checks the permissions itself, and decodes its response. As in etcd, where a client
 /// inside the server executes the request, an error loses its code.
 fn call<'a, R: Message + Default + Described + 'a>(
-    handler: impl Future<Output = Reply> + Send + 'a,
+    credentials: &'a Credentials,
+    handler: impl Future<Output = Result<impl Into<UnaryResponse> + Send, RpcError>> + Send + 'a,
 ) -> Call<'a, R> {
-    Box::pin(handler.map(|reply| match reply {
-        Ok(response) => Ok(decode(response.message())?),
-        Err(rpc_error) if error::ALL.contains(&rpc_error) => {
-            Err(RpcError::unknown(rpc_error.text()))
+    Box::pin(async {
+        match handler.await {
+            Ok(response) => {
+                let (message, _reservation) =
+                    response.into().into_whole(&credentials.connection).await?;
+                Ok(decode(message.message())?)
+            }
+            Err(rpc_error) if error::ALL.contains(&rpc_error) => {
+                Err(RpcError::unknown(rpc_error.text()))
+            }
+            Err(rpc_error) => Err(rpc_error),
         }
-        Err(rpc_error) => Err(rpc_error),
-    }))
+    })
 }
 
 impl QueueKey {

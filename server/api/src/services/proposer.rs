@@ -17,13 +17,27 @@ use crate::trace::Tracing;
 /// Proposes commands in the name of the caller. The state machine checks the permissions when it applies them.
 #[derive(Clone)]
 pub(super) struct Proposer {
-    pub(super) node: Node,
-    pub(super) authorizer: Authorizer,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) tracing: Tracing,
+    node: Node,
+    authorizer: Authorizer,
+    metrics: Arc<Metrics>,
+    tracing: Tracing,
 }
 
 impl Proposer {
+    pub(super) fn new(
+        node: &Node,
+        authorizer: &Authorizer,
+        metrics: &Arc<Metrics>,
+        tracing: &Tracing,
+    ) -> Self {
+        Self {
+            node: node.clone(),
+            authorizer: authorizer.clone(),
+            metrics: metrics.clone(),
+            tracing: tracing.clone(),
+        }
+    }
+
     /// Proposes a request of `size` encoded bytes and waits for its outcome.
     pub(super) async fn propose(
         &self,
@@ -36,9 +50,13 @@ impl Proposer {
             request: Some(request),
         };
         check::proposal_size(size, self.node.limits().max_request_bytes)?;
+        let _growth = self.node.quota().admit(&command)?;
         let (kind, since) = (RequestKind::of(&command), Instant::now());
         self.tracing.add_event("Send raft proposal");
-        let result = self.node.propose(command).await;
+        let result = self
+            .node
+            .propose_for_client(&credentials.connection.proposals, command)
+            .await;
         self.tracing.add_event("Receive raft result");
         // As in etcd, a command that was applied and rejected is the client's mistake, not a failure of the member.
         let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));

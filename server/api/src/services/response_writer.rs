@@ -185,6 +185,11 @@ impl<'a> ResponseWriter<'a> {
         EncodedMessage::from_chunks(self.write(body, 0).into(), pieces)
     }
 
+    /// Returns the start of a response: `body`, after which the caller must send `unread` more bytes of encoded fields.
+    pub(super) fn finish_incomplete(self, body: Bytes, unread: usize) -> EncodedMessage {
+        EncodedMessage::from_chunks(self.write(body.len() + unread, 0).into(), vec![body])
+    }
+
     fn write(&self, body: usize, body_capacity: usize) -> Vec<u8> {
         let fields = || self.fields.iter().flatten();
         let header = self

@@ -1,6 +1,7 @@
 //! Starts a member with the memory engine, and its API on a loopback port.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_api::{
@@ -9,7 +10,7 @@ use metastore_api::{
 };
 use metastore_engine::Kind;
 use metastore_node::{
-    ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Versions, plain_tcp,
+    ConsistencyChecks, InitialMember, Limits, MemberRules, Node, QuotaRules, Versions, plain_tcp,
 };
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_transport::connection_limit::ConnectionLimit;
@@ -24,6 +25,7 @@ const CLUSTER: u64 = 0xcdf8_181e_3227_f740;
 /// A member that stops when it is dropped.
 pub(crate) struct TestServer {
     pub(crate) node: Node,
+    pub(crate) api: Arc<ClientApi>,
     address: Option<SocketAddr>,
     pub(crate) stop: CancellationToken,
     pub(crate) task: tokio::task::JoinHandle<()>,
@@ -40,9 +42,26 @@ impl TestServer {
         Self::start_on(Listener::Tcp(listener), options).await
     }
 
+    pub(crate) async fn start_with_quota(bytes: u64, rules: QuotaRules) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
+        let change = |options: &mut metastore_node::Options| {
+            (options.limits.quota_backend_bytes, options.quota_rules) = (bytes, rules);
+        };
+        Self::start_changed(Listener::Tcp(listener), api_options(), change).await
+    }
+
     pub(crate) async fn start_on(listener: Listener, api: Options) -> Self {
+        Self::start_changed(listener, api, |_| {}).await
+    }
+
+    async fn start_changed(
+        listener: Listener,
+        api: Options,
+        change: impl FnOnce(&mut metastore_node::Options),
+    ) -> Self {
         let directory = tempfile::tempdir().expect("temporary directory");
-        let options = node_options(directory.path());
+        let mut options = node_options(directory.path());
+        change(&mut options);
         let (name, urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await.expect("member starts");
         node.wait_ready(&name, &urls).await;
@@ -58,9 +77,11 @@ impl TestServer {
             limit: ConnectionLimit::new("client", 1000),
         };
         let stop = CancellationToken::new();
-        let task = tokio::spawn(port.serve(api, ConnectionOptions::default(), stop.clone()));
+        let task =
+            tokio::spawn(port.serve(api.clone(), ConnectionOptions::default(), stop.clone()));
         Self {
             node,
+            api,
             address,
             stop,
             task,
@@ -99,6 +120,9 @@ pub(crate) fn api_options() -> Options {
         features: Vec::new(),
         watch_progress_interval: Duration::from_secs(600),
         snapshot_read_timeout: Duration::from_secs(30),
+        response_memory_bytes: 256 << 20,
+        max_response_memory_bytes: 4 << 30,
+        response_stall_timeout: Duration::from_secs(30),
         access: AccessControl::default(),
         read_peer_urls: |urls| Some(urls.to_vec()),
         gateway: true,
@@ -140,11 +164,13 @@ fn node_options(directory: &std::path::Path) -> metastore_node::Options {
             pre_vote: true,
             early_election: true,
             log_retention_bytes: 1 << 30,
+            max_queued_bytes: 256 << 20,
             fsync: true,
             peer_idle_timeout: Duration::from_secs(5),
             slow_apply: Duration::from_millis(100),
         },
         auto_compaction: None,
+        quota_rules: QuotaRules::default(),
         limits: Limits {
             max_request_bytes: 1_572_864,
             max_txn_ops: 128,

@@ -444,3 +444,29 @@ async fn observers_without_permission_receive_no_events() {
     let rpc_error = responses.message().await.expect_err("the end");
     assert_eq!(rpc_error.code(), Code::PermissionDenied);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_root_sees_the_usage_which_counts_each_user() {
+    use metastore_proto::metastorepb::UsageRequest;
+    use metastore_proto::metastorepb::usage_client::UsageClient;
+
+    let server = SecuredServer::new().await;
+    server.add_user("alice").await;
+    let alice = server.log_in("alice").await;
+    let (mut client, request) = (
+        UsageClient::new(server.channel.clone()),
+        UsageRequest::default(),
+    );
+    let denied = client
+        .usage(with(&alice, request))
+        .await
+        .expect_err("not root");
+    assert_eq!(denied.code(), Code::PermissionDenied);
+    let usage = client
+        .usage(with(&server.root, request))
+        .await
+        .expect("root");
+    let clients = usage.into_inner().clients;
+    let alice = clients.iter().find(|client| client.user == "alice");
+    assert_eq!(alice.map(|alice| alice.requests), Some(1));
+}

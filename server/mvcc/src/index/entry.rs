@@ -60,6 +60,29 @@ impl KeyVersions {
         self.current.is_live()
     }
 
+    pub(crate) fn version_count(&self) -> usize {
+        1 + self.older.as_ref().map_or(0, |older| older.len())
+    }
+
+    /// Returns the versions from main revision `from` on, oldest first.
+    pub(crate) fn since(&self, from: i64) -> impl Iterator<Item = &Version> {
+        let is_changed = self.current.main >= from;
+        let older = self.older.iter().filter(move |_| is_changed);
+        let current = is_changed.then_some(&self.current);
+        older
+            .flat_map(move |older| older.since(from))
+            .chain(current)
+    }
+
+    /// Returns the length of the current record; 0 if the key is deleted.
+    pub(crate) fn live_record_len(&self) -> u32 {
+        if self.is_live() {
+            self.current.record_len
+        } else {
+            0
+        }
+    }
+
     /// Returns the newest version at main revision `at`. It can be a deletion.
     pub(crate) fn at(&self, at: i64) -> Option<&Version> {
         if self.current.main <= at {

@@ -255,6 +255,13 @@ impl PackedKey<'_> {
         self.compare(other) == Ordering::Equal
     }
 
+    pub(crate) fn starts_with(self, prefix: &[u8]) -> bool {
+        match prefix.split_at_checked(self.shared.len()) {
+            Some((start, rest)) => self.rest.starts_with(rest) && self.shared == start,
+            None => self.shared.starts_with(prefix),
+        }
+    }
+
     pub(crate) fn is_below(self, other: &[u8]) -> bool {
         self.compare(other) == Ordering::Less
     }
@@ -271,7 +278,7 @@ impl PackedKey<'_> {
     }
 
     /// Appends a range of the key's bytes to `out`.
-    fn copy(self, range: Range<usize>, out: &mut Vec<u8>) {
+    pub(crate) fn copy(self, range: Range<usize>, out: &mut Vec<u8>) {
         let of = |piece: &[u8], skipped: usize| {
             let clamp = |at: usize| at.saturating_sub(skipped).min(piece.len());
             clamp(range.start)..clamp(range.end)

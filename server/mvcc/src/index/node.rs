@@ -1,10 +1,10 @@
 //! The nodes of the tree: leaves with up to 64 keys and their versions, inner nodes with up to 64 children.
 //!
 //! Guarantees: a leaf stores in one bit per key whether it exists. Every node stores the main revision at which one of
-//! its keys was last created or deleted.
+//! its keys was last created or deleted. A leaf has upper bounds for the size and the number of versions of its keys.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use crate::index::entry::KeyVersions;
 use crate::index::keys::{MAX_KEYS, PackedKey, PackedKeys, separator};
@@ -45,6 +45,10 @@ pub(crate) struct Leaf {
     read_marks: AtomicU64,
     /// The index after the last insertion. Keys that arrive in order are inserted here.
     next: usize,
+    /// Upper bounds for [`KeyVersions::live_record_len`] and [`KeyVersions::version_count`]. Writes raise them, and
+    /// readers lower them to the maximum.
+    record_len_bound: AtomicU32,
+    version_count_bound: AtomicU32,
 }
 
 /// Subtrees sorted by key.
@@ -68,6 +72,8 @@ impl Clone for Leaf {
             existence_changed_at: self.existence_changed_at,
             read_marks: AtomicU64::new(self.read_marks.load(Relaxed)),
             next: self.next,
+            record_len_bound: self.record_len_bound().into(),
+            version_count_bound: self.version_count_bound().into(),
         }
     }
 }
@@ -147,6 +153,7 @@ impl Leaf {
             ..Self::default()
         };
         leaf.recompute_existence_changed_at();
+        leaf.recompute_bounds();
         for (at, entry) in leaf.entries.iter().enumerate() {
             leaf.live |= u64::from(entry.is_live()) << at;
         }
@@ -192,8 +199,37 @@ impl Leaf {
         std::mem::take(self.read_marks.get_mut())
     }
 
-    /// Updates the bit of an entry after a write. Returns the change of the number of existing keys.
-    pub(crate) fn update_live_bit(&mut self, at: usize) -> i64 {
+    pub(crate) fn record_len_bound(&self) -> u32 {
+        self.record_len_bound.load(Relaxed)
+    }
+
+    pub(crate) fn version_count_bound(&self) -> u32 {
+        self.version_count_bound.load(Relaxed)
+    }
+
+    /// Sets the bounds to the maximum. No writer can interfere, because it changes a copy of a leaf that is being read.
+    pub(crate) fn recompute_bounds(&self) {
+        let record_len = self.entries.iter().map(KeyVersions::live_record_len).max();
+        let versions = self.entries.iter().map(KeyVersions::version_count).max();
+        self.record_len_bound
+            .store(record_len.unwrap_or(0), Relaxed);
+        self.version_count_bound
+            .store(versions.unwrap_or(0) as u32, Relaxed);
+    }
+
+    fn raise_bounds(&mut self, record_len: u32, version_count: u32) {
+        self.record_len_bound = self.record_len_bound().max(record_len).into();
+        self.version_count_bound = self.version_count_bound().max(version_count).into();
+    }
+
+    fn raise_bounds_for(&mut self, at: usize) {
+        let entry = &self.entries[at];
+        self.raise_bounds(entry.live_record_len(), entry.version_count() as u32);
+    }
+
+    /// Updates the leaf after a write of an entry. Returns the change of the number of existing keys.
+    pub(crate) fn update_after_write(&mut self, at: usize) -> i64 {
+        self.raise_bounds_for(at);
         let before = self.live >> at & 1;
         let now = u64::from(self.entries[at].is_live());
         self.live = self.live & !(1 << at) | now << at;
@@ -220,6 +256,7 @@ impl Leaf {
         }
         self.live &= !bits;
         if bits != 0 {
+            self.raise_bounds(0, self.version_count_bound().saturating_add(1));
             self.existence_changed_at = self.existence_changed_at.max(main);
         }
     }
@@ -277,6 +314,7 @@ impl Leaf {
             self.entries.reserve_exact(8);
         }
         self.entries.insert(at, entry);
+        self.raise_bounds_for(at);
         self.next = at + 1;
     }
 
@@ -291,6 +329,7 @@ impl Leaf {
         };
         *read_marks &= below(at);
         self.live &= below(at);
+        right.raise_bounds(self.record_len_bound(), self.version_count_bound());
         right.entries.extend(self.entries.drain(at..));
         if !right.entries.is_empty() {
             self.entries.shrink_to(at + 8);
@@ -311,6 +350,7 @@ impl Leaf {
     fn append_all(&mut self, mut right: Self) {
         let at = self.entries.len();
         self.live |= right.live << at;
+        self.raise_bounds(right.record_len_bound(), right.version_count_bound());
         self.existence_changed_at = self.existence_changed_at.max(right.existence_changed_at);
         let read_marks = *right.read_marks.get_mut();
         *self.read_marks.get_mut() |= read_marks << at;

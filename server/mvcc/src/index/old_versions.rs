@@ -60,6 +60,31 @@ impl OldVersions {
         }
     }
 
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::One(_) => 1,
+            Self::Few(versions) => versions.len(),
+            // All chunks before the last one are full.
+            Self::Many(Chunks { chunks, skip }) => chunks
+                .back()
+                .map_or(0, |last| (chunks.len() - 1) * CHUNK + last.len() - skip),
+        }
+    }
+
+    /// Returns the versions from main revision `from` on.
+    pub(crate) fn since(&self, from: i64) -> impl Iterator<Item = &Version> {
+        let (first, chunks) = match self {
+            Self::One(version) => (std::slice::from_ref(version), None),
+            Self::Few(versions) => (&versions[..], None),
+            Self::Many(Chunks { chunks, skip }) => {
+                let first = chunks.front().map_or(&[][..], |first| &first[*skip..]);
+                (first, Some(chunks.iter().skip(1).map(|chunk| &chunk[..])))
+            }
+        };
+        let slices = std::iter::once(first).chain(chunks.into_iter().flatten());
+        slices.flat_map(move |slice| &slice[slice.partition_point(|version| version.main < from)..])
+    }
+
     /// Returns the newest version at main revision `at`.
     pub(crate) fn at(&self, at: i64) -> Option<&Version> {
         self.newest_where(|version| version.main <= at)

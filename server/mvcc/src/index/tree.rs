@@ -271,7 +271,7 @@ fn edit_below(node: &mut Node, key: &[u8], edit: &mut EntryEditor<'_>) -> EditRe
                 let inserted = edit(Some(leaf.entry_mut(at)));
                 debug_assert!(inserted.is_none(), "the key has its entry");
                 EditResult {
-                    live: leaf.update_live_bit(at),
+                    live: leaf.update_after_write(at),
                     existence_changed_at: leaf.existence_changed_at(),
                     split: None,
                 }

@@ -7,6 +7,7 @@ use metastore_proto::KeyRange;
 
 use crate::event::{Event, EventKind, PrevKv};
 use crate::index::deletion_run::{DeletionRun, deletion_event};
+use crate::index::usage_table::UsageTable;
 use crate::index::{DeletedSizes, Index, KeyVersions, Leaf, PackedKey, Version};
 use crate::record::{self, KeyValue};
 use crate::revision::Revision;
@@ -132,6 +133,7 @@ impl Index {
             self.count_key(key);
         }
         self.count_write(
+            key,
             &version,
             replaced.as_ref().map(|replaced| &replaced.version),
         );
@@ -167,11 +169,13 @@ impl Index {
 
     pub(crate) fn delete_key(&mut self, key: &[u8], deletion: &mut Deletion<'_>) {
         let mut sizes = DeletedSizes::default();
-        let Self { tree, open, .. } = self;
+        let Self {
+            tree, open, usage, ..
+        } = self;
         tree.edit(key, &mut |entry| {
             if let Some(entry) = entry.filter(|entry| entry.is_live()) {
                 let key = PackedKey::from(key);
-                open.push(deletion.delete_with_event(key, entry, &mut sizes));
+                open.push(deletion.delete_with_event(key, entry, &mut sizes, usage));
             }
             None
         });
@@ -234,7 +238,9 @@ impl Index {
     ) -> bool {
         let mut sizes = DeletedSizes::default();
         let mut values = self.take_evicted();
-        let Self { tree, open, .. } = self;
+        let Self {
+            tree, open, usage, ..
+        } = self;
         let found = tree.delete_in_first_leaf(from, to, &mut |leaf, range| {
             let bits = select(leaf, range);
             let main = deletion.next.main;
@@ -243,7 +249,7 @@ impl Index {
                 let (from, to) = (leaf.key(from).to_boxed(), leaf.key(to).successor());
                 let start = deletion.next;
                 leaf.delete_keys(bits, main, &mut |key, entry| {
-                    let replaced = deletion.delete(key, entry, &mut sizes);
+                    let replaced = deletion.delete(key, entry, &mut sizes, usage);
                     // The writer does not wait until the memory of the value is freed.
                     values.extend(replaced.value);
                 });
@@ -256,7 +262,7 @@ impl Index {
                 });
             } else {
                 leaf.delete_keys(bits, main, &mut |key, entry| {
-                    open.push(deletion.delete_with_event(key, entry, &mut sizes));
+                    open.push(deletion.delete_with_event(key, entry, &mut sizes, usage));
                 });
             }
         });
@@ -294,6 +300,7 @@ impl Deletion<'_> {
         key: PackedKey<'_>,
         entry: &mut KeyVersions,
         sizes: &mut DeletedSizes,
+        usage: &mut UsageTable,
     ) -> ReplacedVersion {
         let revision = self.next;
         self.next = revision.next();
@@ -309,6 +316,7 @@ impl Deletion<'_> {
             record_len: record::deletion_len(key.len()),
         };
         entry.push_version(version, 0);
+        usage.count_write(key, &version, Some(&replaced.version));
         sizes.count += 1;
         sizes.added += revision_bytes(version.record_len);
         sizes.replaced += revision_bytes(replaced.version.record_len);
@@ -321,9 +329,10 @@ impl Deletion<'_> {
         key: PackedKey<'_>,
         entry: &mut KeyVersions,
         sizes: &mut DeletedSizes,
+        usage: &mut UsageTable,
     ) -> Event {
         let revision = self.next;
-        let prev = self.delete(key, entry, sizes).into_prev();
+        let prev = self.delete(key, entry, sizes, usage).into_prev();
         deletion_event(key, revision, prev, self.scratch)
     }
 }

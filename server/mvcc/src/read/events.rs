@@ -206,7 +206,7 @@ impl StoreInner {
     }
 
     /// Sets the location of the previous key-value in events from the engine.
-    fn set_prev_kvs(&self, events: &mut [Event]) {
+    pub(crate) fn set_prev_kvs(&self, events: &mut [Event]) {
         for chunk in events.chunks_mut(CHANGES_PER_LOCK) {
             let index = self.index.read();
             for event in chunk {
@@ -256,7 +256,7 @@ impl EventCollector {
 }
 
 /// Creates the event of a record. Its previous key-value is unknown, unless the event created the key.
-fn stored_event(revision: Revision, row: &[u8]) -> Option<Event> {
+pub(crate) fn stored_event(revision: Revision, row: &[u8]) -> Option<Event> {
     let key = record::key_range(row)?;
     if record::is_deletion(row) {
         return Some(Event {

@@ -172,11 +172,10 @@ struct MissingValue {
 
 impl<'q> RangeResultBuilder<'q> {
     pub(crate) fn new(query: &'q Query, tag: u8) -> Self {
-        let limit = usize::try_from(query.limit).unwrap_or(0);
         Self {
             query,
             tag,
-            limit: if limit == 0 { usize::MAX } else { limit },
+            limit: query.max_keys(),
             out: Vec::new(),
             kv_count: 0,
             more: false,

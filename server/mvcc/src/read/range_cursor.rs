@@ -6,6 +6,7 @@ use metastore_proto::KeyRange;
 
 use crate::read::count::count_from_index;
 use crate::read::range::{RangeResultBuilder, ReadRevision, TAG_RANGE_KVS};
+use crate::read::range_size::RangeSize;
 use crate::read::scan::Scan;
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
@@ -68,6 +69,30 @@ impl RangeCursor {
             }));
         }
         self.next_by_key(byte_budget).map(Some)
+    }
+
+    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. The keys must be sorted by key.
+    pub fn remaining(&mut self) -> Result<RangeSize, Error> {
+        if self.done {
+            return Ok(RangeSize::default());
+        }
+        let query = &self.query;
+        let mut scan = Scan::resumed(
+            KeyRange::decode(&query.key, &query.end),
+            self.read_revision.at,
+            query.direction(),
+            (self.resume.clone(), self.pin.take()),
+            usize::MAX,
+        );
+        let size = self
+            .shared
+            .measure(query, &mut scan, query.max_keys() - self.sent, usize::MAX);
+        self.pin = scan.suspend().1;
+        size
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.done
     }
 
     fn next_by_key(&mut self, byte_budget: usize) -> Result<RangeResult, Error> {

@@ -15,7 +15,7 @@ use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 
 /// Approximate number of entries in the leaves of one step.
-const ENTRIES_PER_LOCK: usize = 256;
+pub(crate) const ENTRIES_PER_LOCK: usize = 256;
 /// Maximum number of bytes that are copied in one step.
 const BYTES_PER_LOCK: usize = 64 << 10;
 

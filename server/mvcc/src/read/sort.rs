@@ -103,10 +103,7 @@ impl<'q> SortBuffer<'q> {
             } else {
                 u64::MAX
             },
-            limit: match limit {
-                0 => usize::MAX,
-                limit => usize::try_from(limit).unwrap_or(usize::MAX),
-            },
+            limit: query.max_keys(),
             keys_only: query.keys_only && query.target != SortTarget::Value,
         }
     }

@@ -10,3 +10,4 @@ mod model;
 mod naive;
 mod recording;
 mod support;
+mod usage;

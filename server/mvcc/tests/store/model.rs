@@ -1,19 +1,23 @@
 //! Compares the store with a naive model in random histories of writes, reads, compactions and restarts.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_mvcc::{
-    Error, Event, EventKind, EventLimits, KeyValue, Options, PrevKv, Query, RangeResult, Revision,
-    SortOrder, SortTarget, Store, Txn, Writer,
+    Error, Event, EventKind, EventLimits, Grouping, KeyValue, Options, PrevKv, Query, RangeResult,
+    Revision, SortOrder, SortTarget, Store, Txn, Usage, Writer,
 };
 
+use metastore_proto::KeyRange;
 use proptest::prelude::*;
 
 use crate::naive::{Answer, Change, Naive, ReadError, contains};
 use crate::recording::Recording;
 use crate::support::{KVS, PREV_KVS, elements, wait_for_compaction};
+
+const TRACKED: &[u8] = b"ab";
 
 #[derive(Debug, Clone)]
 enum Write {
@@ -42,7 +46,7 @@ enum Step {
 }
 
 fn key() -> impl Strategy<Value = Vec<u8>> {
-    proptest::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), Just(b'c')], 1..4)
+    proptest::collection::vec(prop_oneof![Just(b'a'), Just(b'b'), Just(b'/')], 1..4)
 }
 
 fn key_range() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
@@ -130,6 +134,11 @@ struct Run {
 
 impl Run {
     fn new(options: Options) -> Self {
+        let tracked_prefixes = vec![TRACKED.into()];
+        let options = Options {
+            tracked_prefixes,
+            ..options
+        };
         let engine = Arc::new(Recording::new());
         let (store, writer) = Store::open(engine.clone(), options.clone()).unwrap();
         Self {
@@ -271,16 +280,32 @@ impl Run {
         let expected = || self.model.range(query, self.model.revision);
         compare(self.store.range(query), expected());
         compare(self.read_with_cursor(query), expected());
+        if let Ok(result) = self.store.range(query) {
+            let memory = self.store.range_memory(query, usize::MAX).unwrap();
+            assert!(memory.unwrap() >= result.kvs.len() as u64);
+        }
     }
 
     fn read_with_cursor(&self, query: &Query) -> Result<RangeResult, Error> {
         let mut cursor = self.store.range_cursor(query.clone())?;
         let mut result = RangeResult::default();
+        let mut predicted = Vec::new();
         while let Some(mut page) = cursor.next(20)? {
             page.kvs = [result.kvs, page.kvs].concat();
             page.kv_count += result.kv_count;
             result = page;
+            let rest = cursor.remaining()?;
+            predicted.push((
+                result.kvs.len() + rest.bytes as usize,
+                result.kv_count + rest.kv_count,
+                result.more || rest.more,
+            ));
         }
+        let actual = (result.kvs.len(), result.kv_count, result.more);
+        assert!(
+            predicted.iter().all(|size| *size == actual),
+            "{predicted:?} {actual:?}"
+        );
         Ok(result)
     }
 
@@ -344,6 +369,30 @@ impl Run {
                 }
             }
             self.check_previous(&event.prev, change);
+        }
+        self.key_events(from, &limits, &events);
+    }
+
+    /// Compares the events of some overlapping ranges with those among `all` events.
+    fn key_events(&self, from: i64, limits: &EventLimits, all: &[Event]) {
+        let ranges = [("aa", ""), ("b", "bb"), ("ba", "c")]
+            .map(|(key, end)| KeyRange::decode(key.as_bytes(), end.as_bytes()));
+        let resolved = |event: &Event| {
+            (
+                event.revision,
+                event.kv.clone(),
+                self.store.resolve(&event.prev).unwrap(),
+            )
+        };
+        let mut next = from;
+        while let Some(page) = self.store.key_events(&ranges, next, limits).unwrap() {
+            assert!(page.next > next && page.events.len() <= limits.events);
+            let expected = all.iter().filter(|event| {
+                (next..page.next).contains(&event.revision.main)
+                    && ranges.iter().any(|range| range.contains(event.key()))
+            });
+            assert!(page.events.iter().map(resolved).eq(expected.map(resolved)));
+            next = page.next;
         }
     }
 
@@ -419,6 +468,40 @@ impl Run {
         let in_use: u64 = self.model.live_now().into_iter().map(bytes).sum();
         assert_eq!(self.store.logical_bytes(), 20480 + logical);
         assert_eq!(self.store.in_use_bytes(), 20480 + in_use);
+        self.check_usage();
+    }
+
+    fn check_usage(&self) {
+        let mut groups = BTreeMap::<&[u8], Usage>::new();
+        let (mut tracked, live) = (Usage::default(), self.model.live_now());
+        for change in self.model.retained() {
+            let bytes = change.record().len() as u64 + 33;
+            let usage = if live.iter().any(|live| std::ptr::eq(*live, change)) {
+                Usage {
+                    keys: 1,
+                    bytes,
+                    ..Usage::default()
+                }
+            } else {
+                Usage {
+                    history_bytes: bytes,
+                    ..Usage::default()
+                }
+            };
+            *groups
+                .entry(Grouping::default().prefix(&change.key))
+                .or_default() += usage;
+            if change.key.starts_with(TRACKED) {
+                tracked += usage;
+            }
+        }
+        let sizes = |usage| Usage { writes: 0, ..usage };
+        let actual = self.store.groups();
+        let actual = actual
+            .iter()
+            .map(|group| (group.prefix.as_deref().unwrap(), sizes(group.usage)));
+        assert_eq!(actual.collect::<BTreeMap<_, _>>(), groups);
+        assert_eq!(self.store.prefix_usage(TRACKED).map(sizes), Some(tracked));
     }
 
     fn restart(&mut self) {

@@ -26,6 +26,9 @@ pub struct Settings {
     pub early_election: bool,
     /// Size of the log that is retained for slow followers.
     pub log_retention_bytes: u64,
+    /// Maximum size of the commands that wait for the log, so that a client that never waits for a response cannot
+    /// exhaust the memory.
+    pub max_queued_bytes: usize,
     /// Whether the disk is synced before anything is acknowledged (etcd: false with --unsafe-no-fsync).
     pub fsync: bool,
     /// How long a connection to another member may receive nothing before it is closed (etcd: --raft-read-timeout).

@@ -97,7 +97,7 @@ impl RaftHandle {
         let replica = Replica::new(raft, origin_check, peers, states, disk_space.clone(), times);
         let replica = Arc::new(replica);
         runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
-        let queue = spawn_proposer(&runtime, &replica);
+        let queue = spawn_proposer(&runtime, &replica, options.settings.max_queued_bytes);
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
         let receiver = Arc::new(SnapshotReceiver::new(directory));
@@ -192,8 +192,8 @@ async fn start_raft(
 }
 
 /// Starts the task that proposes commands, and returns its queue.
-fn spawn_proposer(runtime: &Handle, replica: &Arc<Replica>) -> Arc<Queue> {
-    let queue = Arc::new(Queue::default());
+fn spawn_proposer(runtime: &Handle, replica: &Arc<Replica>, max_queued_bytes: usize) -> Arc<Queue> {
+    let queue = Arc::new(Queue::new(max_queued_bytes));
     // The high bits are random per run, so sequence numbers of earlier runs do not occur again.
     let first_sequence = rand::random::<u64>() >> 1;
     runtime.spawn(Proposer::new(queue.clone(), replica.clone(), first_sequence).run());

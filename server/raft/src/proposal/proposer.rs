@@ -14,24 +14,22 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use metastore_peer::{CallError, FutureSet, Kind, MAX_MESSAGE_BYTES};
-use metastore_proto::commandpb::{Command, Entry};
+use metastore_proto::commandpb::Entry;
 use metastore_proto::peerpb::{ProposeRequest, ProposeResponse, propose_response};
 use metastore_state_machine::ENTRY_FORMAT;
-use tokio::sync::oneshot;
 
 use crate::error::ProposeError;
 use crate::proposal::append::{AppendOutcome, append};
 use crate::proposal::queue::{Batch, Queue};
 use crate::replica::Replica;
 use crate::shared_state::Leadership;
-use crate::shared_state::waiters::OutcomeReceiver;
 use crate::types::Proposal;
 
 /// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the disk idle while a
 /// batch crosses the network.
 const MAX_ENTRIES_IN_FLIGHT: usize = 2;
-/// Maximum size of the commands in one entry, unless a single command is larger.
-const MAX_ENTRY_BYTES: usize = 1 << 20;
+/// Maximum cost of the commands in one entry, unless a single command costs more. A command costs at least its size.
+const MAX_ENTRY_COST: u64 = 1 << 20;
 /// Size from which applying an entry takes long enough to write the next one meanwhile.
 const LARGE_ENTRY_BYTES: usize = 128 << 10;
 /// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each other's messages even
@@ -91,10 +89,15 @@ impl Proposer {
                 if leadership.leader == 0 {
                     break;
                 }
-                let Some(batch) = self.queue.take_batch(MAX_ENTRY_BYTES) else {
+                let Some(batch) = self.queue.take_batch(MAX_ENTRY_COST) else {
                     break;
                 };
-                if batch.since.elapsed() > self.replica.timeouts.request_timeout {
+                let (now, limit) = (Instant::now(), self.replica.timeouts.request_timeout);
+                if batch
+                    .waiters
+                    .iter()
+                    .any(|waiter| waiter.is_expired(now, limit))
+                {
                     // This process was suspended for a while.
                     self.queue.put_back(batch);
                     self.expire();
@@ -134,14 +137,14 @@ impl Proposer {
         self.replica
             .shared
             .waiters
-            .register(self.sequence, batch.since, batch.senders);
+            .register(self.sequence, batch.waiters);
         Attempt {
             queue: self.queue.clone(),
             replica: self.replica.clone(),
             checked_term: self.checked_term.clone(),
             sequence: self.sequence,
             proposal: Proposal::from_entry(entry),
-            since: batch.since,
+            cost: batch.cost,
             decided_in: batch.term,
             leadership,
         }
@@ -180,7 +183,7 @@ struct Attempt {
     checked_term: Arc<AtomicU64>,
     sequence: u64,
     proposal: Proposal,
-    since: Instant,
+    cost: u64,
     /// The term in which this member proposed the commands as the leader; none for the commands of clients.
     decided_in: Option<u64>,
     leadership: Leadership,
@@ -237,15 +240,15 @@ impl Attempt {
     /// Returns the commands to the queue, unless their clients already have a response.
     fn put_back(self) {
         let waiters = &self.replica.shared.waiters;
-        let Some(senders) = waiters.withdraw(self.sequence) else {
+        let Some(waiters) = waiters.withdraw(self.sequence) else {
             return;
         };
         // Decoding cannot fail, because this member encoded the entry.
         let commands = self.proposal.take_entry().map(|entry| entry.commands);
         self.queue.put_back(Batch {
             commands: commands.unwrap_or_default(),
-            senders,
-            since: self.since,
+            waiters,
+            cost: self.cost,
             term: None,
         });
     }
@@ -365,18 +368,6 @@ fn classify_timeout(
         Some(false) => ProposeError::ConnectionLost,
         Some(true) | None => ProposeError::Timeout,
     }
-}
-
-/// Adds a command to the queue. The returned channel receives its outcome when this member has applied it. With a `term`,
-/// this member proposes it as the leader of that term.
-pub(crate) fn enqueue(
-    queue: &Queue,
-    command: Command,
-    term: Option<u64>,
-) -> Result<OutcomeReceiver, ProposeError> {
-    let (sender, outcome) = oneshot::channel();
-    queue.push(command, sender, Instant::now(), term)?;
-    Ok(outcome)
 }
 
 #[cfg(test)]

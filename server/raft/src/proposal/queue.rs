@@ -1,8 +1,14 @@
-//! The commands that wait for a log entry.
+//! The commands that wait for a log entry, and their order.
 //!
-//! Their number and size are limited, and so is the size of a batch. The proposer is woken once for many commands.
+//! The member's own commands go first. Those of clients are in two lanes, cheap and expensive, which take turns; so a cheap
+//! command never shares an entry with an expensive one, and at most two such entries are ahead of it. In each lane the
+//! connections get equal shares of the cost (start-time fair queueing).
+//!
+//! The number and size of the commands are limited, and so is the cost of a batch. The proposer is woken once for many
+//! commands.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use metastore_proto::commandpb::Command;
@@ -11,83 +17,206 @@ use prost::Message;
 use tokio::sync::Notify;
 
 use crate::error::ProposeError;
-use crate::shared_state::waiters::OutcomeSender;
+use crate::shared_state::waiters::Waiter;
 
 /// Maximum number of waiting commands. More are rejected.
-pub(crate) const MAX_QUEUED_COMMANDS: usize = 50_000;
-/// Maximum encoded size of the waiting commands, so that a client that never waits for a response cannot exhaust the
-/// memory. It is enough for 50,000 commands of 5 KiB, which is more than the disk writes in a second. An empty queue
-/// accepts a command of any size.
-pub(crate) const MAX_QUEUED_BYTES: usize = 256 << 20;
+const MAX_QUEUED_COMMANDS: usize = 50_000;
+/// A full queue still accepts this fraction of its limits, from connections with little in it.
+const RESERVE_SHARE: usize = 8;
+/// Cost of the waiting commands below which a connection may use the reserve.
+const MAX_RESERVE_BACKLOG: u64 = 1 << 20;
+/// Cost from which a command is expensive.
+const EXPENSIVE_COST: u64 = 64 << 10;
+/// What a command costs a connection's share in addition to its bytes.
+const COMMAND_COST: u64 = 256;
+const MAX_BATCH_COMMANDS: usize = 4096;
 
-#[derive(Default)]
-struct QueuedCommands {
-    commands: VecDeque<QueuedCommand>,
-    /// Encoded size of all commands.
-    bytes: usize,
+/// Indexes of the lanes.
+const CHEAP: usize = 0;
+const EXPENSIVE: usize = 1;
+const OWN: usize = 2;
+
+/// The position of one client connection in the queue. Each connection has one.
+#[derive(Debug, Default)]
+pub struct ProposalFlow {
+    /// For each lane of clients, the virtual time at which the connection's last command ends.
+    ends: [AtomicU64; 2],
 }
 
-impl QueuedCommands {
-    fn pop_front(&mut self) -> Option<QueuedCommand> {
-        let first = self.commands.pop_front()?;
-        self.bytes -= first.bytes;
-        Some(first)
-    }
+/// On whose behalf a command is proposed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    Member,
+    /// This member as the leader of a term. The command is valid only in that term.
+    Leader(u64),
+    /// A client, with the cost of applying the command in addition to its bytes.
+    Client(&'a ProposalFlow, u64),
 }
 
 struct QueuedCommand {
     command: Command,
+    waiter: Waiter,
     bytes: usize,
-    sender: OutcomeSender,
-    since: Instant,
+    /// Its bytes and the work to apply it, in bytes that take as long to write.
+    cost: u64,
+    /// The virtual time at which its turn comes.
+    start: u64,
     term: Option<u64>,
+}
+
+#[derive(Default)]
+struct Lane {
+    commands: VecDeque<QueuedCommand>,
+    /// The virtual time: the start of the last command that was taken, or its end if it has left the lane empty.
+    now: u64,
+    cost: u64,
+}
+
+impl Lane {
+    /// Takes the commands of a batch. Adds their size to `bytes`.
+    fn take(&mut self, max_cost: u64, bytes: &mut usize) -> Batch {
+        // If all commands fit, they keep the order of their arrival.
+        if self.cost > max_cost || self.commands.len() > MAX_BATCH_COMMANDS {
+            self.commands
+                .make_contiguous()
+                .sort_by_key(|queued| queued.start);
+        }
+        let count = self.commands.len().min(MAX_BATCH_COMMANDS);
+        let mut batch = Batch {
+            commands: Vec::with_capacity(count),
+            waiters: Vec::with_capacity(count),
+            term: None,
+            cost: 0,
+        };
+        let mut end = self.now;
+        while let Some(next) = self.commands.pop_front_if(|next| {
+            let fits = batch.cost + next.cost <= max_cost && batch.commands.len() < count;
+            batch.commands.is_empty() || fits && next.term == batch.term
+        }) {
+            *bytes += next.bytes;
+            self.cost -= next.cost;
+            self.now = self.now.max(next.start);
+            end = end.max(next.start + next.cost + COMMAND_COST);
+            // If the client has given up before the command was proposed, it is dropped.
+            if next.waiter.is_waiting() {
+                batch.term = next.term;
+                batch.cost += next.cost;
+                batch.commands.push(next.command);
+                batch.waiters.push(next.waiter);
+            }
+        }
+        if self.commands.is_empty() {
+            self.now = end;
+        }
+        batch
+    }
+}
+
+#[derive(Default)]
+struct Lanes {
+    lanes: [Lane; 3],
+    /// Encoded size of all commands.
+    bytes: usize,
+    /// Whether the last batch of clients was cheap.
+    is_expensive_next: bool,
+}
+
+impl Lanes {
+    fn len(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.commands.len()).sum()
+    }
+
+    /// Removes the commands for which `take` returns their caller, and returns these.
+    fn remove(
+        &mut self,
+        mut take: impl FnMut(&mut QueuedCommand) -> Option<Waiter>,
+    ) -> Vec<Waiter> {
+        let mut removed = Vec::new();
+        for lane in &mut self.lanes {
+            lane.commands.retain_mut(|queued| {
+                let Some(waiter) = take(queued) else {
+                    return true;
+                };
+                self.bytes -= queued.bytes;
+                lane.cost -= queued.cost;
+                removed.push(waiter);
+                false
+            });
+        }
+        removed
+    }
 }
 
 /// The commands for one entry.
 pub(crate) struct Batch {
     pub(crate) commands: Vec<Command>,
-    pub(crate) senders: Vec<OutcomeSender>,
-    /// When the oldest command was queued.
-    pub(crate) since: Instant,
-    /// The only term in which this member may append them as the leader; none for the commands of clients.
+    pub(crate) waiters: Vec<Waiter>,
+    /// The only term in which this member may append them as the leader; none for other commands.
     pub(crate) term: Option<u64>,
+    pub(crate) cost: u64,
 }
 
-#[derive(Default)]
 pub(crate) struct Queue {
-    queued: Mutex<QueuedCommands>,
+    queued: Mutex<Lanes>,
     filled: Notify,
+    /// Maximum encoded size of the waiting commands. An empty queue accepts a command of any size.
+    max_bytes: usize,
 }
 
 impl Queue {
-    /// Adds a command, or returns an error if the queue is full. With a `term`, the command is valid only in that term.
+    pub(crate) fn new(max_bytes: usize) -> Self {
+        Self {
+            queued: Mutex::default(),
+            filled: Notify::new(),
+            max_bytes,
+        }
+    }
+
+    /// Adds a command, or returns an error if the queue is full.
     pub(crate) fn push(
         &self,
         command: Command,
-        sender: OutcomeSender,
-        since: Instant,
-        term: Option<u64>,
+        waiter: Waiter,
+        origin: Origin<'_>,
     ) -> Result<(), ProposeError> {
         let bytes = command.encoded_len();
-        let was_empty = {
-            let mut queued = self.queued.lock();
-            let was_empty = queued.commands.is_empty();
-            let is_full = queued.commands.len() >= MAX_QUEUED_COMMANDS
-                || queued.bytes + bytes > MAX_QUEUED_BYTES;
-            if is_full && !was_empty {
-                return Err(ProposeError::TooManyRequests);
-            }
-            queued.bytes += bytes;
-            queued.commands.push_back(QueuedCommand {
-                command,
-                bytes,
-                sender,
-                since,
-                term,
-            });
-            was_empty
+        let (flow, cost, term) = match origin {
+            Origin::Member => (None, bytes as u64, None),
+            Origin::Leader(term) => (None, bytes as u64, Some(term)),
+            Origin::Client(flow, work) => (Some(flow), bytes as u64 + work, None),
         };
-        if was_empty {
+        let lane = match flow {
+            None => OWN,
+            Some(_) if cost < EXPENSIVE_COST => CHEAP,
+            Some(_) => EXPENSIVE,
+        };
+        let end = flow.map(|flow| &flow.ends[lane]);
+        let mut queued = self.queued.lock();
+        let (count, now) = (queued.len(), queued.lanes[lane].now);
+        let start = end.map_or(0, |end| end.load(Relaxed).max(now));
+        let may_use_reserve = start.saturating_sub(now) < MAX_RESERVE_BACKLOG;
+        let limit = |max: usize| max + usize::from(may_use_reserve) * (max / RESERVE_SHARE);
+        if count > 0
+            && (count >= limit(MAX_QUEUED_COMMANDS) || queued.bytes + bytes > limit(self.max_bytes))
+        {
+            return Err(ProposeError::TooManyRequests);
+        }
+        if let Some(end) = end {
+            end.store(start + cost + COMMAND_COST, Relaxed);
+        }
+        queued.bytes += bytes;
+        let lane = &mut queued.lanes[lane];
+        lane.cost += cost;
+        lane.commands.push_back(QueuedCommand {
+            command,
+            waiter,
+            bytes,
+            cost,
+            start,
+            term,
+        });
+        drop(queued);
+        if count == 0 {
             self.filled.notify_one();
         }
         Ok(())
@@ -95,17 +224,20 @@ impl Queue {
 
     /// Returns commands that were certainly not appended to the front. The limits do not apply to them again.
     pub(crate) fn put_back(&self, batch: Batch) {
-        let Batch { since, term, .. } = batch;
+        let cost = batch.cost / batch.commands.len().max(1) as u64;
         let mut queued = self.queued.lock();
-        for (command, sender) in batch.commands.into_iter().zip(batch.senders).rev() {
+        for (command, waiter) in batch.commands.into_iter().zip(batch.waiters).rev() {
             let bytes = command.encoded_len();
             queued.bytes += bytes;
-            queued.commands.push_front(QueuedCommand {
+            let lane = &mut queued.lanes[OWN];
+            lane.cost += cost;
+            lane.commands.push_front(QueuedCommand {
                 command,
+                waiter,
                 bytes,
-                sender,
-                since,
-                term,
+                cost,
+                start: 0,
+                term: batch.term,
             });
         }
         drop(queued);
@@ -122,58 +254,36 @@ impl Queue {
         self.filled.notified().await;
     }
 
-    /// Takes up to `max_bytes` of commands, but at least one if there is any. All commands of a batch are bound to the
+    /// Takes commands of up to `max_cost`, but at least one if there is any. All commands of a batch are bound to the
     /// same term, or to none.
-    pub(crate) fn take_batch(&self, max_bytes: usize) -> Option<Batch> {
-        let mut queued = self.queued.lock();
-        let first = queued.commands.front()?;
-        let (since, term) = (first.since, first.term);
-        let count = queued.commands.len().min(4096);
-        let mut batch = Batch {
-            commands: Vec::with_capacity(count),
-            senders: Vec::with_capacity(count),
-            since,
-            term,
-        };
-        let mut bytes = 0;
-        while let Some(next) = queued.commands.front() {
-            if batch.commands.is_empty() {
-                batch.term = next.term;
-            }
-            bytes += next.bytes;
-            let is_full = bytes > max_bytes || batch.commands.len() == count;
-            if !batch.commands.is_empty() && (is_full || next.term != batch.term) {
-                break;
-            }
-            let Some(next) = queued.pop_front() else {
-                break;
-            };
-            // The client has given up before the command was proposed, so it is dropped.
-            if next.sender.is_closed() {
+    pub(crate) fn take_batch(&self, max_cost: u64) -> Option<Batch> {
+        let queued = &mut *self.queued.lock();
+        let first = usize::from(queued.is_expensive_next);
+        for lane in [OWN, first, 1 - first] {
+            if queued.lanes[lane].commands.is_empty() {
                 continue;
             }
-            batch.commands.push(next.command);
-            batch.senders.push(next.sender);
+            let mut bytes = 0;
+            let batch = queued.lanes[lane].take(max_cost, &mut bytes);
+            queued.bytes -= bytes;
+            if !batch.commands.is_empty() {
+                if lane != OWN {
+                    queued.is_expensive_next = lane == CHEAP;
+                }
+                return Some(batch);
+            }
         }
-        (!batch.commands.is_empty()).then_some(batch)
+        None
     }
 
     /// Drops the commands that are bound to another term than `term`, in which this member leads.
     pub(crate) fn drop_other_terms(&self, term: Option<u64>) {
-        let is_outdated = |command: &QueuedCommand| command.term.is_some() && command.term != term;
-        let outdated: VecDeque<QueuedCommand> = {
-            let mut queued = self.queued.lock();
-            if !queued.commands.iter().any(is_outdated) {
-                return;
-            }
-            let all = std::mem::take(&mut queued.commands).into_iter();
-            let (outdated, remaining) = all.partition(is_outdated);
-            queued.commands = remaining;
-            queued.bytes = queued.commands.iter().map(|command| command.bytes).sum();
-            outdated
-        };
-        for command in outdated {
-            let _ = command.sender.send(Err(ProposeError::TermEnded));
+        let outdated = self.queued.lock().remove(|queued| {
+            let is_outdated = queued.term.is_some() && queued.term != term;
+            is_outdated.then(|| queued.waiter.take())
+        });
+        for mut waiter in outdated {
+            waiter.send(Err(ProposeError::TermEnded));
         }
     }
 
@@ -185,139 +295,19 @@ impl Queue {
         limit: Duration,
         error: impl Fn(Instant) -> ProposeError,
     ) {
-        let pop_expired = || {
-            let mut queued = self.queued.lock();
-            let waited = now.saturating_duration_since(queued.commands.front()?.since);
-            (waited > limit).then(|| queued.pop_front())?
-        };
-        while let Some(expired) = pop_expired() {
-            let _ = expired.sender.send(Err(error(expired.since)));
+        let expired = self.queued.lock().remove(|queued| {
+            let is_expired = queued.waiter.is_expired(now, limit);
+            is_expired.then(|| queued.waiter.take())
+        });
+        for mut waiter in expired {
+            waiter.send(Err(error(waiter.since)));
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.queued.lock().commands.len()
+        self.queued.lock().len()
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::shared_state::waiters::OutcomeReceiver;
-    use metastore_proto::commandpb::command::Request;
-    use metastore_proto::requests;
-    use tokio::sync::oneshot;
-
-    fn put(value: &bytes::Bytes) -> Command {
-        requests::command(Request::Put(requests::put("", value.clone())))
-    }
-
-    #[test]
-    fn limits_the_bytes_of_a_batch_but_takes_at_least_one_command() {
-        let queue = Queue::default();
-        let _waiting = ["1", "2", "3"].map(|value| push(&queue, value, None));
-        assert_eq!(queue.take_batch(1).expect("one").commands.len(), 1);
-        assert_eq!(queue.take_batch(1000).expect("two").commands.len(), 2);
-        assert!(queue.take_batch(1000).is_none());
-    }
-
-    /// Adds commands until the queue is full, and returns their number.
-    fn fill(queue: &Queue, value: &bytes::Bytes, since: Instant) -> usize {
-        for count in 0.. {
-            let (sender, _) = oneshot::channel();
-            match queue.push(put(value), sender, since, None) {
-                Ok(()) => {}
-                Err(ProposeError::TooManyRequests) => return count,
-                Err(error) => panic!("{error:?}"),
-            }
-        }
-        unreachable!("the queue is unbounded")
-    }
-
-    #[test]
-    fn the_queue_is_bounded_in_commands_and_bytes() {
-        assert_eq!(
-            fill(&Queue::default(), &b"short"[..].into(), Instant::now()),
-            MAX_QUEUED_COMMANDS
-        );
-        // The commands share one value, which saves memory.
-        let value = vec![0; 1 << 20].into();
-        let queue = Queue::default();
-        let since = Instant::now();
-        let expected = MAX_QUEUED_BYTES / put(&value).encoded_len();
-        assert_eq!(fill(&queue, &value, since), expected);
-        // However the queue is emptied, it accepts the same number again.
-        let limit = Duration::from_secs(1);
-        queue.expire(since + limit * 2, limit, |_| ProposeError::Timeout);
-        assert_eq!(fill(&queue, &value, since), expected);
-        assert!(
-            queue.take_batch(1).is_none(),
-            "none of them has a waiting caller"
-        );
-        assert_eq!(fill(&queue, &value, since), expected);
-    }
-
-    #[test]
-    fn an_empty_queue_accepts_a_command_of_any_size() {
-        let value = vec![0; MAX_QUEUED_BYTES].into();
-        assert_eq!(fill(&Queue::default(), &value, Instant::now()), 1);
-    }
-
-    #[test]
-    fn a_cancelled_command_is_removed_from_the_queue() {
-        let queue = Queue::default();
-        drop(push(&queue, "cancelled", None));
-        assert!(queue.take_batch(1000).is_none());
-        assert_eq!(queue.len(), 0);
-    }
-
-    fn push(queue: &Queue, value: &'static str, term: Option<u64>) -> OutcomeReceiver {
-        let (sender, receiver) = oneshot::channel();
-        let command = put(&value.into());
-        let pushed = queue.push(command, sender, Instant::now(), term);
-        pushed.expect("free capacity");
-        receiver
-    }
-
-    #[test]
-    fn decisions_of_a_leader_have_separate_entries() {
-        let queue = Queue::default();
-        drop(push(&queue, "cancelled", Some(6)));
-        let _waiting = [None, None, Some(7), Some(8), None].map(|term| push(&queue, "v", term));
-        let batches = std::iter::from_fn(|| queue.take_batch(1000));
-        let batches: Vec<_> = batches
-            .map(|batch| (batch.term, batch.commands.len()))
-            .collect();
-        assert_eq!(batches, [(None, 2), (Some(7), 1), (Some(8), 1), (None, 1)]);
-    }
-
-    #[test]
-    fn drops_only_decisions_of_other_terms() {
-        let queue = Queue::default();
-        let terms = [Some(7), None, Some(8)];
-        let mut queued = terms.map(|term| push(&queue, "v", term));
-        let bytes = queue.queued.lock().bytes;
-        queue.drop_other_terms(Some(8));
-        assert_eq!(queue.len(), 2);
-        assert_eq!(queue.queued.lock().bytes, bytes / 3 * 2);
-        queue.drop_other_terms(None);
-        let results = queued.each_mut().map(|receiver| receiver.try_recv());
-        let is_term_ended =
-            |result: &Result<Result<_, _>, _>| matches!(result, Ok(Err(ProposeError::TermEnded)));
-        assert_eq!(results.each_ref().map(is_term_ended), [true, false, true]);
-        let remaining = queue.take_batch(1000).expect("the command of a client");
-        assert_eq!((remaining.term, remaining.commands.len()), (None, 1));
-    }
-
-    #[test]
-    fn commands_that_were_not_appended_are_returned_to_the_front() {
-        let queue = Queue::default();
-        let _waiting = ["first", "second"].map(|value| push(&queue, value, None));
-        let first = queue.take_batch(1).expect("a batch");
-        queue.put_back(first);
-        let batch = queue.take_batch(1000).expect("a batch");
-        let expected = ["first", "second"].map(|value| put(&value.into()));
-        assert_eq!(batch.commands, expected);
-        assert_eq!(queue.queued.lock().bytes, 0);
-    }
-}
+mod tests;

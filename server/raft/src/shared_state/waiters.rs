@@ -14,13 +14,51 @@ use tokio::sync::oneshot;
 
 use crate::error::ProposeError;
 
-pub(crate) type OutcomeSender = oneshot::Sender<Result<Outcome, ProposeError>>;
+type OutcomeSender = oneshot::Sender<Result<Outcome, ProposeError>>;
 pub(crate) type OutcomeReceiver = oneshot::Receiver<Result<Outcome, ProposeError>>;
+
+/// The caller of one command.
+pub(crate) struct Waiter {
+    /// `None` after the caller has got an error.
+    sender: Option<OutcomeSender>,
+    /// When the command was queued.
+    pub(crate) since: Instant,
+}
+
+impl Waiter {
+    pub(crate) fn new(since: Instant) -> (Self, OutcomeReceiver) {
+        let (sender, receiver) = oneshot::channel();
+        let sender = Some(sender);
+        (Self { sender, since }, receiver)
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.sender
+            .as_ref()
+            .is_some_and(|sender| !sender.is_closed())
+    }
+
+    pub(crate) fn send(&mut self, result: Result<Outcome, ProposeError>) {
+        if let Some(sender) = self.sender.take() {
+            // The client may have been disconnected.
+            let _ = sender.send(result);
+        }
+    }
+
+    pub(crate) fn is_expired(&self, now: Instant, limit: Duration) -> bool {
+        now.saturating_duration_since(self.since) > limit
+    }
+
+    /// Moves the caller out, so that it can get its error without a lock.
+    pub(crate) fn take(&mut self) -> Self {
+        let (sender, since) = (self.sender.take(), self.since);
+        Self { sender, since }
+    }
+}
 
 struct Batch {
     sequence: u64,
-    since: Instant,
-    senders: Vec<OutcomeSender>,
+    waiters: Vec<Waiter>,
 }
 
 /// The batches in flight, oldest first.
@@ -32,13 +70,9 @@ pub(crate) struct ProposalWaiters {
 
 impl ProposalWaiters {
     /// Registers a batch before it is proposed. The sequence numbers must be ascending.
-    pub(crate) fn register(&self, sequence: u64, since: Instant, senders: Vec<OutcomeSender>) {
-        self.waiting.fetch_add(senders.len(), Ordering::Relaxed);
-        self.batches.lock().push_back(Batch {
-            sequence,
-            since,
-            senders,
-        });
+    pub(crate) fn register(&self, sequence: u64, waiters: Vec<Waiter>) {
+        self.waiting.fetch_add(waiters.len(), Ordering::Relaxed);
+        self.batches.lock().push_back(Batch { sequence, waiters });
     }
 
     /// Returns whether a client of this member waits for this batch.
@@ -51,31 +85,30 @@ impl ProposalWaiters {
 
     /// Completes a batch with the outcomes of its commands, in their order.
     pub(crate) fn complete(&self, sequence: u64, outcomes: Vec<Outcome>) {
-        let Some(senders) = self.withdraw(sequence) else {
+        let Some(waiters) = self.withdraw(sequence) else {
             return;
         };
-        for (sender, outcome) in senders.into_iter().zip(outcomes) {
-            // The client may have been disconnected.
-            let _ = sender.send(Ok(outcome));
+        for (mut waiter, outcome) in waiters.into_iter().zip(outcomes) {
+            waiter.send(Ok(outcome));
         }
     }
 
     pub(crate) fn fail(&self, sequence: u64, error: ProposeError) {
-        for sender in self.withdraw(sequence).into_iter().flatten() {
-            let _ = sender.send(Err(error));
+        for mut waiter in self.withdraw(sequence).into_iter().flatten() {
+            waiter.send(Err(error));
         }
     }
 
     /// Removes a batch that was certainly not appended, so that it can be proposed again.
-    pub(crate) fn withdraw(&self, sequence: u64) -> Option<Vec<OutcomeSender>> {
+    pub(crate) fn withdraw(&self, sequence: u64) -> Option<Vec<Waiter>> {
         let mut batches = self.batches.lock();
         let index = batches
             .binary_search_by_key(&sequence, |batch| batch.sequence)
             .ok()?;
         let batch = batches.remove(index)?;
         self.waiting
-            .fetch_sub(batch.senders.len(), Ordering::Relaxed);
-        Some(batch.senders)
+            .fetch_sub(batch.waiters.len(), Ordering::Relaxed);
+        Some(batch.waiters)
     }
 
     pub(crate) fn fail_all(&self, error: ProposeError) {
@@ -85,26 +118,36 @@ impl ProposalWaiters {
         }
     }
 
-    /// Fails the batches that have waited for longer than `limit`.
+    /// Fails the commands that have waited for longer than `limit`.
     pub(crate) fn expire(
         &self,
         now: Instant,
         limit: Duration,
         error: impl Fn(Instant) -> ProposeError,
     ) {
-        let is_expired = |oldest: &mut Batch| now.saturating_duration_since(oldest.since) > limit;
-        let pop_expired = || self.batches.lock().pop_front_if(is_expired);
-        while let Some(batch) = pop_expired() {
-            let error = error(batch.since);
-            self.fail_removed(batch, error);
+        let mut expired = Vec::new();
+        self.batches.lock().retain_mut(|batch| {
+            let waiters = batch.waiters.iter_mut();
+            let waiters =
+                waiters.filter(|waiter| waiter.sender.is_some() && waiter.is_expired(now, limit));
+            expired.extend(waiters.map(Waiter::take));
+            let has_callers = batch.waiters.iter().any(|waiter| waiter.sender.is_some());
+            if !has_callers {
+                self.waiting
+                    .fetch_sub(batch.waiters.len(), Ordering::Relaxed);
+            }
+            has_callers
+        });
+        for mut waiter in expired {
+            waiter.send(Err(error(waiter.since)));
         }
     }
 
     fn fail_removed(&self, batch: Batch, error: ProposeError) {
         self.waiting
-            .fetch_sub(batch.senders.len(), Ordering::Relaxed);
-        for sender in batch.senders {
-            let _ = sender.send(Err(error));
+            .fetch_sub(batch.waiters.len(), Ordering::Relaxed);
+        for mut waiter in batch.waiters {
+            waiter.send(Err(error));
         }
     }
 
@@ -119,8 +162,8 @@ mod tests {
     use super::*;
 
     fn batch(waiters: &ProposalWaiters, sequence: u64, since: Instant) -> OutcomeReceiver {
-        let (sender, receiver) = oneshot::channel();
-        waiters.register(sequence, since, vec![sender]);
+        let (waiter, receiver) = Waiter::new(since);
+        waiters.register(sequence, vec![waiter]);
         receiver
     }
 
@@ -146,19 +189,25 @@ mod tests {
     }
 
     #[test]
-    fn only_batches_past_the_limit_expire() {
+    fn only_commands_past_the_limit_expire() {
         let waiters = ProposalWaiters::default();
         let start = Instant::now();
         let mut first = batch(&waiters, 1, start);
-        let mut second = batch(&waiters, 2, start + Duration::from_secs(4));
+        let (old, mut old_receiver) = Waiter::new(start);
+        let (young, mut second) = Waiter::new(start + Duration::from_secs(4));
+        waiters.register(2, vec![young, old]);
         waiters.expire(
             start + Duration::from_secs(6),
             Duration::from_secs(5),
             |_| ProposeError::Timeout,
         );
         assert!(matches!(first.try_recv(), Ok(Err(ProposeError::Timeout))));
+        assert!(matches!(
+            old_receiver.try_recv(),
+            Ok(Err(ProposeError::Timeout))
+        ));
         assert!(second.try_recv().is_err());
-        assert_eq!(waiters.len(), 1);
+        assert!(!waiters.contains(1) && waiters.contains(2));
     }
 
     #[test]

@@ -240,6 +240,7 @@ fn options(id: u64, ids: &[u64], directory: &Path, connect: Connect) -> Options 
             pre_vote: true,
             early_election: true,
             log_retention_bytes: 1 << 30,
+            max_queued_bytes: 256 << 20,
             fsync: true,
             peer_idle_timeout: Duration::from_secs(5),
             slow_apply: WAIT_TIMEOUT,

@@ -2,8 +2,10 @@
 //! unsynced ones.
 //!
 //! Guarantees: there is one bounded batch at a time. Synced and unsynced watches take turns. Unsynced watches with
-//! similar positions share their reads. Only a limited number of streams have large batches.
+//! similar positions share their reads, and those with few events read only these.
+//! Only a limited number of streams have large batches.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -26,6 +28,10 @@ const MAX_UNSYNCED_TRIED: usize = 16;
 /// A large batch has this multiple of the usual size. Together with the largest revision of one put, its response stays
 /// below the 4 MiB that gRPC clients accept by default.
 const LARGE_BATCH_FACTOR: usize = 6;
+/// Unsynced watches read only their own changes if they have less than one in this number of revisions.
+const SPARSE_REVISIONS_PER_CHANGE: usize = 8;
+/// Maximum number of ranges whose changes are read separately.
+const MAX_SPARSE_RANGES: usize = 256;
 
 /// The watches for which commits are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,16 +69,23 @@ impl WatchStream {
     pub(super) fn prepare_batch(&mut self, cx: &mut Context<'_>) -> FetchStep {
         let step = self.next_batch(cx);
         if step == FetchStep::Idle && self.fetch.is_none() {
-            self.large_batches = None;
+            self.release_large_batches();
         }
         step
     }
 
+    pub(super) fn release_large_batches(&mut self) {
+        if std::mem::take(&mut self.has_large_batches) {
+            self.core.large_batches.release(self.id);
+        }
+    }
+
     fn batch_bytes(&self) -> usize {
         let bytes = self.options.response_bytes;
-        match self.large_batches {
-            Some(_) => bytes.saturating_mul(LARGE_BATCH_FACTOR),
-            None => bytes,
+        if self.has_large_batches {
+            bytes.saturating_mul(LARGE_BATCH_FACTOR)
+        } else {
+            bytes
         }
     }
 
@@ -83,9 +96,9 @@ impl WatchStream {
     fn resize_next_batch(&mut self, commits: &[Arc<Commit>]) {
         let bytes: usize = commits.iter().map(|commit| commit.bytes).sum();
         if bytes < self.options.response_bytes {
-            self.large_batches = None;
-        } else if self.large_batches.is_none() {
-            self.large_batches = self.core.large_batches.clone().try_acquire_owned().ok();
+            self.release_large_batches();
+        } else {
+            self.has_large_batches = self.core.large_batches.acquire(self.id);
         }
     }
 
@@ -227,7 +240,10 @@ impl WatchStream {
                 continue;
             }
             self.unsynced.push_back(key);
-            if let Some(through) = self.collect_from_ring(next, i64::MAX) {
+            // Matching all commits of the ring would cost each stream as much as the whole history.
+            let is_far_behind = self.core.matched() - next > EVENTS_PER_READ as i64;
+            let skips_ring = is_far_behind && self.reads_own_changes();
+            if !skips_ring && let Some(through) = self.collect_from_ring(next, i64::MAX) {
                 let commits = std::mem::take(&mut self.scratch);
                 self.build_batch(Reader::Unsynced, next, through, &commits, false);
                 self.recycle_commits(commits);
@@ -266,6 +282,11 @@ impl WatchStream {
         }
     }
 
+    /// Returns whether the unsynced watches look up their changes instead of matching all commits.
+    fn reads_own_changes(&self) -> bool {
+        self.is_sparse && self.group.len() <= MAX_SPARSE_RANGES
+    }
+
     /// Starts to read commits, unless a read is in progress.
     fn start_fetch(&mut self, reader: Reader, from: i64) {
         if self.fetch.is_none() {
@@ -276,12 +297,14 @@ impl WatchStream {
                 with_prev: self.watches.need_prev_kv(),
                 compacted: reader == Reader::Synced,
             };
+            let is_filtered = reader == Reader::Unsynced && self.reads_own_changes();
+            let ranges = is_filtered.then(|| self.group.ranges().cloned().collect());
             self.fetch = Some(HistoryFetch {
                 reader,
                 from,
                 with_prev: limits.with_prev,
-                sets_created: None,
-                state: FetchState::Reading(self.core.read_history(from, limits)),
+                sets_created: is_filtered.then_some(self.sets_created),
+                state: FetchState::Reading(self.core.read_history(from, ranges, limits)),
             });
         }
     }
@@ -325,14 +348,17 @@ impl WatchStream {
             }
         }
         // Synced watches that were created meanwhile start after these commits.
+        let through = read.as_ref().map_or(from, |history| history.through);
         let is_missing_sets = reader == Reader::Unsynced
             && fetch
                 .sets_created
-                .is_some_and(|created| self.has_new_set_at(from, created));
+                .is_some_and(|created| self.has_new_set_in(from..=through, created));
         match read {
             Ok(history) if is_missing_sets || self.watches.need_prev_kv() && !fetch.with_prev => {
-                // Meanwhile a watch was created that needs earlier commits. They are read again.
+                // Meanwhile a watch was created that needs earlier commits. They are read again, without a filter
+                // that the next watch could outdate, too.
                 drop(history);
+                self.is_sparse &= !is_missing_sets;
             }
             Err(HistoryError::LargeCommit) => self.fetch_large_commit(reader, from),
             Ok(mut history) => {
@@ -368,15 +394,18 @@ impl WatchStream {
         self.watches.iter().filter_map(select).collect()
     }
 
-    /// Returns whether an unsynced watch that continues at `from` has a watcher set that the stream has created after the first
-    /// `created` ones.
-    fn has_new_set_at(&mut self, from: i64, created: u64) -> bool {
-        let readers = self.readers_at(Reader::Unsynced, from);
-        readers.into_iter().any(|key| {
-            let set_id = self.watches.get(key).map(|watch| watch.set_id);
-            let set = set_id.and_then(|set_id| self.group.get_mut(set_id));
-            set.is_some_and(|set| set.number > created)
-        })
+    /// Returns whether an unsynced watch that continues at one of `revisions` has a watcher set that the stream has created
+    /// after the first `created` ones.
+    fn has_new_set_in(&mut self, revisions: RangeInclusive<i64>, created: u64) -> bool {
+        self.sets_created > created
+            && self.watches.iter().any(|(_, watch)| {
+                let is_reader = watch.mode == Mode::Unsynced && revisions.contains(&watch.next);
+                is_reader
+                    && self
+                        .group
+                        .get_mut(watch.set_id)
+                        .is_some_and(|set| set.number > created)
+            })
     }
 
     /// Handles a read that failed because the commits are compacted at `revision`.
@@ -435,6 +464,10 @@ impl WatchStream {
                 through = commit.revision;
                 break;
             }
+        }
+        if reader == Reader::Unsynced {
+            let revisions = usize::try_from(through - from).unwrap_or(0);
+            self.is_sparse = batch.change_count() * SPARSE_REVISIONS_PER_CHANGE <= revisions;
         }
         let events = match reader {
             Reader::Synced => batch.seal(through, group, |key| {

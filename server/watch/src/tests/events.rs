@@ -66,8 +66,8 @@ fn responses_are_limited_in_size_but_contain_whole_revisions() {
     assert_eq!(counts, [(2, 3), (3, 3), (4, 3), (5, 3), (6, 1)]);
 }
 
-#[test]
-fn a_limited_number_of_streams_that_are_behind_get_larger_responses() {
+#[tokio::test(start_paused = true)]
+async fn a_limited_number_of_streams_that_are_behind_get_larger_responses() {
     let fixture = Fixture::with_options(Options {
         large_batch_streams: 1,
         ..Options::default()
@@ -90,6 +90,14 @@ fn a_limited_number_of_streams_that_are_behind_get_larger_responses() {
     // The first stream catches up, and so releases its permit.
     assert_eq!([(); 2].map(|()| next_count(&mut first)), [3, 0]);
     assert_eq!([(); 4].map(|()| next_count(&mut second)), [1, 6, 1, 0]);
+
+    for number in 10..20 {
+        fixture.put(&number.to_string(), &"x".repeat(10_000));
+    }
+    assert_eq!([next_count(&mut first), next_count(&mut second)], [1, 1]);
+    // The client of the first stream has stopped reading.
+    tokio::time::advance(crate::large_batches::IDLE_TIMEOUT).await;
+    assert_eq!([(); 2].map(|()| next_count(&mut second)), [1, 6]);
 }
 
 #[test]

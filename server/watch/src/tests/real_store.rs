@@ -71,6 +71,28 @@ pub(super) async fn summary(stream: &mut WatchStream) -> String {
 }
 
 #[tokio::test]
+async fn a_watch_far_behind_reads_only_its_own_events() {
+    use metastore_metrics::Collect;
+
+    let mut member = member();
+    let watchable = WatchableStore::new(member.store.clone());
+    for number in 0..10_000 {
+        put_keys(&mut member.writer, [(number % 5000).to_string()]);
+    }
+    member.writer.set_applied(b"1");
+    member.store.flush().unwrap();
+    let mut stream = watchable.stream(StreamOptions::default());
+    let request = WatchCreateRequest {
+        start_revision: 1,
+        ..metastore_proto::requests::watch("7")
+    };
+    stream.create(request).unwrap();
+    // A scan would return the events in separate batches.
+    assert_eq!(summary(&mut stream).await, "0@10001: 7=1 7=1");
+    assert!(member.store.metric("metastore_store_engine_reads_total") <= 2.0);
+}
+
+#[tokio::test]
 async fn events_of_the_store_are_delivered() {
     let (watchable, mut writer, _directory) = start(Options::default().commit_events);
     let mut stream = watchable.stream(StreamOptions::default());

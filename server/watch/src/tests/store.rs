@@ -202,6 +202,15 @@ impl EventSource for TestStore {
         Ok(history)
     }
 
+    fn key_history(
+        &self,
+        _: &[crate::key_range::KeyRange],
+        _: i64,
+        _: &EventLimits,
+    ) -> Result<Option<History>, HistoryError> {
+        Ok(None)
+    }
+
     fn commit_part(
         &self,
         from: Revision,

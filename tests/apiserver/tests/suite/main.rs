@@ -22,6 +22,7 @@
 //! | health and readiness | `health::*` |
 //! | kubeadm's flags and probes | every member has the flags; `health::kubeadms_probes_and_metric_names` |
 //! | sizes | `sizes::*` |
+//! | a store that one resource cannot fill, and that recovers when it is full | `quota::*`, in which etcd becomes read-only |
 //! | gate ConsistentListFromCache | `cache::lists_of_the_newest_state_come_from_the_cache` |
 //! | gate ListFromCacheSnapshot | `cache::pages_and_exact_lists_come_from_snapshots` |
 //! | gate DetectCacheInconsistency | `cache::the_apiserver_finds_no_inconsistency` |
@@ -38,6 +39,7 @@ mod health;
 mod kubectl;
 mod lists;
 mod objects;
+mod quota;
 mod restarts;
 mod sizes;
 mod watches;

@@ -1,24 +1,10 @@
 //! Size limits of objects.
 
 use anyhow::{Result, ensure};
-use metastore_apiserver_tests::objects::{
-    CONFIG_MAPS, DEFINITIONS, WIDGETS, config_map, definition, widget,
-};
-use metastore_apiserver_tests::{ApiError, Client, Setup, check};
-use metastore_harness::retry;
-use std::time::Duration;
+use metastore_apiserver_tests::objects::{CONFIG_MAPS, WIDGETS, config_map, widget};
+use metastore_apiserver_tests::{ApiError, Setup, check, define_widgets};
 
 const MIB: usize = 1 << 20;
-
-async fn define_widgets(api: &Client) -> Result<()> {
-    api.create(DEFINITIONS, &definition()).await?;
-    retry(Duration::from_secs(60), async || {
-        api.create(WIDGETS, &widget("first", "small"))
-            .await
-            .map(drop)
-    })
-    .await
-}
 
 #[test]
 fn objects_up_to_the_request_limit() -> Result<()> {

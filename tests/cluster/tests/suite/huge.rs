@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use metastore_cluster_tests::memory_limit::MemoryLimit;
+use metastore_cluster_tests::{ENGINE_MEMORY, VALUE_CACHE};
 use metastore_harness::requests::{RangeExt, WatchExt, physical_compaction, put, watch_prefix};
 use metastore_harness::{Clients, Engine, Exit, Process, metastore_binary};
 use metastore_proto::etcdserverpb::DefragmentRequest;
@@ -56,7 +57,12 @@ fn read_setting(name: &str) -> Result<usize> {
 
 impl HugeStore {
     async fn start(keys: usize) -> Result<Self> {
-        let flags = ["--max-txn-ops=1000", "--quota-backend-bytes=-1"];
+        let flags = [
+            "--max-txn-ops=1000",
+            "--quota-backend-bytes=-1",
+            ENGINE_MEMORY,
+            VALUE_CACHE,
+        ];
         let limit = || MemoryLimit::new(LIMIT_MEBIBYTES);
         let limits = [limit()?, limit()?];
         let mut membership = ChangingCluster::start_with(Engine::RocksDb, 1, 1, &flags).await?;

@@ -7,17 +7,19 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use metastore_cluster_tests::client::retry;
-use metastore_cluster_tests::soak;
+use metastore_cluster_tests::{ENGINE_MEMORY, VALUE_CACHE, soak};
 use metastore_harness::requests::{IntoOp, PutExt, delete_range, physical_compaction, put, txn};
 use metastore_harness::{Clients, Cluster, Engine, Spec, Target};
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use crate::memory::{Memory, fill, put_keys, wait_until_stored};
 
-const FLAGS: [&str; 3] = [
+const FLAGS: [&str; 5] = [
     "--max-txn-ops=1000",
     "--max-request-bytes=10485760",
     "--quota-backend-bytes=8589934592",
+    ENGINE_MEMORY,
+    VALUE_CACHE,
 ];
 const KEYS: usize = 1_000_000;
 /// Number of puts in a transaction.

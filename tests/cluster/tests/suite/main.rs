@@ -24,6 +24,7 @@ mod memory_demand;
 mod offline;
 mod one_way;
 mod privileged;
+mod quota_recovery;
 mod runbooks;
 mod slow;
 mod snapshot;

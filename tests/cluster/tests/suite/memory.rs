@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use metastore_cluster_tests::client::retry;
 use metastore_cluster_tests::faults::leader;
-use metastore_cluster_tests::{STABLE_LEADER, soak};
+use metastore_cluster_tests::{ENGINE_MEMORY, STABLE_LEADER, VALUE_CACHE, soak};
 use metastore_harness::requests::{
     IntoOp, WatchExt, compaction, get, put, range, txn, watch_prefix,
 };
@@ -79,6 +79,8 @@ pub(crate) async fn start_single() -> Result<Cluster> {
         "--max-txn-ops=1000",
         "--quota-backend-bytes=8589934592",
         STABLE_LEADER,
+        ENGINE_MEMORY,
+        VALUE_CACHE,
     ];
     let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 1).with_flags(flags);
     Cluster::start(&spec).await
@@ -199,7 +201,8 @@ async fn flood(url: &str, puts: usize) -> Result<PutCounts> {
 const FLOOD: u64 = 960 * MIB;
 
 async fn flood_without_a_quorum(puts: usize) -> Result<()> {
-    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags([STABLE_LEADER]);
+    let flags = [STABLE_LEADER, ENGINE_MEMORY, VALUE_CACHE];
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags(flags);
     let mut cluster = Cluster::start(&spec).await?;
     let leader_index = leader(&cluster).await?;
     let url = cluster.members()[leader_index].client_url().to_owned();

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use metastore_cluster_tests::{STABLE_LEADER, soak};
+use metastore_cluster_tests::{ENGINE_MEMORY, STABLE_LEADER, VALUE_CACHE, soak};
 use metastore_harness::requests::watch;
 use metastore_harness::{Clients, Engine, connect};
 use metastore_proto::etcdserverpb::WatchResponse;
@@ -13,11 +13,13 @@ use crate::members::ChangingCluster;
 use crate::memory::{Memory, list, put_keys, wait_until_stored};
 
 /// The log is short, so that a new member receives a snapshot.
-const FLAGS: [&str; 4] = [
+const FLAGS: [&str; 6] = [
     "--max-txn-ops=1000",
     "--quota-backend-bytes=8589934592",
     "--raft-log-retention-bytes=4194304",
     STABLE_LEADER,
+    ENGINE_MEMORY,
+    VALUE_CACHE,
 ];
 /// Number of watches on each connection.
 const WATCHES: usize = 5;

@@ -122,6 +122,24 @@ fn restore(file: &Path, data: &Path, flags: &[&str]) -> Result<Output> {
     run(&[&["snapshot", "restore", &file, &data], flags].concat())
 }
 
+/// Starts a cluster of one member from a snapshot, which is restored with `options`.
+pub(crate) async fn start_restored(spec: &Spec, file: &Path, options: &[&str]) -> Result<Cluster> {
+    let mut restored = Cluster::prepare(spec)?;
+    let member = restored.member(0);
+    let flags: Vec<String> = member
+        .flags_mut()
+        .iter()
+        .map(|flag| flag.to_string_lossy().into())
+        .collect();
+    let is_identity = |flag: &&String| flag.starts_with("--name") || flag.starts_with("--initial-");
+    let identity = flags.iter().filter(is_identity).map(String::as_str);
+    let identity: Vec<&str> = identity.filter(|flag| !flag.contains("-state=")).collect();
+    let output = restore(file, member.data_dir(), &[&identity, options].concat())?;
+    ensure!(output.status.success(), "{output:?}");
+    member.start().await?;
+    Ok(restored)
+}
+
 /// The hash at a revision, after everything before it has been compacted.
 async fn hash_at(cluster: &Cluster, revision: i64) -> Result<u32> {
     let mut clients = lazy_clients(cluster.members()[0].client_url())?;
@@ -141,19 +159,7 @@ async fn a_snapshot_during_writes_is_consistent() -> Result<()> {
     save(&cluster.clients(0).await?, &file).await?;
     load.progress(100, WAIT).await?;
     load.finish().await?;
-    let mut restored = Cluster::prepare(&spec)?;
-    let member = restored.member(0);
-    let flags: Vec<String> = member
-        .flags_mut()
-        .iter()
-        .map(|flag| flag.to_string_lossy().into())
-        .collect();
-    let is_identity = |flag: &&String| flag.starts_with("--name") || flag.starts_with("--initial-");
-    let identity = flags.iter().filter(is_identity).map(String::as_str);
-    let identity: Vec<&str> = identity.filter(|flag| !flag.contains("-state=")).collect();
-    let output = restore(&file, member.data_dir(), &identity)?;
-    ensure!(output.status.success(), "{output:?}");
-    member.start().await?;
+    let restored = start_restored(&spec, &file, &[]).await?;
     let (revision, ..) = hash(&restored).await?;
     let (restored_hash, original_hash) = (
         hash_at(&restored, revision).await?,

@@ -4,14 +4,18 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::transfer_leadership;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{same_hashes, urls, verify_writes};
-use metastore_harness::requests::{IntoOp, PutExt, delete_range, physical_compaction, put, txn};
+use metastore_harness::requests::{
+    IntoOp, PutExt, delete_range, get, physical_compaction, put, txn,
+};
 use metastore_harness::{Clients, Cluster, Engine, Exit, Spec, Target, released_binary};
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use tonic::Code;
 
 const WAIT: Duration = Duration::from_secs(60);
 /// The longest time without a write while members are replaced and leadership moves.
@@ -160,6 +164,72 @@ async fn members_of_two_releases_delete_many_keys_equally() -> Result<()> {
         for index in 0..3 {
             cluster.member(index).kill()?;
         }
+    }
+    Ok(())
+}
+
+const QUOTA_BYTES: usize = 16 << 20;
+const VALUE_BYTES: usize = 256 << 10;
+
+/// Rewrites one key until the history has grown by twice the quota, or a put fails.
+async fn flood(clients: &mut Clients) -> Result<(), tonic::Status> {
+    for _ in 0..2 * QUOTA_BYTES / VALUE_BYTES {
+        clients.kv.put(put(key(0), vec![7; VALUE_BYTES])).await?;
+    }
+    Ok(())
+}
+
+/// Fills the store through the old member, which raises the alarm. The next write through a new member disarms it.
+async fn raise_alarm_and_recover(old: &Clients, new: &mut Clients) -> Result<()> {
+    let fill = async || loop {
+        flood(&mut old.clone()).await?;
+    };
+    let filled: Result<(), tonic::Status> = tokio::time::timeout(WAIT, fill()).await?;
+    let status = filled.err().context("no rejection")?;
+    ensure!(status.message().ends_with("space exceeded"), "{status}");
+    ensure!(!old.status().await?.errors.is_empty(), "no alarm");
+    // After this read, the new member knows the alarm.
+    new.kv.range(get("a")).await?;
+    new.kv.put(put("a", "x")).await?;
+    retry("the old member accepts writes", WAIT, async || {
+        let mut old = old.clone();
+        let errors = old.status().await?.errors;
+        ensure!(errors.is_empty(), "{errors:?}");
+        old.kv.put(put(key(0), vec![7; VALUE_BYTES])).await?;
+        Ok(())
+    })
+    .await
+}
+
+/// The first member has the old binary. New members decide before they propose, so it applies the same log to the same
+/// data.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of the previous release: tests/cluster/run.sh --ignored upgrade::"]
+async fn new_members_enforce_limits_and_disarm_the_alarm_of_an_old_one() -> Result<()> {
+    let quota = format!("--quota-backend-bytes={QUOTA_BYTES}");
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags([&quota, STABLE_LEADER]);
+    let mut cluster = Cluster::prepare(&spec)?;
+    cluster.member(0).set_binary(Some(released_binary()?));
+    for index in 1..3 {
+        let member = cluster.member(index);
+        member.add_flag("--prefix-quota-keys=/tenant/=1");
+    }
+    cluster.start_members(0..3).await?;
+    let (mut old, mut new) = (cluster.clients(0).await?, cluster.clients(1).await?);
+    new.kv.put(put("compact_rev_key", "0")).await?;
+    new.kv.put(put("/tenant/first", "x")).await?;
+    for leader in [0, 1] {
+        transfer_leadership(&cluster, leader).await?;
+        let excess = put(format!("/tenant/{leader}"), "x");
+        let status = new.kv.put(excess.clone()).await.err();
+        let status = status.context("the limit is not enforced")?;
+        ensure!(status.code() == Code::ResourceExhausted, "{status}");
+        old.kv.put(excess).await?;
+        flood(&mut new).await?;
+        same_hashes(&urls(&cluster)).await?;
+        raise_alarm_and_recover(&old, &mut new).await?;
+        let hash = same_hashes(&urls(&cluster)).await?;
+        ensure!(hash.compact_revision > 0, "{hash:?}");
     }
     Ok(())
 }

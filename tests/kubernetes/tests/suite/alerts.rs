@@ -47,6 +47,10 @@ etcd_mvcc_db_total_size_in_bytes 900000000+0x60
 etcd_mvcc_db_total_size_in_use_in_bytes 900000000+0x60
 metastore_store_history_bytes 700000000+0x60
 
+metastoreQuotaRejectsWrites 2
+metastore_quota_rejections_total,quota="prefix" 0+1x60
+metastore_quota_rejections_total,quota="store" 0+1x60
+
 metastoreStorageErrors 1
 metastore_store_write_errors_total 0+1x60
 
@@ -69,7 +73,7 @@ fn alerts_identify_members_by_their_pods() -> Result<()> {
     let rules = wait_until(&name, TIMEOUT, || find(&name))?["spec"].take();
     evaluate(
         &rules,
-        &[cases(), storage_cases(), firing_cases()?].concat(),
+        &[cases(), storage_cases(), group_cases(), firing_cases()?].concat(),
     )
 }
 
@@ -226,6 +230,57 @@ fn storage_cases() -> Vec<Value> {
         case("earlier, much history", sizes(2e8, None), ratio, true),
         case("earlier, little history", sizes(7e8, None), ratio, false),
         case("slow syncs return", syncs, "metastoreSyncHangs", false),
+    ]
+}
+
+/// Returns cases with a group that changes and one that does not. Each alert must fire for the first at most.
+fn group_cases() -> Vec<Value> {
+    let groups = |bytes: &str, history: &str, size: u32, quota: i32| {
+        let constant = |metric: &str, value: i64| series(metric, 0, "", &format!("{value}+0x60"));
+        let (busy, idle) = (r#",group="/busy/""#, r#",group="/idle/""#);
+        vec![
+            series("metastore_group_bytes", 0, busy, bytes),
+            series("metastore_group_history_bytes", 0, busy, history),
+            series("metastore_group_bytes", 0, idle, "50+0x60"),
+            series("metastore_group_history_bytes", 0, idle, "0+0x60"),
+            constant("etcd_mvcc_db_total_size_in_bytes", size.into()),
+            constant("etcd_server_quota_backend_bytes", quota.into()),
+            constant("metastore_group_quota_bytes", (quota / 2).into()),
+        ]
+    };
+    let (growing, above) = ("metastoreGroupGrowing", "metastoreGroupAboveShare");
+    let (none, slow, fast, large) = ("0+0x60", "0+1x60", "0+10x60", "300+0x60");
+    let compacted = ["100+20x4"; 12].join(" ");
+    vec![
+        case("slow growth", groups(slow, none, 600, 1000), growing, false),
+        case("creations", groups(fast, none, 600, 1000), growing, true),
+        case("updates", groups(none, fast, 600, 1000), growing, true),
+        case(
+            "compacted",
+            groups(none, &compacted, 990, 1000),
+            growing,
+            false,
+        ),
+        case(
+            "in the reserve",
+            groups(fast, none, 1050, 1000),
+            growing,
+            true,
+        ),
+        case("no quota", groups(fast, none, 600, -1), growing, false),
+        case(
+            "within its share",
+            groups(large, none, 350, 1000),
+            above,
+            false,
+        ),
+        case(
+            "with its history",
+            groups(large, large, 650, 1000),
+            above,
+            true,
+        ),
+        case("no share", groups(large, large, 650, -1), above, false),
     ]
 }
 

@@ -28,6 +28,9 @@ impl HistoryRecorder {
     /// Adds the changes that a member has applied since the last call. If some of them are compacted, the history begins
     /// again.
     pub(crate) fn read(&mut self, store: &Store) -> Result<()> {
+        if self.next > store.revision() {
+            return Ok(());
+        }
         // Without a compaction, the history begins with the empty store.
         let compacted = store.compact_revision().max(1);
         if self.next <= compacted {

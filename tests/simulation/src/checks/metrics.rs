@@ -30,6 +30,13 @@ pub(crate) fn check(families: &[MetricFamily]) -> Result<()> {
     Ok(())
 }
 
+/// Returns the value of a gauge or a counter without labels.
+pub(crate) fn value(families: &[MetricFamily], name: &str) -> Option<f64> {
+    let family = families.iter().find(|family| family.name() == name)?;
+    let metric = family.get_metric().first()?;
+    Some(metric.get_gauge().get_value() + metric.get_counter().get_value())
+}
+
 #[cfg(test)]
 mod tests {
     use prometheus::{Gauge, Registry};

@@ -1,4 +1,4 @@
-//! Checks that the history has each acknowledged write at the revision of its response.
+//! Checks that the history has each acknowledged write at the revision of its response, and no rejected one.
 
 use anyhow::{Result, ensure};
 
@@ -24,6 +24,24 @@ pub(crate) fn check(write: &Write, history: &StoreHistory) -> Result<()> {
     Ok(())
 }
 
+/// A put that a quota has rejected.
+#[derive(Clone, Debug)]
+pub(crate) struct Rejection {
+    pub(crate) key: String,
+    /// The start of its value, which no other put has.
+    pub(crate) id: String,
+}
+
+/// Fails if the put was executed nevertheless.
+pub(crate) fn check_rejected(rejection: &Rejection, history: &StoreHistory) -> Result<()> {
+    let mut kvs = history.events(0, i64::MAX).flat_map(|event| &event.kv);
+    ensure!(
+        !kvs.any(|kv| kv.key == rejection.key && kv.value.starts_with(rejection.id.as_bytes())),
+        "received a rejection of a write that is in the history: {rejection:?}"
+    );
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::store_history::tests::event;
@@ -40,5 +58,15 @@ mod tests {
         assert!(is_valid("a", 3) && is_valid("b", 4));
         assert!(!is_valid("a", 4) && !is_valid("a", 5));
         assert!(is_valid("c", 2), "unknown");
+    }
+
+    #[test]
+    fn a_rejected_write_is_not_in_the_history() {
+        let history = StoreHistory::new(2, Vec::new(), vec![event(3, "a", Some("17.."))]);
+        let is_valid = |id: &str| {
+            let (key, id) = ("a".to_owned(), id.to_owned());
+            check_rejected(&Rejection { key, id }, &history).is_ok()
+        };
+        assert!(is_valid("18") && !is_valid("17"));
     }
 }

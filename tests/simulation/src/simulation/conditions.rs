@@ -96,7 +96,7 @@ impl Condition {
 
 /// Runs a cluster under the conditions of a plan. Then it loses its leader, and must serve in the same way with the next one.
 pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
-    let mut cluster = Cluster::start(plan.seed, plan.members)?;
+    let mut cluster = Cluster::start(plan.seed, plan.members, false)?;
     for condition in plan.conditions {
         condition.begin(&mut cluster);
     }
@@ -119,9 +119,7 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
 fn check_service_after(cluster: &mut Cluster, plan: Plan, lost: Address) -> Result<usize> {
     let (members, lost) = (cluster.members(), cluster.id(lost));
     let has_successor = || common_leader(&members).is_some_and(|(leader, _)| Some(leader) != lost);
-    cluster
-        .world
-        .run_until("the others elect a leader", ELECTION_LIMIT, has_successor)?;
+    cluster.run_until("the others elect a leader", ELECTION_LIMIT, has_successor)?;
     Ok(check_service(cluster, plan)?.1)
 }
 
@@ -130,9 +128,7 @@ fn check_service_after(cluster: &mut Cluster, plan: Plan, lost: Address) -> Resu
 fn check_service(cluster: &mut Cluster, plan: Plan) -> Result<(Address, usize)> {
     let members = cluster.members();
     let has_leader = || common_leader(&members).is_some();
-    cluster
-        .world
-        .run_until("all members know the leader", ELECTION_LIMIT, has_leader)?;
+    cluster.run_until("all members know the leader", ELECTION_LIMIT, has_leader)?;
     let first = common_leader(&members).context("no leader")?;
     let value_bytes = plan
         .conditions
@@ -154,7 +150,7 @@ fn check_service(cluster: &mut Cluster, plan: Plan) -> Result<(Address, usize)> 
     }
     let end = cluster.world.elapsed() + plan.time / 2 + ELECTION_LIMIT;
     while results.lock().len() < members.len() {
-        cluster.world.run(POLL_INTERVAL);
+        cluster.run(POLL_INTERVAL);
         cluster.check_no_failure()?;
         let now = common_leader(&members);
         ensure!(

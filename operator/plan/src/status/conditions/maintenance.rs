@@ -7,7 +7,8 @@ use crate::build::patch_error;
 use crate::certificates::tls_rollout;
 use crate::members::alarm::{CorruptionVerdict, has_quota_headroom, resolve_corruption};
 use crate::{
-    AlarmKind, ConditionUpdate, ObservedCluster, PlanInput, Reason, cron, object_conflict, volumes,
+    AlarmKind, ConditionUpdate, DatabaseSize, ObservedCluster, PlanInput, Reason, cron,
+    object_conflict, volumes,
 };
 
 /// While an alarm is active the cluster rejects writes, even if all members are reachable.
@@ -15,12 +16,38 @@ pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpd
     let (reason, message) = if observed.has_alarm(AlarmKind::Corrupt) {
         (Reason::Corrupt, corrupt_message(observed))
     } else if observed.has_alarm(AlarmKind::NoSpace) {
-        (Reason::NoSpace, no_space_message(observed).to_owned())
+        (
+            Reason::NoSpace,
+            append_largest_group(observed, no_space_message(observed)),
+        )
     } else {
         return None;
     };
     let message = format!("writes are rejected: {message}");
     Some(degraded_condition(true, reason, message))
+}
+
+/// Members that recover from a full store raise no alarm, so only the size of their data shows that they reject writes.
+pub(super) fn full_store_condition(observed: &ObservedCluster) -> Option<ConditionUpdate> {
+    let message = "writes that need more space are rejected: the current data fills the quota; delete keys or raise \
+        `quotaBackendBytes`";
+    let mut sizes = observed.maintenance.database_sizes.values();
+    sizes.any(DatabaseSize::is_full).then(|| {
+        degraded_condition(
+            true,
+            Reason::StoreFull,
+            append_largest_group(observed, message),
+        )
+    })
+}
+
+/// The message omits the size of the group: it changes with every write, and the status would be written as often.
+fn append_largest_group(observed: &ObservedCluster, message: &str) -> String {
+    match observed.maintenance.largest_group.as_deref() {
+        None => message.to_owned(),
+        Some("") => format!("{message}; the largest group is that of the keys without a prefix"),
+        Some(prefix) => format!("{message}; the largest group of keys is \"{prefix}\""),
+    }
 }
 
 fn corrupt_message(observed: &ObservedCluster) -> String {

@@ -1,37 +1,43 @@
 //! Reads of keys: KV.Range and KV.RangeStream.
 //!
-//! Guarantees: a large result is read in bounded steps, between which other requests are handled.
+//! Guarantees: a small result is read at once. A large one waits for its connection's turn, is read on another thread, and
+//! is sent as it is read unless it must be sorted.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use metastore_grpc::{EncodedMessage, ResponseSink, decode};
-use metastore_mvcc::{self as mvcc, Query, RangeResult};
+use futures::stream::{self, Stream, StreamExt, TryStreamExt};
+use metastore_grpc::{Code, EncodedMessage, ResponseSink, decode};
+use metastore_mvcc::{Query, RangeCursor, RangeResult, SortTarget};
 use metastore_proto::commandpb::Caller;
 use metastore_proto::etcdserverpb::RangeRequest;
 use metastore_state_machine::{StateView, query_from_request};
 
 use super::KvService;
+use super::memory::MAX_INLINE_KEYS;
 use crate::caller::Credentials;
 use crate::check;
-use crate::error::{self, RpcError, internal_error};
+use crate::connection::{ConnectionState, cancel_when};
+use crate::error::{self, RpcError};
+use crate::response_budget::{MAX_UNCOUNTED_BYTES, Progress};
 use crate::rpc::Method;
-use crate::services::Reply;
+use crate::services::LargeReply;
 use crate::services::response_writer::ResponseWriter;
 use crate::trace;
+use crate::unary_response::{UnaryResponse, UnreadKeys};
 
-/// Maximum number of keys that are read in a single step.
-const MAX_INLINE_KEYS: i64 = 1000;
-
-/// Bytes per step when a large result is read.
-const READ_CHUNK_BYTES: usize = 256 * 1024;
-
+/// Maximum size of a result that is read in the task of its connection.
+const MAX_INLINE_BYTES: u64 = 1 << 20;
+/// Size of the parts in which a larger result is read.
+const PART_BYTES: usize = 256 << 10;
+/// Memory of a result that is sent as it is read: the next part, and those in the buffers of the connection.
+const PARTS_MEMORY_BYTES: u64 = 2 << 20;
 /// Size of the first message of a streamed range. It is small, so that the client can start early.
 const FIRST_RESPONSE_BYTES: usize = 2 * 1024;
-
-/// Size of key-values in a message of a streamed range. etcd uses the same target (`MaxRequestBytes`).
-const RESPONSE_BYTES: usize = 1024 * 1024;
+/// Maximum size of a message, as in etcd (`maxSendBytes`).
+const MAX_RESPONSE_BYTES: u64 = i32::MAX as u64;
 
 /// Tags of `RangeResponse`, except the header.
 const RANGE_MORE: u32 = 3;
@@ -42,7 +48,7 @@ impl KvService {
         &self,
         credentials: &Credentials,
         message: Bytes,
-    ) -> Reply {
+    ) -> LargeReply {
         let request: RangeRequest = decode(message.clone())?;
         if !request.serializable && self.status.borrow().is_learner {
             return Err(error::NOT_SUPPORTED_FOR_LEARNER);
@@ -54,14 +60,23 @@ impl KvService {
         result
     }
 
-    async fn read_range(&self, credentials: &Credentials, request: RangeRequest) -> Reply {
+    async fn read_range(&self, credentials: &Credentials, request: RangeRequest) -> LargeReply {
         if !request.serializable {
             self.read_barrier().await?;
         }
         let query = query_from_request(request);
-        if !self.node.view().is_auth_enabled() && is_single_page(&query) {
+        if !self.node.view().is_auth_enabled() && has_one_key_at_most(&query) {
             let since = Instant::now();
-            let result = self.read_single_page(&query);
+            let result = self.read_inline(&query);
+            if !result
+                .as_ref()
+                .is_ok_and(|message| message.len() > MAX_UNCOUNTED_BYTES)
+            {
+                self.metrics.record_range(result.is_ok(), since);
+                return result.map(Into::into);
+            }
+            let reserved = self.reserve_value(&credentials.connection, query, result);
+            let result = Box::pin(reserved).await;
             self.metrics.record_range(result.is_ok(), since);
             return result;
         }
@@ -70,41 +85,86 @@ impl KvService {
     }
 
     /// Reads a result that can be large, or checks permissions.
-    async fn read_query(&self, credentials: &Credentials, query: Query) -> Reply {
+    async fn read_query(&self, credentials: &Credentials, query: Query) -> LargeReply {
         if !self.node.view().is_auth_enabled() {
-            return self.timed_range(query).await;
+            return self.timed_range(credentials, query).await;
         }
         let (key, end) = (query.key.clone(), query.end.clone());
         let check =
             |view: &StateView, caller: Option<&Caller>| view.auth().check_read(caller, &key, &end);
-        let read = pin!(self.timed_range(query));
+        let read = pin!(self.timed_range(credentials, query));
         self.authorizer
             .read_authorized(credentials, check, read)
             .await
     }
 
-    async fn timed_range(&self, query: Query) -> Reply {
+    async fn timed_range(&self, credentials: &Credentials, query: Query) -> LargeReply {
         let since = Instant::now();
-        let result = self.read_page(query).await;
+        let result = self.read_by_size(credentials, query).await;
         self.metrics.record_range(result.is_ok(), since);
         result
     }
 
-    fn read_single_page(&self, query: &Query) -> Reply {
+    async fn read_by_size(&self, credentials: &Credentials, query: Query) -> LargeReply {
+        let (store, connection) = (self.node.store(), &credentials.connection);
+        if has_one_key_at_most(&query) {
+            let result = self.read_inline(&query);
+            return self.reserve_value(connection, query, result).await;
+        }
+        match store.range_memory(&query, MAX_INLINE_KEYS)? {
+            Some(bytes) if bytes <= MAX_UNCOUNTED_BYTES as u64 => {
+                Ok(self.read_inline(&query)?.into())
+            }
+            Some(bytes) if bytes <= MAX_INLINE_BYTES => {
+                let reservation = connection.responses.reserve(bytes).await;
+                Ok(UnaryResponse::reserved(
+                    self.read_inline(&query)?,
+                    Some(reservation),
+                ))
+            }
+            _ if query.target == SortTarget::Key => {
+                self.read_while_sending(connection, query).await
+            }
+            _ => {
+                let reservation = self.reserve(credentials, vec![query.clone()]).await?;
+                let store = store.clone();
+                let page = connection
+                    .responses
+                    .read(move || Ok(store.range(&query)?))
+                    .await?;
+                Ok(UnaryResponse::reserved(
+                    self.range_response(page),
+                    reservation,
+                ))
+            }
+        }
+    }
+
+    fn read_inline(&self, query: &Query) -> Result<EncodedMessage, RpcError> {
         Ok(self.range_response(self.node.store().range(query)?))
     }
 
-    async fn read_page(&self, query: Query) -> Reply {
-        if is_single_page(&query) {
-            return self.read_single_page(&query);
+    /// Counts the value of a single key. If the client has not read many earlier ones, it is read again after these.
+    async fn reserve_value(
+        &self,
+        connection: &ConnectionState,
+        query: Query,
+        result: Result<EncodedMessage, RpcError>,
+    ) -> LargeReply {
+        let message = result?;
+        if message.len() <= MAX_UNCOUNTED_BYTES {
+            return Ok(message.into());
         }
-        if needs_full_sort(&query) {
-            // Sorting can take long and cannot be split into steps.
-            let store = self.node.store().clone();
-            let page = metastore_blocking::spawn_blocking(move || store.range(&query)).await;
-            return Ok(self.range_response(page.map_err(internal_error)??));
+        let bytes = message.len() as u64;
+        if let Some(reservation) = connection.responses.try_reserve_value(bytes) {
+            return Ok(UnaryResponse::reserved(message, Some(reservation)));
         }
-        self.read_in_chunks(query).await
+        drop(message);
+        let reservation = connection.responses.reserve_value(bytes).await;
+        Ok(UnaryResponse::reserved(
+            self.read_inline(&query)?,
+            Some(reservation),
+        ))
     }
 
     fn range_response(&self, page: RangeResult) -> EncodedMessage {
@@ -115,20 +175,47 @@ impl KvService {
         writer.finish_with_body(page.kvs)
     }
 
-    async fn read_in_chunks(&self, query: Query) -> Reply {
-        let mut cursor = self.node.store().range_cursor(query)?;
-        let mut pieces = Vec::new();
-        let mut last = RangeResult::default();
-        while let Some(mut page) = cursor.next(READ_CHUNK_BYTES)? {
-            pieces.push(Bytes::from(std::mem::take(&mut page.kvs)));
-            last = page;
-            tokio::task::yield_now().await;
+    /// Reads the first part of a result. The index has the length of the rest, with which the message must start.
+    async fn read_while_sending(
+        &self,
+        connection: &Arc<ConnectionState>,
+        query: Query,
+    ) -> LargeReply {
+        let reservation = connection.responses.reserve(PARTS_MEMORY_BYTES).await;
+        let store = self.node.store().clone();
+        let start = connection.responses.read(move || {
+            let mut cursor = store.range_cursor(query)?;
+            let first = cursor.next(PART_BYTES)?.unwrap_or_default();
+            Ok((first, cursor.remaining()?, cursor))
+        });
+        let (mut first, rest, cursor) = start.await?;
+        first.more |= rest.more;
+        if rest.bytes == 0 {
+            return Ok(UnaryResponse::reserved(
+                self.range_response(first),
+                Some(reservation),
+            ));
         }
-        let header = self.node.header(last.revision);
+        let bytes = first.kvs.len() as u64 + rest.bytes;
+        if bytes > MAX_RESPONSE_BYTES {
+            let text = format!(
+                "grpc: trying to send message larger than max ({bytes} vs. {MAX_RESPONSE_BYTES})"
+            );
+            return Err(RpcError::with_text(Code::ResourceExhausted, text));
+        }
+        let unread = UnreadKeys {
+            bytes: rest.bytes as usize,
+            count: rest.kv_count,
+            parts: read_parts(connection.clone(), cursor)
+                .map_ok(|(part, _)| part.kvs.into())
+                .boxed(),
+        };
+        let header = self.node.header(first.revision);
         let writer = ResponseWriter::new(&header)
-            .flag(RANGE_MORE, last.more)
-            .int(RANGE_COUNT, last.count);
-        Ok(writer.finish_with_pieces(pieces))
+            .flag(RANGE_MORE, first.more)
+            .int(RANGE_COUNT, first.count);
+        let start = writer.finish_incomplete(first.kvs.into(), unread.bytes);
+        Ok(UnaryResponse::incomplete(start, unread, reservation))
     }
 
     /// Sends messages of limited size, all from one revision.
@@ -156,87 +243,88 @@ impl KvService {
         let (key, end) = (request.key.clone(), request.range_end.clone());
         let check =
             |view: &StateView, caller: Option<&Caller>| view.auth().check_read(caller, &key, &end);
-        let read = self.stream_range(query_from_request(request), sink);
+        let read = self.stream_range(credentials, query_from_request(request), sink);
         self.authorizer
             .read_authorized(credentials, check, read)
             .await
     }
 
-    async fn stream_range(&self, query: Query, sink: &mut ResponseSink) -> Result<(), RpcError> {
-        if query.count_only {
-            let page = self.node.store().range(&query)?;
-            let response = self.range_response(page);
-            sink.send(EncodedMessage::wrap_in_field_1(response)).await;
-            return Ok(());
+    async fn stream_range(
+        &self,
+        credentials: &Credentials,
+        query: Query,
+        sink: &mut ResponseSink,
+    ) -> Result<(), RpcError> {
+        let (store, connection) = (self.node.store(), &credentials.connection);
+        // A result in another order is one part.
+        let is_sorted = query.target != SortTarget::Key;
+        let is_small = store
+            .range_memory(&query, MAX_INLINE_KEYS)?
+            .is_some_and(|bytes| bytes <= MAX_UNCOUNTED_BYTES as u64);
+        let progress = Arc::<Progress>::default();
+        let reservation = if is_small {
+            None
+        } else if is_sorted {
+            self.reserve(credentials, vec![query.clone()]).await?
+        } else {
+            Some(connection.responses.reserve(PARTS_MEMORY_BYTES).await)
+        };
+        if let Some(reservation) = &reservation {
+            cancel_when(reservation.wait_stalled(&progress, true));
         }
-        let mut cursor = self.node.store().range_cursor(query)?;
-        let mut part = cursor.next(FIRST_RESPONSE_BYTES)?;
-        while let Some(page) = part {
-            part = cursor.next(RESPONSE_BYTES)?;
+        let mut cursor = store.range_cursor(query)?;
+        let first = (is_small || !is_sorted).then(|| next_part(&mut cursor, FIRST_RESPONSE_BYTES));
+        let rest = if is_small || cursor.is_done() {
+            let next = move || (!cursor.is_done()).then(|| next_part(&mut cursor, PART_BYTES));
+            stream::iter(std::iter::from_fn(next)).boxed()
+        } else {
+            read_parts(connection.clone(), cursor).boxed()
+        };
+        let mut parts = stream::iter(first).chain(rest);
+        while let Some((part, is_last)) = parts.try_next().await? {
             // Only the last message has the fields that are not key-values.
-            let response = match part {
-                Some(_) => ResponseWriter::without_header().finish_with_body(page.kvs),
-                None => self.range_response(page),
+            let response = if is_last {
+                self.range_response(part)
+            } else {
+                ResponseWriter::without_header().finish_with_body(part.kvs)
             };
+            let _unwritten = progress.start_part();
             sink.send(EncodedMessage::wrap_in_field_1(response)).await;
         }
         Ok(())
     }
 }
 
-/// Returns whether the result can certainly be read quickly.
-fn is_single_page(query: &Query) -> bool {
-    let limited = (1..=MAX_INLINE_KEYS).contains(&query.limit) && !needs_full_sort(query);
-    query.end.is_empty() || query.count_only || limited
+fn has_one_key_at_most(query: &Query) -> bool {
+    query.end.is_empty() || query.count_only
 }
 
-/// Returns whether all keys must be read before the first one of the result is known.
-fn needs_full_sort(query: &Query) -> bool {
-    let bounds = [
-        query.min_mod_revision,
-        query.max_mod_revision,
-        query.min_create_revision,
-        query.max_create_revision,
-    ];
-    query.target != mvcc::SortTarget::Key || bounds.iter().any(|&bound| bound != 0)
+/// Returns the next part of a result, and whether it is the last one.
+fn next_part(cursor: &mut RangeCursor, bytes: usize) -> Result<(RangeResult, bool), RpcError> {
+    Ok((cursor.next(bytes)?.unwrap_or_default(), cursor.is_done()))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn range_until(end: &'static str, limit: i64) -> Query {
-        Query {
-            key: Bytes::from_static(b"a"),
-            end: Bytes::from(end),
-            limit,
-            ..Query::default()
-        }
-    }
-
-    #[test]
-    fn reads_long_ranges_in_steps() {
-        assert!(is_single_page(&range_until("", 0)));
-        assert!(is_single_page(&range_until("b", 1000)));
-        assert!(!is_single_page(&range_until("b", 0)));
-        assert!(!is_single_page(&range_until("b", 1001)));
-        let count = Query {
-            count_only: true,
-            ..range_until("b", 0)
-        };
-        assert!(is_single_page(&count));
-        let descending = Query {
-            order: mvcc::SortOrder::Descend,
-            ..range_until("b", 1)
-        };
-        assert!(is_single_page(&descending));
-        let newest = Query {
-            target: mvcc::SortTarget::Mod,
-            ..descending
-        };
-        assert!(
-            !is_single_page(&newest),
-            "finding the newest key needs all of them"
-        );
-    }
+/// Returns the remaining parts of a result. From the first one on, the next one is read while one is sent.
+fn read_parts(
+    connection: Arc<ConnectionState>,
+    cursor: RangeCursor,
+) -> impl Stream<Item = Result<(RangeResult, bool), RpcError>> + Send {
+    let read = move |mut cursor: RangeCursor| {
+        connection
+            .responses
+            .read(move || Ok((next_part(&mut cursor, PART_BYTES)?, cursor)))
+    };
+    let parts = async move {
+        stream::try_unfold((Some(read(cursor)), read), |(reading, read)| async move {
+            let Some(reading) = reading else {
+                return Ok(None);
+            };
+            let ((part, is_last), cursor) = reading.await?;
+            Ok(Some((
+                (part, is_last),
+                ((!is_last).then(|| read(cursor)), read),
+            )))
+        })
+    };
+    stream::once(parts).flatten()
 }

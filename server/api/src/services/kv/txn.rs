@@ -11,12 +11,15 @@ use metastore_proto::etcdserverpb::{RequestOp, TxnRequest};
 use metastore_state_machine::{AppliedCommand, Response, StateView, is_read_only, read_txn};
 
 use super::KvService;
+use super::memory::returned_keys;
 use crate::caller::Credentials;
 use crate::check;
-use crate::error::{RpcError, internal_error, unexpected_response_error};
+use crate::error::{internal_error, unexpected_response_error};
+use crate::response_budget::Reservation;
 use crate::rpc::Method;
-use crate::services::Reply;
+use crate::services::LargeReply;
 use crate::services::response_writer::ResponseWriter;
+use crate::unary_response::UnaryResponse;
 
 impl KvService {
     /// A read-only transaction does not use the log.
@@ -24,11 +27,11 @@ impl KvService {
         &self,
         credentials: &Credentials,
         message: Bytes,
-    ) -> Reply {
+    ) -> LargeReply {
         let size = message.len();
         check::encoded_txn(&message, self.node.limits().max_txn_ops)?;
         let request = Request::Txn(decode(message.clone())?);
-        self.node.quota().check(&request).await?;
+        let _pending = self.node.quota().check(&request).await?;
         let Request::Txn(txn) = &request else {
             return Err(unexpected_response_error(&request));
         };
@@ -37,14 +40,27 @@ impl KvService {
             // Boxed, because the futures of writes would contain it, too.
             return Box::pin(self.timed_read_txn(credentials, txn, &message)).await;
         }
+        let queries = returned_keys(txn);
+        let reservation = if queries.is_empty() {
+            None
+        } else {
+            Box::pin(self.reserve_for_write(credentials, &request, size, queries)).await?
+        };
         let applied = self.proposer.propose(credentials, request, size).await?;
-        self.txn_response(applied)
+        self.txn_response(applied, reservation)
     }
 
-    fn txn_response(&self, applied: AppliedCommand) -> Reply {
+    fn txn_response(
+        &self,
+        applied: AppliedCommand,
+        reservation: Option<Reservation>,
+    ) -> LargeReply {
         let header = self.node.header(applied.revision);
         match applied.response {
-            Response::Txn { body, .. } => Ok(ResponseWriter::new(&header).finish_with_body(body)),
+            Response::Txn { body, .. } => {
+                let message = ResponseWriter::new(&header).finish_with_body(body);
+                Ok(UnaryResponse::reserved(message, reservation))
+            }
             other => Err(unexpected_response_error(&other)),
         }
     }
@@ -54,37 +70,36 @@ impl KvService {
         credentials: &Credentials,
         txn: &TxnRequest,
         message: &Bytes,
-    ) -> Reply {
+    ) -> LargeReply {
         let since = Instant::now();
         let result = self.read_txn(credentials, txn).await;
-        let result = result.and_then(|applied| self.txn_response(applied));
         self.record_read(credentials, Method::Txn, message, &result, since);
         result
     }
 
-    async fn read_txn(
-        &self,
-        credentials: &Credentials,
-        txn: &TxnRequest,
-    ) -> Result<AppliedCommand, RpcError> {
+    async fn read_txn(&self, credentials: &Credentials, txn: &TxnRequest) -> LargeReply {
         if !is_serializable(txn) {
             self.read_barrier().await?;
         }
         let check = |view: &StateView, caller: Option<&Caller>| view.check_txn(caller, txn);
         self.authorizer
-            .read_authorized(credentials, check, self.read_txn_blocking(txn))
+            .read_authorized(credentials, check, self.read_txn_in_turn(credentials, txn))
             .await
     }
 
-    async fn read_txn_blocking(&self, txn: &TxnRequest) -> Result<AppliedCommand, RpcError> {
-        let outcome = if is_small_read_txn(txn) {
+    async fn read_txn_in_turn(&self, credentials: &Credentials, txn: &TxnRequest) -> LargeReply {
+        let reservation = self.reserve(credentials, returned_keys(txn)).await?;
+        let outcome = if reservation.is_none() && is_small_read_txn(txn) {
             read_txn(self.node.store(), txn)
         } else {
             let (store, txn) = (self.node.store().clone(), txn.clone());
-            let outcome = metastore_blocking::spawn_blocking(move || read_txn(&store, &txn)).await;
-            outcome.map_err(internal_error)?
+            credentials
+                .connection
+                .responses
+                .read(move || Ok(read_txn(&store, &txn)))
+                .await?
         };
-        Ok(outcome.map_err(internal_error)??)
+        self.txn_response(outcome.map_err(internal_error)??, reservation)
     }
 }
 

@@ -348,8 +348,10 @@ fn every_method_has_a_row() {
     // Messages between members and health checks need no authentication.
     let needs_authentication =
         |method: &String| !method.starts_with("peerpb") && !method.starts_with("grpc");
+    // The matrix also runs against etcd, which lacks the methods of `metastorepb`. The tests of `server/api` cover them.
     let missing: Vec<_> = methods()
         .filter(needs_authentication)
+        .filter(|method| !method.starts_with("metastorepb."))
         .filter(|method| !rows.contains(method))
         .collect();
     assert_eq!(missing, [""; 0]);

@@ -1,0 +1,38 @@
+//! The Usage service: what fills and loads this member.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use metastore_grpc::{EncodedMessage, decode};
+use metastore_node::Node;
+use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
+
+use super::Reply;
+use crate::caller::Credentials;
+use crate::clients::Clients;
+use crate::error::internal_error;
+
+pub(super) struct UsageService {
+    pub(super) node: Node,
+    pub(super) clients: Arc<Clients>,
+}
+
+impl UsageService {
+    pub(super) async fn usage(&self, credentials: &Credentials, message: Bytes) -> Reply {
+        let request: UsageRequest = decode(message)?;
+        let node = self.node.clone();
+        let usage = if request.depth == 0 {
+            // The administrator must get an answer while others keep all readers busy.
+            let usage = metastore_blocking::spawn_blocking(move || node.usage(&request));
+            usage.await.map_err(internal_error)?
+        } else {
+            credentials
+                .connection
+                .responses
+                .read(move || Ok(node.usage(&request)))
+                .await?
+        };
+        let clients = self.clients.describe();
+        Ok(EncodedMessage::encode(&UsageResponse { clients, ..usage }))
+    }
+}

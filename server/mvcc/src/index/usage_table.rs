@@ -1,0 +1,158 @@
+//! The usage of each group and of the tracked prefixes, which every change of the index updates.
+//!
+//! Guarantees: each revision is counted in exactly one group, so the groups add up to the size of the store.
+
+use std::collections::BTreeMap;
+
+use crate::index::entry::Version;
+use crate::index::keys::PackedKey;
+use crate::size::revision_bytes;
+use crate::usage::{Group, Grouping, MAX_GROUPS, MAX_PREFIX_BYTES, Usage};
+
+/// The slot of the groups beyond [`MAX_GROUPS`].
+const OTHER: usize = 0;
+
+#[derive(Debug)]
+pub(crate) struct UsageTable {
+    grouping: Grouping,
+    slots: BTreeMap<Box<[u8]>, usize>,
+    groups: Vec<Usage>,
+    free: Vec<usize>,
+    /// The slot of all keys that start with `last_prefix`. Neighbouring writes are usually in the same group.
+    last_slot: Option<usize>,
+    last_prefix: Vec<u8>,
+    tracked: Vec<(Box<[u8]>, Usage)>,
+}
+
+impl Default for UsageTable {
+    fn default() -> Self {
+        Self::new(Grouping::default(), &[])
+    }
+}
+
+impl UsageTable {
+    pub(crate) fn new(grouping: Grouping, tracked: &[Box<[u8]>]) -> Self {
+        let tracked = tracked.iter().cloned();
+        Self {
+            grouping,
+            slots: BTreeMap::new(),
+            groups: vec![Usage::default()],
+            free: Vec::new(),
+            last_slot: None,
+            last_prefix: Vec::new(),
+            tracked: tracked.map(|prefix| (prefix, Usage::default())).collect(),
+        }
+    }
+
+    /// Counts a put or a deletion. `superseded` is the previous current version.
+    pub(crate) fn count_write(
+        &mut self,
+        key: PackedKey<'_>,
+        version: &Version,
+        superseded: Option<&Version>,
+    ) {
+        let bytes = revision_bytes(version.record_len);
+        let superseded = superseded.filter(|old| old.is_live());
+        self.update(key, |usage| {
+            usage.writes += 1;
+            if version.is_live() {
+                usage.keys += 1;
+                usage.bytes += bytes;
+            } else {
+                usage.history_bytes += bytes;
+            }
+            if let Some(old) = superseded {
+                usage.keys -= 1;
+                usage.bytes -= revision_bytes(old.record_len);
+                usage.history_bytes += revision_bytes(old.record_len);
+            }
+        });
+    }
+
+    /// Counts the removal of a superseded version or a deletion. A group ends with its last revision.
+    pub(crate) fn count_removal(&mut self, key: &[u8], version: &Version) {
+        let bytes = revision_bytes(version.record_len);
+        let slot = self.update(key.into(), |usage| usage.history_bytes -= bytes);
+        if self.groups[slot].total_bytes() == 0 {
+            self.groups[slot] = Usage::default();
+            self.last_slot = None;
+            self.free
+                .extend(self.slots.remove(self.grouping.prefix(key)));
+        }
+    }
+
+    /// Forgets the writes so far, which have only loaded the index.
+    pub(crate) fn reset_writes(&mut self) {
+        self.groups.iter_mut().for_each(|usage| usage.writes = 0);
+        self.tracked
+            .iter_mut()
+            .for_each(|(_, usage)| usage.writes = 0);
+    }
+
+    pub(crate) fn groups(&self) -> Vec<Group> {
+        let named = self
+            .slots
+            .iter()
+            .map(|(prefix, slot)| (Some(prefix), *slot));
+        let other = self.has_other().then_some((None, OTHER));
+        let group = |(prefix, slot): (Option<&Box<[u8]>>, usize)| Group {
+            prefix: prefix.cloned(),
+            usage: self.groups[slot],
+        };
+        named.chain(other).map(group).collect()
+    }
+
+    /// Returns the usage of a group. If it has no slot, that is the usage of all such groups.
+    pub(crate) fn group(&self, prefix: &[u8]) -> Usage {
+        self.groups[self.slots.get(prefix).copied().unwrap_or(OTHER)]
+    }
+
+    pub(crate) fn tracked(&self, prefix: &[u8]) -> Option<Usage> {
+        let tracked = self
+            .tracked
+            .iter()
+            .find(|(tracked, _)| **tracked == *prefix);
+        tracked.map(|(_, usage)| *usage)
+    }
+
+    /// Changes the usage of a key's group and of its tracked prefixes. Returns the slot of the group.
+    fn update(&mut self, key: PackedKey<'_>, change: impl Fn(&mut Usage)) -> usize {
+        let slot = match self.last_slot {
+            Some(slot) if key.starts_with(&self.last_prefix) => slot,
+            _ => self.find_slot(key),
+        };
+        change(&mut self.groups[slot]);
+        for (prefix, usage) in &mut self.tracked {
+            if key.starts_with(prefix) {
+                change(usage);
+            }
+        }
+        slot
+    }
+
+    fn find_slot(&mut self, key: PackedKey<'_>) -> usize {
+        self.last_prefix.clear();
+        key.copy(0..key.len().min(MAX_PREFIX_BYTES), &mut self.last_prefix);
+        let (prefix, is_complete) = self.grouping.split(&self.last_prefix);
+        let slot = match self.slots.get(prefix) {
+            Some(slot) => *slot,
+            // While other groups have revisions, this one may be among them.
+            None if self.has_other() || self.slots.len() == MAX_GROUPS => OTHER,
+            None => {
+                let slot = self.free.pop().unwrap_or_else(|| {
+                    self.groups.push(Usage::default());
+                    self.groups.len() - 1
+                });
+                self.slots.insert(prefix.into(), slot);
+                slot
+            }
+        };
+        self.last_prefix.truncate(prefix.len());
+        self.last_slot = is_complete.then_some(slot);
+        slot
+    }
+
+    fn has_other(&self) -> bool {
+        self.groups[OTHER].total_bytes() > 0
+    }
+}

@@ -1,0 +1,60 @@
+//! Visits the leaves of the index with all their versions, in steps.
+//!
+//! Guarantees: the lock is held only while leaves are selected. Each key that stays in the index is visited once, but not
+//! all at the same revision.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use metastore_proto::{KeyRange, RangeEnd};
+
+use crate::index::{Leaf, SkipPolicy};
+use crate::shared::StoreInner;
+
+/// Number of leaves that are checked per lock, and that are selected.
+const CHECKED_PER_LOCK: usize = 512;
+const SELECTED_PER_LOCK: usize = 16;
+
+pub(crate) const ALL_KEYS: KeyRange<&[u8]> = KeyRange {
+    from: &[],
+    to: RangeEnd::Unbounded,
+};
+
+impl StoreInner {
+    /// Visits the leaves that `select` accepts, with their entries in the range. Breaks if `visit` does.
+    pub(crate) fn visit_leaves(
+        &self,
+        key_range: KeyRange<&[u8]>,
+        select: &dyn Fn(&Leaf) -> bool,
+        visit: &mut dyn FnMut(&Leaf, Range<usize>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let single_end = key_range
+            .is_single_key()
+            .then(|| [key_range.from, &[0]].concat());
+        let to = single_end.as_deref().or(key_range.bound());
+        let mut next = Some(key_range.from.to_vec());
+        while let Some(from) = next.take() {
+            let (mut leaves, mut checked) = (Vec::new(), 0);
+            let mut collect = |leaf: &Arc<Leaf>, range: Range<usize>| {
+                if checked == CHECKED_PER_LOCK || leaves.len() == SELECTED_PER_LOCK {
+                    next = Some(leaf.key(range.start).to_vec());
+                    return ControlFlow::Break(());
+                }
+                checked += 1;
+                if select(leaf) {
+                    leaves.push((Arc::clone(leaf), range));
+                }
+                ControlFlow::Continue(())
+            };
+            let _ = self
+                .index
+                .read()
+                .tree
+                .walk(&from, to, SkipPolicy::Nothing, &mut collect);
+            for (leaf, range) in leaves {
+                visit(&leaf, range)?;
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,53 @@
+//! Decides which streams get large batches while they are behind.
+//!
+//! Guarantees: a limited number of streams have a permit. A stream whose client has stopped reading loses its permit when
+//! another one needs it, and keeps only the batch that it already has. The number of such streams is limited, too.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::registry::StreamId;
+
+/// Time without a new batch after which a stream can lose its permit. A busy kube-apiserver needs a tenth of a second for
+/// a response.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
+/// Maximum number of streams with a large batch, as a multiple of the permits.
+const IDLE_FACTOR: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct LargeBatchPermits {
+    /// The streams with a large batch, and when they last used their permit.
+    holders: Mutex<Vec<(StreamId, Instant)>>,
+    max_holders: usize,
+}
+
+impl LargeBatchPermits {
+    pub(crate) fn new(max_holders: usize) -> Self {
+        let holders = Mutex::default();
+        Self {
+            holders,
+            max_holders,
+        }
+    }
+
+    /// Gives a stream a permit, or renews it. Returns false if there is none.
+    pub(crate) fn acquire(&self, stream: StreamId) -> bool {
+        let (mut holders, now) = (self.holders.lock(), Instant::now());
+        holders.retain(|(holder, _)| *holder != stream);
+        let active = holders
+            .iter()
+            .filter(|(_, used)| now - *used < IDLE_TIMEOUT);
+        let is_available =
+            active.count() < self.max_holders && holders.len() < IDLE_FACTOR * self.max_holders;
+        if is_available {
+            holders.push((stream, now));
+        }
+        is_available
+    }
+
+    pub(crate) fn release(&self, stream: StreamId) {
+        self.holders.lock().retain(|(holder, _)| *holder != stream);
+    }
+}
