@@ -10,9 +10,7 @@ use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::transfer_leadership;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{same_hashes, urls, verify_writes};
-use metastore_harness::requests::{
-    IntoOp, PutExt, delete_range, get, physical_compaction, put, txn,
-};
+use metastore_harness::requests::{IntoOp, PutExt, delete_range, physical_compaction, put, txn};
 use metastore_harness::{Clients, Cluster, Engine, Exit, Spec, Target, released_binary};
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use tonic::Code;
@@ -179,8 +177,8 @@ async fn flood(clients: &mut Clients) -> Result<(), tonic::Status> {
     Ok(())
 }
 
-/// Fills the store through the old member, which raises the alarm. The next write through a new member disarms it.
-async fn raise_alarm_and_recover(old: &Clients, new: &mut Clients) -> Result<()> {
+/// Fills the store through the old member, which raises the alarm. Writes through a new member disarm it.
+async fn raise_alarm_and_recover(old: &Clients, new: &Clients) -> Result<()> {
     let fill = async || loop {
         flood(&mut old.clone()).await?;
     };
@@ -188,11 +186,10 @@ async fn raise_alarm_and_recover(old: &Clients, new: &mut Clients) -> Result<()>
     let status = filled.err().context("no rejection")?;
     ensure!(status.message().ends_with("space exceeded"), "{status}");
     ensure!(!old.status().await?.errors.is_empty(), "no alarm");
-    // After this read, the new member knows the alarm.
-    new.kv.range(get("a")).await?;
-    new.kv.put(put("a", "x")).await?;
+    // The old member raises the alarm again until its own compaction has freed the space.
     retry("the old member accepts writes", WAIT, async || {
-        let mut old = old.clone();
+        let (mut old, mut new) = (old.clone(), new.clone());
+        new.kv.put(put("a", "x")).await?;
         let errors = old.status().await?.errors;
         ensure!(errors.is_empty(), "{errors:?}");
         old.kv.put(put(key(0), vec![7; VALUE_BYTES])).await?;
@@ -227,7 +224,7 @@ async fn new_members_enforce_limits_and_disarm_the_alarm_of_an_old_one() -> Resu
         old.kv.put(excess).await?;
         flood(&mut new).await?;
         same_hashes(&urls(&cluster)).await?;
-        raise_alarm_and_recover(&old, &mut new).await?;
+        raise_alarm_and_recover(&old, &new).await?;
         let hash = same_hashes(&urls(&cluster)).await?;
         ensure!(hash.compact_revision > 0, "{hash:?}");
     }
