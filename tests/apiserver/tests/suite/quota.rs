@@ -74,6 +74,9 @@ async fn delete_widgets(api: &Client) -> Result<()> {
     for_each(items(&list)?, WIDTH, async |object| {
         let path = format!("{WIDGETS}/{}", name(object));
         api.delete(&path).await?;
+        if object["metadata"]["finalizers"].is_null() {
+            return Ok(());
+        }
         let patch = json!({"metadata": {"finalizers": null}});
         api.patch(&path, "merge", &patch).await.map(drop)
     })
