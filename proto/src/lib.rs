@@ -22,6 +22,9 @@ pub use key_text::printable_key;
 /// The encoded `google.protobuf.FileDescriptorSet` of all files, with which tests read any message by reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
+/// Length of the prefix of each gRPC message: whether it is compressed, and its length.
+pub const PREFIX_BYTES: usize = 5;
+
 /// A stored key and its events.
 pub mod mvccpb {
     include!(concat!(env!("OUT_DIR"), "/mvccpb.rs"));
@@ -68,6 +71,14 @@ pub mod changespb {
     include!(concat!(env!("OUT_DIR"), "/changespb.rs"));
 }
 
+/// The protocol between members.
 pub mod peerpb {
+    /// Metadata key: the cluster of both members.
+    pub const CLUSTER_ID_KEY: &str = "x-metastore-cluster";
+    /// Metadata key: the member that sends a request to another one.
+    pub const SENDER_KEY: &str = "x-metastore-from";
+    /// Metadata key: the member that the request is for.
+    pub const RECEIVER_KEY: &str = "x-metastore-to";
+
     include!(concat!(env!("OUT_DIR"), "/peerpb.rs"));
 }

@@ -4,9 +4,7 @@
 //! response is distinguished from a truncated one.
 
 use anyhow::{Result, bail};
-
-/// The prefix of a gRPC message: whether it is compressed, and its length.
-const PREFIX_BYTES: usize = 5;
+use metastore_proto::PREFIX_BYTES;
 
 /// Counts the fields with one number in gRPC messages that arrive in chunks.
 #[derive(Debug)]

@@ -253,10 +253,7 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
 
 /// Makes the entry of a directory in its parent durable.
 fn sync_parent(directory: &Path) -> Result<(), Error> {
-    let parent = parent_directory(directory);
-    File::open(parent)
-        .and_then(|parent| parent.sync_all())
-        .map_err(failure("sync", parent))
+    metastore_engine::sync_parent(directory).map_err(failure("sync", parent_directory(directory)))
 }
 
 /// Makes the path of an empty directory durable, because the process that created it may have been killed before. Errors are

@@ -6,11 +6,13 @@ use std::path::Path;
 use metastore_engine::Kind;
 use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
 
-use crate::etcd::fuzzing::{read_fingerprint, write_fingerprint};
+use crate::etcd::fuzzing::{
+    read_fingerprint, read_wait_record, write_fingerprint, write_wait_record,
+};
 use crate::{DataDirectory, Identity, Location};
 
 /// Opens the data directory of a member and reads its identity and the state of etcd's files at their import. The parts of
-/// the input are the marker file, the identity, and the file `ETCD`.
+/// the input are the marker file, the identity, and the files `ETCD` and `WAITING`.
 pub const MEMBER: Decoder = Decoder {
     name: "data-directory",
     generate: || vec![write_files()],
@@ -43,6 +45,9 @@ fn open(parts: &[&[u8]]) -> Result<(), Box<dyn std::error::Error>> {
     if let Some(fingerprint) = parts.get(FILES.len()) {
         read_fingerprint(fingerprint)?;
     }
+    if let Some(record) = parts.get(FILES.len() + 1) {
+        read_wait_record(record)?;
+    }
     Ok(())
 }
 
@@ -54,7 +59,7 @@ fn write_files() -> Vec<u8> {
     let member = files.path().join("member");
     let read = |name: &str| fs::read(member.join(name)).expect("the file exists");
     let [marker, identity] = FILES.map(read);
-    join_parts(&[marker, identity, write_fingerprint()])
+    join_parts(&[marker, identity, write_fingerprint(), write_wait_record()])
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metastore_engine::{Engine, parent_directory};
+use metastore_engine::{Engine, sync_parent};
 use metastore_mvcc::{Snapshot, Store};
 use metastore_snapshot::{Export, Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
@@ -109,7 +109,7 @@ pub(crate) fn write_file(state: Snapshot, path: &Path) -> anyhow::Result<()> {
             .map_err(io::IntoInnerError::into_error)?
             .sync_all()?;
         fs::rename(&part, path)?;
-        anyhow::Ok(File::open(parent_directory(path))?.sync_all()?)
+        anyhow::Ok(sync_parent(path)?)
     })();
     result.inspect_err(|_| drop(fs::remove_file(&part)))
 }

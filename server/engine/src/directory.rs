@@ -89,6 +89,14 @@ pub fn replace_file(path: &Path, temporary: &Path, content: &[u8]) -> io::Result
     file.write_all(content)?;
     file.sync_all()?;
     fs::rename(temporary, path)?;
+    sync_parent(path)
+}
+
+/// Makes the creation, renaming or deletion of `path` durable.
+///
+/// # Errors
+/// The directory that contains it cannot be opened or synced.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent_directory(path))?.sync_all()
 }
 

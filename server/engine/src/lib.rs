@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use batch::{Batch, Operation, Operations};
-pub use directory::{parent_directory, replace_file};
+pub use directory::{parent_directory, replace_file, sync_parent};
 pub use engine::{Engine, EngineSnapshot, Kind, Options, ReadRows, ReclaimProgress, RowVisitor};
 pub use error::Error;
 pub use keyspace::Keyspace;

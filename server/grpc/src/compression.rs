@@ -6,10 +6,11 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::HeaderValue;
+use metastore_proto::PREFIX_BYTES;
 use metastore_proto::gzip;
 
 use crate::code::Code;
-use crate::message::{EncodedMessage, PREFIX_BYTES};
+use crate::message::EncodedMessage;
 use crate::status::Status;
 
 /// Longer messages are compressed on a thread for blocking work.

@@ -1,11 +1,9 @@
 //! Encoded messages, which are sent without a copy.
 
 use bytes::{Buf as _, Bytes};
+use metastore_proto::PREFIX_BYTES;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
-
-/// Length of the prefix of each message: whether it is compressed, and its length.
-pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// A gRPC message with its prefix, in one or more chunks.
 #[derive(Debug, Clone, Default)]

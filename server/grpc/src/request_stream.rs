@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::stream::{BoxStream, Stream, StreamExt};
 use hyper::body::{Body as _, Incoming};
+use metastore_proto::PREFIX_BYTES;
 use metastore_proto::description::Described;
 use metastore_proto::nesting;
 use prost::Message;
@@ -16,7 +17,6 @@ use prost::Message;
 use crate::code::Code;
 use crate::compression::Encoding;
 use crate::counters::MethodCounters;
-use crate::message::PREFIX_BYTES;
 use crate::receive_budget::{ConnectionBudget, PartialRequest};
 use crate::status::Status;
 

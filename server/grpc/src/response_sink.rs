@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use metastore_proto::PREFIX_BYTES;
 use parking_lot::Mutex;
 
 use crate::compression::Encoding;
 use crate::counters::MethodCounters;
-use crate::message::{EncodedMessage, MessageChunks, PREFIX_BYTES};
+use crate::message::{EncodedMessage, MessageChunks};
 use crate::status::Status;
 
 /// Small messages that are available together are sent in one frame of HTTP/2 with this maximum payload. A frame costs

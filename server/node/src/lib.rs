@@ -37,7 +37,7 @@ pub use error::{DowngradeError, Error, QuotaExceeded};
 pub use membership::Membership;
 pub use metastore_raft::{
     Connect, ExistingCluster, Failure, PeerStream, PeerStreamFuture, ProposalFlow, Routes,
-    SENDER_HEADER, Settings as RaftSettings, fetch_existing_cluster, plain_tcp,
+    Settings as RaftSettings, fetch_existing_cluster, plain_tcp,
 };
 pub use metastore_state_machine::membership::identity::InitialMember;
 pub use metrics::NodeMetrics;

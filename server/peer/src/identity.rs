@@ -1,15 +1,9 @@
 //! Every request names the cluster, its sender and its receiver. The receiver rejects requests with other ids.
 
+use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
-
-/// Metadata key: the cluster of both members.
-pub(crate) const CLUSTER_ID_KEY: &str = "x-metastore-cluster";
-/// Metadata key: the member that sends a request to another one.
-pub const SENDER_KEY: &str = "x-metastore-from";
-/// Metadata key: the member that the request is for.
-pub(crate) const RECEIVER_KEY: &str = "x-metastore-to";
 
 /// Adds the ids of the cluster, the sender and the receiver to each request.
 #[derive(Clone)]

@@ -18,6 +18,7 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::try_unfold;
 use http::HeaderValue;
+use metastore_proto::PREFIX_BYTES;
 use metastore_proto::description::{Message, Method};
 use metastore_proto::gzip;
 use metastore_proto::nesting::{check_described, count_described};
@@ -32,8 +33,6 @@ const MAX_MESSAGE_BYTES: usize = 4 << 20;
 /// limit, `--max-txn-ops`, which the proxy does not know. An encoded operation can have two bytes, and needs a hundred times
 /// as much when it is decoded.
 const MAX_NESTED_MESSAGES: usize = 100_000;
-/// A flag and the length before each message.
-const PREFIX_BYTES: usize = 5;
 /// Maximum time between the start and the end of a message.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -36,9 +36,7 @@ pub use handle::{LogIndexes, Options, RaftHandle, Settings};
 pub use lease_requests::{NotPrimaryLessor, PrimaryLessor, Renewal};
 pub use log::{initial as initial_log, store as log_store};
 pub use membership::joining::{ExistingCluster, fetch_existing_cluster};
-pub use metastore_peer::{
-    Connect, PeerStream, PeerStreamFuture, SENDER_KEY as SENDER_HEADER, plain_tcp,
-};
+pub use metastore_peer::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
 pub use proposal::proposer::MAX_COMMAND_BYTES;
 pub use proposal::queue::ProposalFlow;
 pub use replica::disk_space::{NeedsSpace, free_bytes};

@@ -16,13 +16,13 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use metastore_node::Node;
+use metastore_switch::Member;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::http2::{FlowControl, ListenerSettings};
 use metastore_transport::listen::BoundListener;
 use metastore_transport::stream::{Stream, starts_with_tls};
 use metastore_transport::tls::ServerTls;
-use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
@@ -57,17 +57,7 @@ pub(super) fn router(node: &Node) -> Router {
 
 /// Follows peerMembersHandler of `server/etcdserver/api/etcdhttp/peer.go`.
 fn members_page(node: &Node) -> Response {
-    let current = node.view().members();
-    let members: Vec<_> = current
-        .iter()
-        .map(|member| MemberPage {
-            id: member.id,
-            peer_urls: &member.peer_urls,
-            is_learner: member.is_learner,
-            name: &member.name,
-            client_urls: &member.client_urls,
-        })
-        .collect();
+    let members = Vec::from_iter(node.view().members().iter().map(Member::from));
     let cluster = format!("{:x}", node.header(0).cluster_id);
     let headers = [
         ("X-Etcd-Cluster-ID", cluster),
@@ -75,20 +65,6 @@ fn members_page(node: &Node) -> Response {
     ];
     let page = serde_json::to_string(&members).expect("plain structs always become JSON");
     (headers, format!("{page}\n")).into_response()
-}
-
-/// A member in the format of etcd's peers; the order of the fields is etcd's.
-#[derive(Serialize)]
-struct MemberPage<'a> {
-    id: u64,
-    #[serde(rename = "peerURLs")]
-    peer_urls: &'a [String],
-    #[serde(rename = "isLearner", skip_serializing_if = "std::ops::Not::not")]
-    is_learner: bool,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    name: &'a str,
-    #[serde(rename = "clientURLs", skip_serializing_if = "<[String]>::is_empty")]
-    client_urls: &'a [String],
 }
 
 /// Returns the same response as Go's http.NotFound.
@@ -195,6 +171,7 @@ mod tests {
     use std::task::Poll;
 
     use futures::FutureExt;
+    use metastore_proto::peerpb::SENDER_KEY;
     use metastore_transport::connection_limit::Limited;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
     use tokio::time::Instant;
@@ -278,11 +255,7 @@ mod tests {
     async fn a_member_keeps_its_connection_at_the_limit() {
         let (full_limit, _open) = limit_at_capacity().await;
         let mut stream = port(&full_limit);
-        request_members(
-            &mut stream,
-            &format!("{}: 7\r\n", metastore_node::SENDER_HEADER),
-        )
-        .await;
+        request_members(&mut stream, &format!("{}: 7\r\n", SENDER_KEY)).await;
         stream.write_all(b"GET /mem").await.expect("open");
         assert_eq!(
             time_until_closed(stream).await.as_secs(),

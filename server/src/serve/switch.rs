@@ -158,6 +158,5 @@ fn options(config: &Config, has_tls: bool) -> anyhow::Result<Options> {
             keepalive_timeout: connections.keepalive_timeout,
         },
         engine: config.data.location.engine.name(),
-        sender_header: metastore_node::SENDER_HEADER,
     })
 }

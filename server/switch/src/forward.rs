@@ -1,6 +1,6 @@
 //! Forwards a request of a client to etcd.
 //!
-//! Guarantees that etcd never takes the user of a request from the certificate of this member.
+//! Guarantees that etcd, while authentication is enabled, accepts no request under the certificate of this member.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use futures::{FutureExt, StreamExt};
-use http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderName};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version};
+use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderName};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, BodyStream, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use metastore_proto::PREFIX_BYTES;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{RangeRequest, ResponseHeader, StatusResponse};
 use metastore_proto::requests::get;
-use metastore_transport::http_response::http_error;
+use metastore_transport::http_response::{document, http_error};
+use metastore_transport::http2::is_grpc;
 use metastore_transport::stream::Stream;
 use prost::Message;
 use tonic::body::Body;
@@ -35,8 +37,12 @@ const TOKEN_HEADER: HeaderName = HeaderName::from_static("token");
 const INVALID_TOKEN: HeaderValue = HeaderValue::from_static("forwarded");
 const ACCESS_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// This method would block another member, while etcd tolerates no fault.
-const DEFRAGMENT_METHOD: &str = "/etcdserverpb.Maintenance/Defragment";
+/// Defragmentation would block another member, while etcd tolerates no fault. These are its paths in gRPC and in the gateway.
+const DEFRAGMENT_PATHS: [&str; 3] = [
+    "/etcdserverpb.Maintenance/Defragment",
+    "/v3/maintenance/defragment",
+    "/v3beta/maintenance/defragment",
+];
 /// The methods from whose responses tools read the id of the local member.
 const IDENTIFYING_METHODS: [&str; 3] = [
     "/etcdserverpb.Maintenance/Status",
@@ -44,8 +50,6 @@ const IDENTIFYING_METHODS: [&str; 3] = [
     "/etcdserverpb.Cluster/MemberList",
 ];
 const MAX_IDENTIFYING_RESPONSE_BYTES: usize = 1 << 20;
-/// The flag of compression and the length that precede a message of gRPC.
-const MESSAGE_PREFIX_BYTES: usize = 5;
 
 type ForwardError = Box<dyn Error + Send + Sync>;
 
@@ -59,9 +63,8 @@ pub(crate) async fn forward(
     if transport == Transport::OwnTls {
         hide_own_identity(request.headers_mut());
     }
-    if request.uri().path() == DEFRAGMENT_METHOD {
-        let message = "the member waits for a majority, and has nothing to defragment";
-        return Status::failed_precondition(message).into_http();
+    if DEFRAGMENT_PATHS.contains(&request.uri().path()) {
+        return reject_defragmentation(&request);
     }
     if !is_grpc(&request) {
         let response = forward_http(member, transport, request).await;
@@ -99,6 +102,17 @@ pub(crate) async fn check_anonymous_access(channel: Channel) -> AnonymousAccess 
     }
 }
 
+fn reject_defragmentation(request: &Request<Incoming>) -> Response<axum::body::Body> {
+    let message = "the member waits for a majority, and has nothing to defragment";
+    if is_grpc(request) {
+        return Status::failed_precondition(message).into_http();
+    }
+    let error = serde_json::json!({ "code": Code::FailedPrecondition as i32, "message": message });
+    let mut response = document("application/json", error.to_string());
+    *response.status_mut() = StatusCode::BAD_REQUEST;
+    response
+}
+
 /// Gives a request a token unless it has one, because etcd uses the certificate only for requests without a token.
 fn hide_own_identity(headers: &mut HeaderMap) {
     // This header could name the token as one that is not to be forwarded.
@@ -106,12 +120,6 @@ fn hide_own_identity(headers: &mut HeaderMap) {
     if !headers.contains_key(TOKEN_HEADER) && !headers.contains_key(AUTHORIZATION) {
         headers.insert(TOKEN_HEADER, INVALID_TOKEN);
     }
-}
-
-fn is_grpc(request: &Request<Incoming>) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    request.version() == Version::HTTP_2
-        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Sends a request over a connection of its own. etcd serves HTTP/2 without TLS only for gRPC.
@@ -184,7 +192,7 @@ async fn with_member_id(
 /// Appends a header to an uncompressed message. It is the first field of every response, and a decoder merges repeated
 /// occurrences of a field.
 fn replace_member_id(framed: Bytes, member_id: u64) -> Bytes {
-    let Some(([0, ..], message)) = framed.split_first_chunk::<MESSAGE_PREFIX_BYTES>() else {
+    let Some(([0, ..], message)) = framed.split_first_chunk::<PREFIX_BYTES>() else {
         return framed;
     };
     let header = StatusResponse {

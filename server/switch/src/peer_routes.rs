@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::routing::{any, get, post};
 use http::StatusCode;
-use metastore_proto::peerpb::{HelloRequest, HelloResponse};
+use metastore_proto::peerpb::{HelloRequest, HelloResponse, SENDER_KEY};
 use tonic::Status;
 use tonic::server::Grpc;
 use tonic_prost::ProstCodec;
@@ -62,7 +62,7 @@ impl WaitingMember {
         &self,
         request: &tonic::Request<HelloRequest>,
     ) -> Result<tonic::Response<HelloResponse>, Status> {
-        if request.metadata().contains_key(self.options.sender_header) {
+        if request.metadata().contains_key(SENDER_KEY) {
             return Err(Status::unavailable("the member waits for a majority"));
         }
         let (record, asker_id) = (self.record(), request.get_ref().member_id);

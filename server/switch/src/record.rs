@@ -1,19 +1,22 @@
 //! What a waiting member stores, and reports to the others. Both use JSON.
 
 use std::collections::BTreeSet;
+use std::ops::Not;
 
 use metastore_proto::etcdserverpb;
 use serde::{Deserialize, Serialize};
 
-/// A member in the format of etcd's endpoint `/members`.
+/// A member in the format of etcd's endpoint `/members`, with its order of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: u64,
     #[serde(rename = "peerURLs")]
     pub peer_urls: Vec<String>,
-    #[serde(rename = "isLearner", default)]
+    #[serde(rename = "isLearner", default, skip_serializing_if = "Not::not")]
     pub is_learner: bool,
-    #[serde(rename = "clientURLs", default)]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(rename = "clientURLs", default, skip_serializing_if = "Vec::is_empty")]
     pub client_urls: Vec<String>,
 }
 
@@ -23,6 +26,7 @@ impl From<&etcdserverpb::Member> for Member {
             id: member.id,
             peer_urls: member.peer_urls.clone(),
             is_learner: member.is_learner,
+            name: member.name.clone(),
             client_urls: member.client_urls.clone(),
         }
     }

@@ -21,8 +21,6 @@ pub struct Options {
     pub http2: ListenerSettings,
     /// The name of the storage engine.
     pub engine: &'static str,
-    /// The header with which members that take part in raft name themselves.
-    pub sender_header: &'static str,
 }
 
 /// A member that waits for the majority.

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use http::header::CONTENT_TYPE;
+use http::{Request, Version};
 use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto;
 use tonic::transport::Endpoint;
@@ -84,6 +86,13 @@ impl ListenerSettings {
             .keep_alive_interval(self.keepalive_interval)
             .keep_alive_timeout(self.keepalive_timeout);
     }
+}
+
+/// Returns whether a request on a port that also serves HTTP is a call of gRPC.
+pub fn is_grpc<B>(request: &Request<B>) -> bool {
+    let content_type = request.headers().get(CONTENT_TYPE);
+    request.version() == Version::HTTP_2
+        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Configures HTTP/2 for a client of etcd's services, which may read a stream slowly and cancel many calls.

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use http::header::CONTENT_TYPE;
-use http::{Request, Response, Version};
+use http::{Request, Response};
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -14,7 +14,7 @@ use hyper_util::server::conn::auto;
 use metastore_grpc::{self as grpc, Body, ConnectionBudget};
 use metastore_transport::authority_filter::AuthorityFilter;
 use metastore_transport::connection_limit::Limited;
-use metastore_transport::http2::{FlowControl, ListenerSettings};
+use metastore_transport::http2::{FlowControl, ListenerSettings, is_grpc};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -270,10 +270,4 @@ fn builder(
     };
     settings.apply(&mut builder);
     builder
-}
-
-fn is_grpc(request: &Request<Incoming>) -> bool {
-    let content_type = request.headers().get(CONTENT_TYPE);
-    request.version() == Version::HTTP_2
-        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }

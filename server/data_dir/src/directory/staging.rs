@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use metastore_engine::parent_directory;
+use metastore_engine::sync_parent;
 
 use super::Location;
 
@@ -38,7 +38,7 @@ pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
             fs::rename(log_staging.join(LOG), log)?;
         }
         fs::remove_dir(log_staging)?;
-        File::open(parent_directory(log))?.sync_all()?;
+        sync_parent(log)?;
     }
     fs::remove_dir_all(&staged)?;
     File::open(&location.directory)?.sync_all()

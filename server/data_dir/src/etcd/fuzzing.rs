@@ -1,10 +1,12 @@
-//! Generates and reads the file `ETCD`, for the decoder of a data directory.
+//! Generates and reads the files `ETCD` and `WAITING`, for the decoder of a data directory.
 
 use std::fs;
 use std::path::Path;
 
 use metastore_etcd_wal::{LogEnd, Position};
 use metastore_fuzzing::directory;
+use metastore_switch::decision::{Peer, Peers, decide, updated_record};
+use metastore_switch::{Member, WaitRecord};
 
 use super::EtcdFiles;
 use super::fingerprint::EtcdFingerprint;
@@ -33,6 +35,29 @@ pub(crate) fn read_fingerprint(content: &[u8]) -> anyhow::Result<()> {
     let log = create_log(files.path())?;
     fs::write(files.path().join(FINGERPRINT_FILE), content)?;
     EtcdFingerprint::load(files.path())?.has_log_of(&log)?;
+    Ok(())
+}
+
+pub(crate) fn write_wait_record() -> Vec<u8> {
+    let member = |id| Member {
+        id,
+        peer_urls: vec![format!("https://10.0.0.{id}:2380")],
+        ..Member::default()
+    };
+    let record = WaitRecord {
+        member_id: 1,
+        voters: [1, 2].into(),
+        members: vec![member(1), member(2)],
+        ..WaitRecord::default()
+    };
+    serde_json::to_vec(&record).expect("plain structs always become JSON")
+}
+
+/// Reads the record, and decides as a member to which a peer reports the same one.
+pub(crate) fn read_wait_record(content: &[u8]) -> anyhow::Result<()> {
+    let record: WaitRecord = serde_json::from_slice(content)?;
+    let peers = Peers::from([(2, Peer::Waiting(record.clone()))]);
+    decide(&updated_record(&record, &peers), &peers);
     Ok(())
 }
 

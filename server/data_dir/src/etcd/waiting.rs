@@ -3,12 +3,11 @@
 //! Guarantees: as long as [`load_record`] returns a record, the member has taken no part in raft. Once the fence exists, etcd does not
 //! start on the directory.
 
-use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::Context;
-use metastore_engine::{parent_directory, replace_file};
+use metastore_engine::{replace_file, sync_parent};
 use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
@@ -104,8 +103,4 @@ fn remove_directory(path: &Path) -> io::Result<()> {
         sync_parent(path)?;
     }
     Ok(())
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(parent_directory(path))?.sync_all()
 }

@@ -12,9 +12,10 @@ use hyper::body::Body;
 use hyper::client::conn::http1;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 
 use crate::dial::{Connect, PeerStream, first_reachable};
-use crate::identity::{CLUSTER_ID_KEY, PeerHeaderCheck, RECEIVER_KEY, SENDER_KEY};
+use crate::identity::PeerHeaderCheck;
 
 /// The path of the upgrade request on the peer port.
 pub const PATH: &str = "/raft/connection";

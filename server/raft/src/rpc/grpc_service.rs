@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_mvcc::Store;
-use metastore_peer::SENDER_KEY;
 use metastore_proto::peerpb;
+use metastore_proto::peerpb::SENDER_KEY;
 use metastore_proto::peerpb::peer_server::Peer;
 use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};

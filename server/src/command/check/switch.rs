@@ -126,3 +126,23 @@ fn describe_voters(voters: usize) -> String {
         _ => format!("writes pause once, when {majority} of {voters} voters are switched"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_may_receive_a_snapshot_needs_space_for_two_copies() {
+        let has_space = |voters, free_gib: u64| {
+            let etcd = EtcdInspection {
+                cluster_version: None,
+                voters,
+                database_bytes: 2 << 30,
+                free_bytes: free_gib << 30,
+            };
+            check_disk_space(&etcd).is_ok()
+        };
+        assert_eq!([2, 3].map(|gib| has_space(1, gib)), [false, true]);
+        assert_eq!([4, 5].map(|gib| has_space(3, gib)), [false, true]);
+    }
+}

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use metastore_node::SENDER_HEADER;
+use metastore_proto::peerpb::SENDER_KEY;
 use metastore_transport::connection_limit::ConnectionLimit;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -29,7 +29,7 @@ impl Usage {
     /// Records a request by its headers.
     pub(super) fn record(&self, headers: &HeaderMap) {
         self.has_request.store(true, Relaxed);
-        if headers.contains_key(SENDER_HEADER) {
+        if headers.contains_key(SENDER_KEY) {
             self.is_member.store(true, Relaxed);
         }
     }

@@ -456,6 +456,35 @@ mod upgrade {
         Ok(())
     }
 
+    /// The previous release does not wait. Its use of the import must end the wait, or the import would be discarded.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs the previous release: make soak"]
+    async fn the_previous_release_ends_the_wait_for_a_majority() -> Result<()> {
+        const WAITING: &str = "waiting until a majority of the members runs MetaStore";
+        let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 3)).await?;
+        write(cluster.member(0), "etcd").await?;
+        for index in 0..3 {
+            cluster.member(index).kill()?;
+            cluster.member(index).set_target(METASTORE);
+        }
+        let member = cluster.member(0);
+        member.launch()?;
+        member.process()?.wait_for_text(WAITING, WAIT).await?;
+        member.kill()?;
+        for index in 0..3 {
+            cluster.member(index).set_binary(Some(released_binary()?));
+        }
+        cluster.start_members(0..3).await?;
+        expect_value(cluster.member(0), Some("etcd")).await?;
+        write(cluster.member(0), "released").await?;
+        let member = cluster.member(0);
+        member.stop().await?;
+        member.set_binary(None);
+        member.start().await?;
+        ensure!(!member.process()?.tail(usize::MAX).contains(WAITING));
+        expect_value(member, Some("released")).await
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "needs the previous release: make soak"]
     async fn restored_members_run_with_the_previous_release_but_not_alone() -> Result<()> {

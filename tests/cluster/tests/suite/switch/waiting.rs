@@ -9,7 +9,7 @@ use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_harness::requests::{RangeExt, get};
 use metastore_harness::{Clients, Member, Metrics, first_lines, post};
-use metastore_proto::etcdserverpb::{AlarmRequest, MemberListRequest};
+use metastore_proto::etcdserverpb::{AlarmRequest, DefragmentRequest, MemberListRequest};
 
 use super::{
     METASTORE, NO_FURTHER_FAULT, WAIT, add_metrics_port, start_etcd_cluster, switch_and_forward,
@@ -39,6 +39,22 @@ async fn use_gateway(url: &str) -> Result<()> {
     let watch = r#"{"create_request":{"key":"anNvbg==","start_revision":1}}"#;
     let lines = tokio::time::timeout(WAIT, first_lines(url, "/v3/watch", watch, 2)).await??;
     ensure!(lines[1].contains(r#""key":"anNvbg==""#), "{lines:?}");
+    Ok(())
+}
+
+/// Asks for a defragmentation, which must not reach an etcd member.
+async fn expect_no_defragmentation(url: &str) -> Result<()> {
+    let reason = "has nothing to defragment";
+    let mut maintenance = lazy_clients(url)?.maintenance;
+    let result = maintenance.defragment(DefragmentRequest {}).await;
+    let is_rejected = matches!(&result, Err(status) if status.message().contains(reason));
+    ensure!(is_rejected, "{result:?}");
+    for version in ["v3", "v3beta"] {
+        let path = format!("/{version}/maintenance/defragment");
+        let response = post(url, &path, &[], "{}").await?;
+        let is_rejected = response.status == 400 && response.body.contains(reason);
+        ensure!(is_rejected, "{response:?}");
+    }
     Ok(())
 }
 
@@ -85,6 +101,7 @@ async fn it_looks_like_a_healthy_member() -> Result<()> {
     let ids = retry("IDs", WAIT, async || member_ids(lazy_clients(&url)?).await).await?;
     ensure!(ids == [id; 3], "{ids:x?} instead of {id:x}");
     use_gateway(&url).await?;
+    expect_no_defragmentation(&url).await?;
     expect_retry_of_lease_requests(member).await?;
 
     switch_and_start(cluster.member(1)).await?;
