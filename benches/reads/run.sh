@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures consistent lists of kube-apiserver on etcd and on MetaStore, and writes docs/performance/reads.md.
 #   METASTORE_BIN          a member that is already built
-#   METASTORE_KUBERNETES   the version of kube-apiserver: 1.34, or by default 1.37
+#   METASTORE_KUBERNETES   the version of kube-apiserver: 1.34, 1.38, or by default 1.37
 #   BASELINE_BIN           another build of MetaStore to compare with; the table is then only printed
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"

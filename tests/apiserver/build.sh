@@ -8,7 +8,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../../scripts/environment.sh"
 . "$here/../../scripts/go.sh"
-minor=${1:?usage: build.sh 1.34|1.37}
+minor=${1:?usage: build.sh 1.34|1.37|1.38}
 modules="$here/v$minor"
 [ -f "$modules/go.mod" ] || die "there is no $modules/go.mod"
 cache="$METASTORE_CACHE/kubernetes/$minor"
@@ -18,7 +18,7 @@ mkdir -p "$cache"
 exec 9>"$cache/.lock"
 if command -v flock >/dev/null 2>&1; then flock 9; fi
 
-version=$(sed -n 's/^\(require\)\{0,1\}[ \t]*k8s.io\/kubernetes \(v[0-9.]*\)$/\2/p' "$modules/go.mod" | head -n 1)
+version=$(sed -n 's/^\(require\)\{0,1\}[ \t]*k8s.io\/kubernetes \(v[0-9][-0-9a-z.]*\)$/\2/p' "$modules/go.mod" | head -n 1)
 [ -n "$version" ] || die "$modules/go.mod requires no k8s.io/kubernetes"
 flags="$(kubernetes_flags "$version")"
 hash=$({ cat "$modules/go.mod" "$modules/go.sum"; echo "$flags"; } | sha256sum | cut -d' ' -f1)
@@ -26,7 +26,8 @@ if [ "$(cat "$cache/.stamp" 2>/dev/null)" != "$hash" ]; then
   need_go "building kube-apiserver"
   say "building kube-apiserver and kubectl $version"
   rm -f "$cache/.stamp"
-  (cd "$modules" && CGO_ENABLED=0 "$go" build -mod=readonly -trimpath -ldflags "$flags" -o "$cache/" \
+  # Go downloads a newer toolchain if go.mod requires one.
+  (cd "$modules" && CGO_ENABLED=0 GOTOOLCHAIN=auto "$go" build -mod=readonly -trimpath -ldflags "$flags" -o "$cache/" \
     k8s.io/kubernetes/cmd/kube-apiserver k8s.io/kubernetes/cmd/kubectl) ||
     die "building $version failed; see Go's output above"
   echo "$hash" >"$cache/.stamp"

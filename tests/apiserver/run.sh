@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Tests real kube-apiservers on MetaStore. METASTORE_KUBERNETES (1.34,1.37) selects their versions, METASTORE_APISERVER_STORES (rocksdb)
-# the store: rocksdb, memory, or etcd to verify the cases. Arguments are passed to the test binary.
+# Tests real kube-apiservers on MetaStore. METASTORE_KUBERNETES (1.34,1.37; also 1.38) selects their versions,
+# METASTORE_APISERVER_STORES (rocksdb) the store: rocksdb, memory, or etcd to verify the cases.
+# Arguments are passed to the test binary.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
