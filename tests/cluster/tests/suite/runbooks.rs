@@ -423,6 +423,7 @@ async fn an_import_keeps_certificates_and_is_reverted_or_finished() -> Result<()
 /// Cases with the previous release.
 mod upgrade {
     use super::*;
+    use crate::switch::WAITING;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "needs the previous release: make soak"]
@@ -460,7 +461,6 @@ mod upgrade {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "needs the previous release: make soak"]
     async fn the_previous_release_ends_the_wait_for_a_majority() -> Result<()> {
-        const WAITING: &str = "waiting until a majority of the members runs MetaStore";
         let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 3)).await?;
         write(cluster.member(0), "etcd").await?;
         for index in 0..3 {

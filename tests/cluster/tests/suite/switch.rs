@@ -19,7 +19,7 @@ const WAIT: Duration = Duration::from_secs(90);
 const METASTORE: Target = Target::MetaStore(Engine::RocksDb);
 
 /// Log messages of a member that switches.
-const WAITING: &str = "waiting until a majority of the members runs MetaStore";
+pub(crate) const WAITING: &str = "waiting until a majority of the members runs MetaStore";
 const FORWARDING: &str = "forwarding clients to etcd";
 const NO_FURTHER_FAULT: &str = "no further fault is tolerated";
 const STARTED: &str = "\"msg\":\"a majority of the members runs MetaStore";
