@@ -112,6 +112,7 @@ pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
 }
 
 fn connector(dialer: Dialer) -> metastore_node::Connect {
+    let dialer = dialer.with_known_addresses();
     Arc::new(move |url: String| {
         let dialer = dialer.clone();
         Box::pin(async move { Ok(Box::new(dialer.connect(&url).await?) as Box<dyn PeerStream>) })

@@ -2,8 +2,11 @@
 //!
 //! Supports TCP and Unix sockets, with TLS if the URL's scheme requires it, and a configured local address.
 
+mod known_addresses;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::net::sockopt;
@@ -12,6 +15,7 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use crate::stream::Stream;
 use crate::tls::PeerClientTls;
 use crate::url::Url;
+use known_addresses::KnownAddresses;
 
 /// Opens connections to other members. A clone is another handle.
 #[derive(Clone)]
@@ -19,6 +23,7 @@ pub struct Dialer {
     tls: Option<PeerClientTls>,
     local_address: Option<IpAddr>,
     timeouts: Timeouts,
+    known_addresses: Option<Arc<KnownAddresses>>,
 }
 
 /// Timeouts of a connection to another member.
@@ -41,7 +46,16 @@ impl Dialer {
             tls,
             local_address,
             timeouts,
+            known_addresses: None,
         }
+    }
+
+    /// Dials the last address of a name without waiting for its lookup, and gives the first lookup a timeout of its own.
+    /// That address may be outdated, so the caller must check which server responds, and repeat a failed dial.
+    #[must_use]
+    pub fn with_known_addresses(mut self) -> Self {
+        self.known_addresses = Some(Arc::new(KnownAddresses::new()));
+        self
     }
 
     /// Connects to the member at `url`, including the TLS handshake.
@@ -51,7 +65,22 @@ impl Dialer {
     pub async fn connect(&self, url: &str) -> io::Result<Stream> {
         let url =
             Url::parse(url).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        tokio::time::timeout(self.timeouts.connect, self.connect_to(&url))
+        match &self.known_addresses {
+            Some(known) if !url.is_unix() => {
+                let dial = |addresses| self.connect_in_time(&url, Some(addresses));
+                known.dial(url.authority(), dial).await
+            }
+            _ => self.connect_in_time(&url, None).await,
+        }
+    }
+
+    /// Looks the host up if there are no `addresses`.
+    async fn connect_in_time(
+        &self,
+        url: &Url,
+        addresses: Option<Vec<SocketAddr>>,
+    ) -> io::Result<Stream> {
+        tokio::time::timeout(self.timeouts.connect, self.connect_to(url, addresses))
             .await
             .unwrap_or_else(|_| {
                 Err(io::Error::new(
@@ -61,7 +90,11 @@ impl Dialer {
             })
     }
 
-    async fn connect_to(&self, url: &Url) -> io::Result<Stream> {
+    async fn connect_to(
+        &self,
+        url: &Url,
+        addresses: Option<Vec<SocketAddr>>,
+    ) -> io::Result<Stream> {
         let tls = match (&self.tls, url.is_secure()) {
             (tls, true) => Some(tls.as_ref().ok_or_else(|| {
                 io::Error::new(
@@ -83,7 +116,11 @@ impl Dialer {
                 None => Stream::Unix(stream),
             });
         }
-        let stream = self.connect_tcp(url).await?;
+        let addresses = match addresses {
+            Some(addresses) => addresses,
+            None => lookup_host(url.authority()).await?.collect(),
+        };
+        let stream = self.connect_tcp(url, addresses).await?;
         stream.set_nodelay(true)?;
         let write = u32::try_from(self.timeouts.write.as_millis()).unwrap_or(u32::MAX);
         sockopt::set_tcp_user_timeout(&stream, write)?;
@@ -93,9 +130,9 @@ impl Dialer {
         })
     }
 
-    async fn connect_tcp(&self, url: &Url) -> io::Result<TcpStream> {
+    async fn connect_tcp(&self, url: &Url, addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
         let mut failure = io::Error::new(io::ErrorKind::NotFound, format!("no address of {url}"));
-        for address in lookup_host(url.authority()).await? {
+        for address in addresses {
             match self.connect_from(address).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failure = error,

@@ -13,6 +13,7 @@ pub mod go_errors;
 pub mod http2;
 pub mod http_response;
 pub mod listen;
+mod lookup_cache;
 pub mod pprof;
 pub mod query;
 pub mod reload;

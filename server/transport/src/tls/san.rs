@@ -1,13 +1,20 @@
 //! Checks that the names in a member's certificate match the address it connects from; follows `checkCertSAN` in
 //! `client/pkg/transport/listener_tls.go`.
+//!
+//! Unlike in etcd, names that have matched an address continue to match it while their lookups fail or hang.
 
 use std::net::{IpAddr, ToSocketAddrs};
+use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
 use super::files;
 use crate::dns::Resolver;
+use crate::lookup_cache::{Lookup, LookupCache};
+
+/// How long a connection waits for a name server to contradict an earlier match.
+const RECHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The names do not match the address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +35,7 @@ pub(super) struct Names {
 pub(super) async fn check(
     certificate: &CertificateDer<'_>,
     remote: IpAddr,
+    matcher: &HostMatcher,
 ) -> Result<(), Mismatch> {
     let names = names_of(certificate)?;
     let remote = remote.to_canonical();
@@ -38,7 +46,7 @@ pub(super) async fn check(
     let reason = if names.hosts.is_empty() {
         let valid = addresses.join(", ");
         format!("x509: certificate is valid for {valid}, not {remote}")
-    } else if matches_dns_names(remote, &names.hosts).await {
+    } else if matcher.matches(remote, &names.hosts).await {
         return Ok(());
     } else {
         let quoted: Vec<_> = names.hosts.iter().map(|host| format!("{host:?}")).collect();
@@ -80,23 +88,74 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
         .map(|address| address.to_canonical())
 }
 
-/// Resolves the address to names, then these names to addresses.
-async fn matches_dns_names(remote: IpAddr, hosts: &[String]) -> bool {
-    // The operating system returns only one name, also from /etc/hosts. A Kubernetes pod, for example, has several.
-    let first = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&remote).ok());
-    if let Some(first) = first.await.ok().flatten()
-        && (matches_any(&first, hosts) || {
-            let names = Resolver::from_system_config().names_of(remote).await;
-            names.iter().any(|name| matches_any(name, hosts))
-        })
-    {
-        return true;
+/// The name by which an address has last matched the hosts of a certificate, if any.
+type Matches = LookupCache<(IpAddr, Vec<String>), Option<String>>;
+
+/// Compares addresses with the host names of certificates.
+#[derive(Default)]
+pub(super) struct HostMatcher {
+    reverse: Matches,
+    forward: Matches,
+}
+
+impl HostMatcher {
+    /// Resolves the address to names and, at the same time, the hosts to addresses.
+    async fn matches(&self, remote: IpAddr, hosts: &[String]) -> bool {
+        let key = (remote, hosts.to_vec());
+        let (patterns, hosts) = (hosts.to_vec(), hosts.to_vec());
+        let reverse = self
+            .reverse
+            .refresh(key.clone(), move |_| find_name(remote, &patterns));
+        let forward = self.forward.refresh(key, move |previous| {
+            find_host(&hosts, previous.answer.flatten(), |host| {
+                resolves_to(host, remote)
+            })
+        });
+        tokio::select! {
+            true = is_match(reverse) => true,
+            true = is_match(forward) => true,
+            else => false,
+        }
     }
-    let hosts = hosts.to_vec();
-    let any_resolves = move || hosts.iter().any(|host| resolves_to(host, remote));
-    tokio::task::spawn_blocking(any_resolves)
-        .await
-        .unwrap_or(false)
+}
+
+async fn is_match(lookup: Lookup<Option<String>>) -> bool {
+    let has_matched = matches!(lookup.previous.answer, Some(Some(_)));
+    tokio::select! {
+        biased;
+        answer = lookup.wait_answer() => matches!(answer, Ok(Some(_))),
+        () = tokio::time::sleep(RECHECK_TIMEOUT), if has_matched => true,
+    }
+}
+
+/// Returns a name of the address that matches one of the hosts. Fails if the address has no name. Blocks.
+fn find_name(remote: IpAddr, hosts: &[String]) -> Result<Option<String>, String> {
+    let first = dns_lookup::lookup_addr(&remote).map_err(|error| error.to_string())?;
+    if matches_any(&first, hosts) {
+        return Ok(Some(first));
+    }
+    // The operating system returns only one name, also from /etc/hosts. A Kubernetes pod, for example, has several.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|error| error.to_string())?;
+    let names = runtime.block_on(Resolver::from_system_config().names_of(remote));
+    Ok(names.into_iter().find(|name| matches_any(name, hosts)))
+}
+
+/// Returns a host that resolves to the address. Fails if the host that has `matched` before does not resolve.
+fn find_host(
+    hosts: &[String],
+    matched: Option<String>,
+    resolves: impl Fn(&str) -> Result<bool, String>,
+) -> Result<Option<String>, String> {
+    if let Some(host) = &matched
+        && resolves(host)?
+    {
+        return Ok(matched);
+    }
+    let mut hosts = hosts.iter().filter(|host| !host.starts_with("*."));
+    Ok(hosts.find(|host| resolves(host) == Ok(true)).cloned())
 }
 
 /// Returns whether a name is one of the certificate's, or matches one with a wildcard.
@@ -110,16 +169,18 @@ fn matches_any(name: &str, hosts: &[String]) -> bool {
 }
 
 /// Returns whether the host resolves to `remote`. Blocks.
-fn resolves_to(host: &str, remote: IpAddr) -> bool {
-    !host.starts_with("*.")
-        && (host, 0).to_socket_addrs().is_ok_and(|mut addresses| {
-            addresses.any(|address| address.ip().to_canonical() == remote)
-        })
+fn resolves_to(host: &str, remote: IpAddr) -> Result<bool, String> {
+    let mut addresses = (host, 0)
+        .to_socket_addrs()
+        .map_err(|error| error.to_string())?;
+    Ok(addresses.any(|address| address.ip().to_canonical() == remote))
 }
 
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, KeyPair};
+
+    use super::{HostMatcher, Matches, find_host, is_match};
 
     async fn check(names: &[&str], remote: &str) -> Result<(), String> {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
@@ -128,7 +189,8 @@ mod tests {
             .expect("names")
             .self_signed(&key)
             .expect("a certificate");
-        super::check(certificate.der(), remote.parse().expect("an address"))
+        let remote = remote.parse().expect("an address");
+        super::check(certificate.der(), remote, &HostMatcher::default())
             .await
             .map_err(|m| m.reason)
     }
@@ -139,6 +201,35 @@ mod tests {
         assert_eq!(check(&["10.0.0.1"], "10.0.0.1").await, Ok(()));
         assert_eq!(check(&["10.0.0.1"], "::ffff:10.0.0.1").await, Ok(()));
         assert_eq!(check(&["localhost"], "127.0.0.1").await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_match_lasts_until_the_name_resolves_to_another_address() {
+        let (matches, hosts) = (Matches::default(), vec!["member".to_owned()]);
+        let key = ([127, 0, 0, 1].into(), hosts.clone());
+        let failed = || Err("no such host".to_owned());
+        for (result, expected) in [
+            (failed(), false),
+            (Ok(true), true),
+            (failed(), true),
+            (Ok(false), false),
+            (failed(), false),
+            (Ok(true), true),
+        ] {
+            let hosts = hosts.clone();
+            let lookup = matches.refresh(key.clone(), move |previous| {
+                find_host(&hosts, previous.answer.flatten(), |_| result.clone())
+            });
+            assert_eq!(
+                lookup.wait_answer().await.map(|host| host.is_some()),
+                Ok(expected)
+            );
+        }
+        let (_sender, receiver) = std::sync::mpsc::channel();
+        let hanging = matches.refresh(key, move |_| {
+            receiver.recv().map_err(|error| error.to_string())
+        });
+        assert!(is_match(hanging).await);
     }
 
     #[tokio::test]

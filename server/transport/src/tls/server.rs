@@ -33,6 +33,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ServerTls {
     config: Arc<ReloadedFiles<Arc<ServerConfig>, Error>>,
     check_san: bool,
+    host_matcher: Arc<san::HostMatcher>,
 }
 
 impl ServerTls {
@@ -62,6 +63,7 @@ impl ServerTls {
         Ok(Self {
             config: Arc::new(config),
             check_san,
+            host_matcher: Arc::default(),
         })
     }
 
@@ -97,7 +99,7 @@ impl ServerTls {
         let (_, connection) = stream.get_ref();
         let leaf = connection.peer_certificates().and_then(<[_]>::first);
         if let Some(leaf) = leaf.filter(|_| self.check_san)
-            && let Err(mismatch) = san::check(leaf, remote.ip()).await
+            && let Err(mismatch) = san::check(leaf, remote.ip(), &self.host_matcher).await
         {
             let name = connection.server_name().unwrap_or_default();
             log_rejection(remote, name, &mismatch.reason, &mismatch.names);

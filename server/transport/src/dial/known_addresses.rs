@@ -1,0 +1,221 @@
+//! The last addresses of the other members' names.
+//!
+//! Guarantees: a dial waits for a name server only if the name has never been resolved. Each dial also looks the name up,
+//! so a new address is used by that dial or, if the old address has refused it first, by the next one.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::{sleep, timeout};
+
+use crate::lookup_cache::{Lookup, LookupCache, LookupState};
+
+/// Allows for several silent name servers, each of which takes 5 s by default.
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a name whose lookups have all failed, so that it hardly delays the member's other URLs.
+const REPEATED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pause between two lookups while the last address does not respond.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A lookup that takes this long is logged.
+const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
+
+/// Returns the addresses of `host:port`. Blocks.
+type Resolve = Arc<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
+
+pub(super) struct KnownAddresses {
+    resolve: Resolve,
+    cache: LookupCache<String, Answer>,
+}
+
+#[derive(Clone)]
+struct Answer {
+    addresses: Vec<SocketAddr>,
+    was_slow: bool,
+}
+
+impl KnownAddresses {
+    pub(super) fn new() -> Self {
+        Self {
+            resolve: Arc::new(|authority| Ok(authority.to_socket_addrs()?.collect())),
+            cache: LookupCache::default(),
+        }
+    }
+
+    /// Calls `dial` with the last addresses of `host:port`, and again if others are found before it has finished.
+    pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        authority: &str,
+        dial: impl Fn(Vec<SocketAddr>) -> F,
+    ) -> io::Result<T> {
+        if let Ok(address) = authority.parse() {
+            return dial(vec![address]).await;
+        }
+        let lookup = self.refresh(authority);
+        let addresses = match lookup.previous.answer.clone() {
+            None => wait_first_addresses(authority, lookup).await?,
+            Some(known) => tokio::select! {
+                biased;
+                addresses = self.wait_new_addresses(authority, &known.addresses, lookup) => addresses,
+                result = dial(known.addresses.clone()) => return result,
+            },
+        };
+        dial(addresses).await
+    }
+
+    async fn wait_new_addresses(
+        &self,
+        authority: &str,
+        known: &[SocketAddr],
+        mut lookup: Lookup<Answer>,
+    ) -> Vec<SocketAddr> {
+        loop {
+            if let Ok(Answer { addresses, .. }) = lookup.wait_answer().await
+                && addresses.iter().any(|address| !known.contains(address))
+            {
+                return addresses;
+            }
+            sleep(POLL_INTERVAL).await;
+            lookup = self.refresh(authority);
+        }
+    }
+
+    fn refresh(&self, authority: &str) -> Lookup<Answer> {
+        let (resolve, host) = (self.resolve.clone(), authority.to_owned());
+        self.cache.refresh(host.clone(), move |previous| {
+            look_up(&resolve, &host, &previous)
+        })
+    }
+}
+
+async fn wait_first_addresses(
+    authority: &str,
+    lookup: Lookup<Answer>,
+) -> io::Result<Vec<SocketAddr>> {
+    let (limit, error) = match lookup.previous.error.clone() {
+        Some(error) => (REPEATED_LOOKUP_TIMEOUT, error),
+        None => (FIRST_LOOKUP_TIMEOUT, "i/o timeout".to_owned()),
+    };
+    match timeout(limit, lookup.wait_answer())
+        .await
+        .unwrap_or(Err(error))
+    {
+        Ok(answer) => Ok(answer.addresses),
+        Err(error) => Err(io::Error::other(format!("lookup {authority}: {error}"))),
+    }
+}
+
+/// Resolves a name, and logs when that begins to fail or to be slow. Blocks.
+fn look_up(
+    resolve: &Resolve,
+    host: &str,
+    previous: &LookupState<Answer>,
+) -> Result<Answer, String> {
+    let started = Instant::now();
+    let result = resolve(host);
+    let took = started.elapsed();
+    let was_slow = took >= SLOW_LOOKUP_TIME;
+    match (&result, &previous.error, &previous.answer) {
+        (Err(error), None, Some(known)) => {
+            let addresses = &known.addresses;
+            tracing::warn!(host, ?addresses, %error, "failed to resolve the name of a peer; using its last addresses");
+        }
+        (Err(error), None, None) => {
+            tracing::warn!(host, %error, "failed to resolve the name of a peer")
+        }
+        (Ok(_), _, known) if was_slow && !known.as_ref().is_some_and(|known| known.was_slow) => {
+            tracing::warn!(
+                host,
+                ?took,
+                "resolving the name of a peer took too long; a name server may not respond"
+            );
+        }
+        (Ok(addresses), Some(_), _) => {
+            tracing::info!(host, ?addresses, "resolved the name of a peer")
+        }
+        _ => {}
+    }
+    let addresses = result.map_err(|error| error.to_string())?;
+    Ok(Answer {
+        addresses,
+        was_slow,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::sync::mpsc;
+
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    const NAME: &str = "member:2380";
+    /// The port of an address that never responds.
+    const SILENT: u16 = 9;
+
+    /// Each lookup hangs until the test sends the port of its address, or none for a failure.
+    fn known_addresses() -> (KnownAddresses, impl Fn(Option<u16>)) {
+        let (sender, receiver) = mpsc::channel::<Option<u16>>();
+        let receiver = Mutex::new(receiver);
+        let resolve: Resolve = Arc::new(move |_| match receiver.lock().recv() {
+            Ok(Some(port)) => Ok(vec![([127, 0, 0, 1], port).into()]),
+            _ => Err(io::Error::other("no such host")),
+        });
+        let known = KnownAddresses {
+            resolve,
+            cache: LookupCache::default(),
+        };
+        (known, move |port| sender.send(port).expect("a resolver"))
+    }
+
+    async fn dial(known: &KnownAddresses, authority: &str) -> Result<u16, String> {
+        let dial = |addresses: Vec<SocketAddr>| async move {
+            match addresses[0].port() {
+                SILENT => pending().await,
+                port => Ok(port),
+            }
+        };
+        known
+            .dial(authority, dial)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn uses_the_last_address_while_lookups_hang_or_fail() {
+        let (known, answer) = known_addresses();
+        answer(Some(1));
+        assert_eq!(dial(&known, NAME).await, Ok(1));
+        assert_eq!(dial(&known, NAME).await, Ok(1), "the lookup hangs");
+        for (result, expected) in [(None, 1), (Some(2), 2)] {
+            let lookup = known.refresh(NAME);
+            answer(result);
+            lookup.wait_answer().await.expect("an address");
+            assert_eq!(dial(&known, NAME).await, Ok(expected));
+        }
+    }
+
+    #[tokio::test]
+    async fn leaves_a_silent_address_when_the_name_gets_another() {
+        let (known, answer) = known_addresses();
+        for result in [Some(SILENT), Some(SILENT), None, Some(2)] {
+            answer(result);
+        }
+        known.refresh(NAME).wait_answer().await.expect("an address");
+        assert_eq!(dial(&known, NAME).await, Ok(2));
+    }
+
+    #[tokio::test]
+    async fn names_the_failed_lookup_and_needs_none_for_an_address() {
+        let (known, answer) = known_addresses();
+        assert_eq!(dial(&known, "[::1]:7").await, Ok(7));
+        answer(None);
+        let expected = Err("lookup member:2380: no such host".to_owned());
+        assert_eq!(dial(&known, NAME).await, expected);
+        tokio::time::pause();
+        assert_eq!(dial(&known, NAME).await, expected, "the lookup hangs");
+    }
+}
