@@ -8,6 +8,7 @@
 #![allow(clippy::too_many_lines)]
 
 pub mod description;
+mod feature_level;
 #[cfg(feature = "gzip")]
 pub mod gzip;
 mod key_range;
@@ -16,6 +17,7 @@ pub mod nesting;
 pub mod requests;
 mod status;
 
+pub use feature_level::FeatureLevel;
 pub use key_range::{KeyRange, RangeEnd};
 pub use key_text::printable_key;
 

@@ -5,8 +5,13 @@
 //! above it, because a library cannot know what is an error of the member. Of equal lines, the first hundred per second
 //! and then every hundredth are written, as in etcd. The fields of the others are not formatted, and long fields are
 //! shortened, so that a client cannot fill the disk with the content of its requests.
+//!
+//! Logging never waits for an output: each has its own buffer and thread. Therefore every exit must call [`close`].
 
+mod buffer;
 mod deferred_event;
+#[cfg(test)]
+mod exit_tests;
 mod line;
 mod options;
 mod output;
@@ -18,12 +23,13 @@ pub(crate) mod timestamp;
 use std::backtrace::Backtrace;
 use std::fmt;
 use std::panic;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 pub use deferred_event::DeferredEvent;
 pub use options::{Error, Format, LogOptions, OutputOption, RotationOptions};
 
-use line::Line;
+use buffer::Buffer;
+use line::{EncodedLine, Line};
 use output::Output;
 use sampler::Sampler;
 use subscriber::LogSubscriber;
@@ -65,7 +71,7 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 struct Logger {
     level: Level,
     format: Format,
-    outputs: Vec<Output>,
+    buffers: Vec<Arc<Buffer>>,
     sampler: Sampler,
 }
 
@@ -76,9 +82,9 @@ impl Logger {
     }
 
     fn write(&self, line: &Line<'_>) {
-        let text = line.encode(self.format);
-        for output in &self.outputs {
-            output.write(line.level, line.caller, &text);
+        let line = Arc::new(EncodedLine::new(line, self.format));
+        for buffer in &self.buffers {
+            buffer.push(line.clone());
         }
     }
 }
@@ -88,11 +94,15 @@ impl Logger {
 /// # Errors
 /// An output cannot be opened.
 pub fn start(options: &LogOptions) -> Result<(), Error> {
-    let outputs = output::open(options)?;
+    if LOGGER.get().is_some() {
+        return Ok(());
+    }
+    let outputs = output::open(options)?.into_iter();
+    let buffers = outputs.map(|output| start_buffer(output, options.format));
     let logger = Logger {
         level: options.level,
         format: options.format,
-        outputs,
+        buffers: buffers.collect::<Result<_, _>>()?,
         sampler: Sampler::default(),
     };
     if LOGGER.set(logger).is_ok() {
@@ -102,10 +112,46 @@ pub fn start(options: &LogOptions) -> Result<(), Error> {
     Ok(())
 }
 
-/// Logs a panic as a line of level `panic` and exits immediately, in every build. A member must not continue with a
+fn start_buffer(mut output: Output, format: Format) -> Result<Arc<Buffer>, Error> {
+    Buffer::start(format, move |line| output.write(line))
+        .map_err(|error| Error::Thread(error.to_string()))
+}
+
+fn buffers() -> &'static [Arc<Buffer>] {
+    LOGGER.get().map_or(&[], |logger| &logger.buffers)
+}
+
+/// Returns the number of lines that an output has missed, summed over all outputs.
+pub fn dropped_lines() -> u64 {
+    buffers().iter().map(|buffer| buffer.dropped_lines()).sum()
+}
+
+/// Waits a limited time until all lines are written. To be called right before the process exits.
+pub fn close() {
+    buffer::close(buffers());
+}
+
+/// Closes the log, and prints `text` to standard error. If the process has a log, this wait is limited, too.
+pub fn close_with_error(text: &str) {
+    close();
+    let line = EncodedLine::plain(Level::Fatal, text);
+    if let Some(logger) = LOGGER.get()
+        && let Ok(stderr) = start_buffer(Output::Stderr, logger.format)
+    {
+        stderr.push(Arc::new(line));
+        buffer::close(&[stderr]);
+    } else {
+        // There is nowhere to report a failure.
+        let _ = Output::Stderr.write(&line);
+    }
+}
+
+/// Logs a panic as a line of level `panic` and aborts the process, in every build. A member must not continue with a
 /// failed task.
 pub fn end_process_on_panic() {
     panic::set_hook(Box::new(|info| {
+        // Most subcommands have no log.
+        let _ = start(&LogOptions::default());
         let message = info.payload_as_str().unwrap_or("panic");
         let mut event = DeferredEvent::panic(message);
         if let Some(location) = info.location() {
@@ -116,6 +162,7 @@ pub fn end_process_on_panic() {
             .with("thread", thread.name().unwrap_or("unnamed"))
             .with("stacktrace", Backtrace::force_capture().to_string())
             .log();
+        close();
         std::process::abort();
     }));
 }

@@ -23,6 +23,12 @@ const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     logging::end_process_on_panic();
+    let code = run();
+    logging::close();
+    code
+}
+
+fn run() -> ExitCode {
     let arguments: Vec<String> = std::env::args_os()
         .map(|a| a.to_string_lossy().into_owned())
         .collect();
@@ -67,9 +73,14 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
     let options = match &loaded {
         Ok((_, options)) | Err(LoadError { log: options, .. }) => options,
     };
+    if let Err(error) = process::tune_allocator() {
+        events.push(DeferredEvent::warn("failed to tune the allocator").error(error));
+    }
     if let Err(error) = logging::start(options) {
         // A failure to open the log is reported on standard error.
-        let _ = logging::start(&LogOptions::default());
+        if logging::start(&LogOptions::default()).is_err() {
+            logging::close_with_error(&format!("{error}\n"));
+        }
         return reject_config(&events, arguments, &error.into());
     }
     let config = match loaded {
@@ -87,11 +98,6 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
     DeferredEvent::info("Running: ")
         .with("args", arguments)
         .log();
-    if let Err(error) = process::tune_allocator() {
-        DeferredEvent::warn("failed to tune the allocator")
-            .error(error)
-            .log();
-    }
     let file_limit = process::raise_file_limit().unwrap_or_else(|error| {
         DeferredEvent::warn("failed to raise the limit of open files")
             .error(error)
@@ -126,7 +132,7 @@ fn reject_config(
     events.iter().for_each(DeferredEvent::log);
     match invalid {
         ConfigError::File(error @ file::Error::Url { .. }) => {
-            write_line(io::stderr(), &format!("{error}\n"))
+            logging::close_with_error(&format!("{error}\n"));
         }
         ConfigError::Environment(error @ environment::Error::Conflict { variable }) => {
             DeferredEvent::fatal(error.to_string())

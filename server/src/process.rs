@@ -1,4 +1,4 @@
-//! Settings of the kernel and the allocator at the start of the process.
+//! Settings of the kernel and the allocator at the start of the process, and its exit.
 
 use std::io;
 
@@ -53,6 +53,13 @@ pub fn file_limit() -> Option<u64> {
 /// The process is not allowed to lock enough memory.
 pub fn lock_memory() -> io::Result<()> {
     Ok(mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE)?)
+}
+
+/// Writes the last lines of the log, and exits without destructors: threads of RocksDB may still run, and must not access
+/// destroyed objects.
+pub fn exit(code: i32) -> ! {
+    crate::logging::close();
+    signal_hook::low_level::exit(code)
 }
 
 #[cfg(test)]

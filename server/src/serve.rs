@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_blocking::{reserve_threads, start_runtime};
 use metastore_data_dir::etcd::EtcdDirectory;
 use metastore_data_dir::{DataDirectory, Identity};
 use metastore_node::{Node, StartError};
@@ -29,6 +30,7 @@ use crate::config::{Config, Discovery};
 use crate::discovery;
 use crate::file_budget::FileBudget;
 use crate::logging::DeferredEvent;
+use crate::process;
 use crate::signal::{self, Signal, Signals};
 use client_ports::{BoundPorts, client_urls, serve_clients, tokens};
 pub use corruption::EXIT_DATA_CORRUPT;
@@ -41,13 +43,14 @@ const MEMBER_REMOVED_MESSAGE: &str = "the member has been permanently removed fr
 const STOP_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for stopping a member that has failed.
 const ERROR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The store of a received snapshot starts its persister and its compactor before those of the old store end.
+const SPARE_THREADS: usize = 2;
 
 /// Runs the member and exits the process. The exit code is 1 if the member could not start or has failed, or
 /// [`EXIT_DATA_CORRUPT`] if its data is the cause. After a signal, the process exits by that signal.
 pub fn run(config: Config, files: FileBudget) -> ! {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build();
+    let runtime = reserve_threads(SPARE_THREADS)
+        .and_then(|()| start_runtime(&mut tokio::runtime::Builder::new_multi_thread()));
     let result = match runtime {
         Ok(runtime) => {
             let result = runtime.block_on(run_member(config, files));
@@ -58,7 +61,7 @@ pub fn run(config: Config, files: FileBudget) -> ! {
     };
     match result {
         Ok(ExitReason::Signal(signal)) => signal::exit_by_signal(signal),
-        Ok(ExitReason::Removed) => signal_hook::low_level::exit(0),
+        Ok(ExitReason::Removed) => process::exit(0),
         Err(error) => {
             let is_corrupt = corruption::is_caused_by_corruption(&error);
             if is_corrupt {
@@ -71,8 +74,7 @@ pub fn run(config: Config, files: FileBudget) -> ! {
                 Some(error) => error.log_fatal(),
                 None => DeferredEvent::fatal("discovery failed").error(error).log(),
             }
-            // Threads of RocksDB may still run, and must not access destroyed objects.
-            signal_hook::low_level::exit(if is_corrupt { EXIT_DATA_CORRUPT } else { 1 })
+            process::exit(if is_corrupt { EXIT_DATA_CORRUPT } else { 1 })
         }
     }
 }

@@ -93,6 +93,7 @@ pub fn exit_by_signal(signal: Signal) -> ! {
 
 /// Terminates the process by a signal, or with `code` if the signal has no effect.
 fn terminate(signal: Signal, code: i32) -> ! {
+    crate::logging::close();
     if std::process::id() != 1 {
         // Returns only if the signal is blocked.
         let _ = low_level::emulate_default_handler(signal.number());

@@ -82,10 +82,11 @@ build() {
   if [ -z "$external" ] && is_selected gitops::flux_; then extras+=(flux); fi
   if [ -z "$external" ] && is_selected serial::kubeadm::; then extras+=(kubeadm); fi
   binaries="$("$here/lab/build.sh" "${extras[@]}")"
-  # These cases name their release, except the one that needs a release that serves only v1alpha1.
+  # These cases name their release.
   releases=()
-  if is_selected release_upgrade::an_upgrade; then releases+=(3026a6d); fi
-  if is_selected 1f7b0e9; then releases+=(1f7b0e9); fi
+  for release in $(basename -a "$root"/tests/released/*/); do
+    if is_selected "$release"; then releases+=("$release"); fi
+  done
   [ ${#releases[@]} -eq 0 ] || "$root/tests/released/build.sh" operator "${releases[@]}" >/dev/null
   reference="$("$root/tests/reference/build.sh")"
   # kubectl searches this directory for plugins.

@@ -7,7 +7,7 @@ set -euo pipefail
 . "$(dirname "$0")/../../scripts/environment.sh"
 
 # `released_binary` in tests/harness names it, too.
-PREVIOUS_RELEASE=1f7b0e9
+PREVIOUS_RELEASE=0d5b666
 # All commits of one run share a target directory in it.
 work="$METASTORE_CACHE/released/build"
 

@@ -21,6 +21,8 @@ binary="$target/simulation/metastore-simulation"
 READS='is not linearizable|ended early|exists after|own a lock|overtaken|former leader'
 HISTORY='a list at revision|an event is missing|received|events are not'
 DATA='different data|not within|not ended within|has failed|a panic'
+# A member's own assertion can find any bug before the checks do.
+ASSERTION='invariant violated'
 
 main() {
   if [ "${1:-}" = --check ]; then check; return; fi
@@ -98,7 +100,7 @@ find_bug() {
     error=none
   elif ! "$binary" --faults --seed="$seed" "${options[@]}" >/dev/null; then
     error="the seed also fails without the bug"
-  elif error="$(grep -Eo --max-count=1 "($(expected_error "$bug")).{0,100}" "$errors/$seed")"; then
+  elif error="$(grep -Eo --max-count=1 "($ASSERTION|$(expected_error "$bug")).{0,100}" "$errors/$seed")"; then
     found=yes max_seed=$((seed > max_seed ? seed : max_seed))
   else
     head -n 40 "$errors/$seed" >&2

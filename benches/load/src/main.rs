@@ -5,6 +5,9 @@
 mod bench;
 mod client;
 mod cluster;
+#[path = "../../../tests/cluster/src/control_group.rs"]
+#[expect(unreachable_pub, dead_code, reason = "the cluster tests export it")]
+mod control_group;
 mod element_counter;
 mod goal;
 mod idle;
@@ -14,7 +17,7 @@ mod loads;
 mod longest_wait;
 mod many_users;
 #[path = "../../../tests/cluster/src/memory_limit.rs"]
-#[expect(unreachable_pub, dead_code, reason = "the cluster tests export it")]
+#[expect(unreachable_pub, reason = "the cluster tests export it")]
 mod memory_limit;
 mod neighbours;
 mod page;

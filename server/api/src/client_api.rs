@@ -24,6 +24,8 @@ use crate::trace::{RequestTracer, Tracing};
 pub struct Options {
     /// The registry of all metrics on `/metrics`.
     pub registry: Registry,
+    /// Returns the number of log lines that the process has dropped.
+    pub dropped_log_lines: fn() -> u64,
     /// Whether to measure the duration of each gRPC method (`--metrics=extensive`).
     pub extensive_metrics: bool,
     /// Time without a leader after which followers start an election (`--election-timeout`).
@@ -74,14 +76,14 @@ pub struct ClientApi {
 impl ClientApi {
     /// Must be called in a tokio runtime; the background task exits when the API is dropped.
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
-        let metrics = Arc::new(Metrics::default());
         let clients = Arc::<Clients>::default();
         let exporter = Exporter {
             responses: Arc::new(response_budget(&options)),
             node: node.clone(),
-            metrics: metrics.clone(),
+            metrics: Arc::new(Metrics::default()),
             calls: Arc::new(CallMetrics::new(options.extensive_metrics)),
             features: options.features,
+            dropped_log_lines: options.dropped_log_lines,
         };
         options.registry.register(Box::new(exporter.clone()))?;
         // As in etcd: five seconds for the disks, and two election timeouts.
@@ -113,7 +115,7 @@ impl ClientApi {
             services: Services::new(
                 &node,
                 &authorizer,
-                &metrics,
+                &exporter.metrics,
                 &tracing,
                 &slow_log,
                 service_options,
@@ -130,7 +132,7 @@ impl ClientApi {
         let endpoints = Endpoints {
             node,
             status,
-            metrics,
+            metrics: exporter.metrics.clone(),
             registry: options.registry,
             access: options.access,
             gateway: options.gateway.then(|| interceptor.clone()),

@@ -1,54 +1,18 @@
-//! The threads of the operating system.
+//! Tasks and blocking calls on the threads of the operating system.
 
 use std::io;
-use std::thread;
 
-pub use parking_lot::Condvar;
-#[cfg(feature = "tokio")]
+use tokio::runtime::Builder;
 pub use tokio::task::{block_in_place, spawn_blocking};
 
-/// A thread that was started with [`spawn_thread`].
-#[derive(Debug)]
-pub struct JoinHandle(thread::JoinHandle<()>);
-
-pub fn spawn_thread(
-    name: &str,
-    function: impl FnOnce() + Send + 'static,
-) -> io::Result<JoinHandle> {
-    let builder = thread::Builder::new().name(name.to_owned());
-    builder.spawn(function).map(JoinHandle)
-}
-
-impl JoinHandle {
-    /// Waits until the thread has ended.
-    ///
-    /// # Errors
-    /// The thread panicked.
-    pub fn join(self) -> thread::Result<()> {
-        self.0.join()
-    }
-
-    /// Returns whether this is the calling thread, which cannot wait for itself.
-    #[must_use]
-    pub fn is_current(&self) -> bool {
-        self.0.thread().id() == thread::current().id()
-    }
-}
-
 /// A thread that runs the tasks of a tokio runtime.
-#[cfg(feature = "tokio")]
 #[derive(Debug)]
 pub struct TaskThread(tokio::runtime::Runtime);
 
-#[cfg(feature = "tokio")]
 impl TaskThread {
     pub fn start(name: &str) -> io::Result<Self> {
-        tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name(name)
-            .enable_all()
-            .build()
-            .map(Self)
+        let mut builder = Builder::new_multi_thread();
+        crate::start_runtime(builder.worker_threads(1).thread_name(name)).map(Self)
     }
 
     #[must_use]
@@ -64,7 +28,6 @@ impl TaskThread {
 }
 
 /// Sends to a channel from a thread that may block.
-#[cfg(feature = "tokio")]
 pub fn send_blocking<T>(
     sender: &tokio::sync::mpsc::Sender<T>,
     value: T,

@@ -85,8 +85,7 @@ impl RocksEngine {
         let mut write_options = WriteOptions::default();
         write_options.disable_wal(true);
         let database = Arc::new(Database { db, directory });
-        let merger = SstMerger::start(Arc::clone(&database))
-            .map_err(Error::io("start a thread for", path))?;
+        let merger = SstMerger::new(Arc::clone(&database));
         Ok(Self {
             database,
             cache,

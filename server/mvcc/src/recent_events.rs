@@ -143,6 +143,9 @@ impl RecentEvents {
 
     /// Appends events of a transaction and clears the vector.
     pub(crate) fn append(&mut self, events: &mut Vec<Event>) {
+        if let Some(first) = events.first() {
+            self.assert_is_new(first.revision);
+        }
         for event in events.drain(..) {
             let bytes = memory_cost(&event);
             let event = match self.chunks.back_mut() {
@@ -159,6 +162,7 @@ impl RecentEvents {
     }
 
     pub(crate) fn append_run(&mut self, run: DeletionRun) {
+        self.assert_is_new(run.start);
         let (first, bytes) = (self.next, size_of::<Chunk>() + run.memory_cost());
         self.next += u64::from(run.count);
         self.bytes += bytes;
@@ -171,6 +175,16 @@ impl RecentEvents {
             content: ChunkContent::Run(run),
             bytes,
         });
+    }
+
+    /// Every change passes through here on its way to watches and to the engine.
+    fn assert_is_new(&self, revision: Revision) {
+        let newest = self.chunks.back();
+        let next = newest.map_or(self.first_revision, Chunk::end_revision);
+        assert!(
+            revision >= next,
+            "invariant violated: the revision falls from {next:?} to {revision:?}"
+        );
     }
 
     /// Returns the first revision from which on all events are available here. The engine has the earlier ones.
@@ -220,7 +234,11 @@ impl RecentEvents {
 
     /// Records that the engine has all events below `sequence`.
     pub(crate) fn mark_persisted(&mut self, sequence: u64) {
-        debug_assert!(self.first_unpersisted <= sequence && sequence <= self.next);
+        let pending = self.first_unpersisted..=self.next;
+        assert!(
+            pending.contains(&sequence),
+            "invariant violated: the engine has the changes up to {sequence}, which is not in {pending:?}"
+        );
         self.first_unpersisted = sequence;
     }
 
@@ -397,5 +415,28 @@ mod tests {
         assert_eq!(recent.evict_runs(4).len(), 2);
         assert_eq!(recent.first_revision(), Revision { main: 3, sub: 1000 });
         assert_eq!(at_revision(&recent, 4, 0), Some((4, 0, 1)));
+    }
+
+    #[test]
+    #[should_panic(expected = "the revision falls")]
+    fn a_stored_revision_is_not_used_again() {
+        let mut recent = RecentEvents::starting_after(5);
+        recent.append_run(run(5, 10));
+    }
+
+    #[test]
+    #[should_panic(expected = "the revision falls")]
+    fn a_recent_revision_is_not_used_again() {
+        let mut recent = RecentEvents::starting_after(5);
+        recent.append_run(run(6, 10));
+        recent.append(&mut vec![event(6, 9, 20)]);
+    }
+
+    #[test]
+    #[should_panic(expected = "the engine has the changes up to 2")]
+    fn only_existing_changes_are_persisted() {
+        let mut recent = RecentEvents::starting_after(5);
+        recent.append(&mut vec![event(6, 0, 20)]);
+        recent.mark_persisted(2);
     }
 }

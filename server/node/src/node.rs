@@ -8,6 +8,7 @@ use metastore_blocking::TaskThread;
 use metastore_engine::Kind;
 use metastore_metrics::{Collect, Scrape, report};
 use metastore_mvcc::{HashKv, Store};
+use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{
     AlarmType, LeaseCheckpoint, LeaseCheckpointRequest, ResponseHeader,
@@ -120,6 +121,11 @@ impl Node {
         barrier.await.map_err(Error::of_read_barrier)
     }
 
+    /// Returns whether a sync of the raft log hangs while the other members keep up.
+    pub fn is_log_stalled(&self) -> bool {
+        self.inner.raft.is_log_stalled()
+    }
+
     /// Returns whether a linearizable read can use the current state without [`Self::read_barrier`].
     pub fn has_newest_state(&self) -> bool {
         self.inner.raft.has_newest_state()
@@ -187,7 +193,7 @@ impl Node {
     /// writes, so the revision is added, unless a member is too old to do the same. `status` has the positions in the log.
     pub fn reported_indexes(&self, status: &Status) -> ReportedIndexes {
         let revision = self.store().revision();
-        let offset = if self.inner.raft.counts_revisions() {
+        let offset = if self.inner.raft.feature_level() >= FeatureLevel::COUNTS_REVISIONS {
             revision.unsigned_abs()
         } else {
             0

@@ -88,10 +88,7 @@ impl LocalMemberInfo for LocalInfo {
     }
 
     fn has_published(&self, member_id: u64) -> bool {
-        self.view
-            .members()
-            .get(member_id)
-            .is_some_and(|member| !member.client_urls.is_empty())
+        self.view.members().has_published(member_id)
     }
 }
 

@@ -21,7 +21,7 @@ pub use future_set::FutureSet;
 pub use identity::{PeerHeaderCheck, PeerHeaders};
 pub use peer_metrics::{PeerMetrics, SnapshotTransferMetrics};
 pub use peers::{
-    CHECK_INTERVAL, Client, IncomingPeer, MeteredService, PeerLinks, Peers, channel,
+    CHECK_INTERVAL, CallChannel, Client, IncomingPeer, MeteredService, PeerLinks, Peers,
     client_without_identity, hello_request, serve,
 };
 

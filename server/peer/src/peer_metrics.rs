@@ -22,6 +22,8 @@ pub struct PeerMetrics {
     disconnections: Counter,
     /// Notified when the member stops responding.
     on_lost: Arc<Notify>,
+    /// Notified when the member begins to respond.
+    pub(crate) on_active: Notify,
     round_trip: Histogram,
     /// The last round-trip time, and the moving average.
     round_trips: Mutex<Option<(Duration, Duration)>>,
@@ -79,6 +81,7 @@ impl PeerMetrics {
             start: Instant::now(),
             disconnections: Counter::new(),
             on_lost,
+            on_active: Notify::new(),
             round_trip: Histogram::new(0.0001, 2.0, 16),
             round_trips: Mutex::default(),
             states_sent: SnapshotTransferMetrics::default(),
@@ -112,6 +115,7 @@ impl PeerMetrics {
         if self.active_since.load(Relaxed) == 0 {
             let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
             self.active_since.store(now.max(1), Relaxed);
+            self.on_active.notify_one();
         }
     }
 

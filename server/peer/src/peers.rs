@@ -2,42 +2,45 @@
 //!
 //! Two members share four links, so that a long message never delays a short one: the connections `control`
 //! (heartbeats, read index, forwarded commands, leases) and `log`, which carry requests in both directions, and over
-//! HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each direction.
+//! HTTP/2 `calls` (votes) and `bulk` (snapshots), one for each direction. All are kept open, whichever member leads.
 
+mod call_channel;
 mod connection_monitor;
 mod incoming;
 mod metered_transport;
+mod reconnector;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use hyper_util::rt::TokioIo;
 use metastore_metrics::Scrape;
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::MAX_MESSAGE_BYTES;
 use crate::connection::{FrameClient, PeerDialer, Purpose, RequestHandler};
-use crate::dial::{Connect, first_reachable};
+use crate::dial::Connect;
 use crate::identity::PeerHeaders;
 use crate::peer_metrics::{self, PeerMetrics};
+pub use call_channel::CallChannel;
 pub use connection_monitor::CHECK_INTERVAL;
 pub use incoming::{IncomingPeer, serve};
 use metered_transport::MeteredClient;
 pub use metered_transport::MeteredService;
+use reconnector::Reconnector;
 
 /// The idle timeout for snapshots is so many times as long, because a ping waits behind the chunks that are on their way.
 const BULK_IDLE_FACTOR: u32 = 6;
 
-pub type Client = PeerClient<InterceptedService<MeteredClient<Channel>, PeerHeaders>>;
+pub type Client = PeerClient<InterceptedService<MeteredClient<CallChannel>, PeerHeaders>>;
 
 /// The links to one member.
 #[derive(Clone)]
@@ -56,6 +59,10 @@ struct Peer {
     urls: Arc<ArcSwap<Vec<String>>>,
     links: PeerLinks,
     metrics: Arc<PeerMetrics>,
+    /// Set until it is started.
+    reconnector: Option<Reconnector>,
+    /// Ends the reconnector when the member is removed.
+    tasks: JoinSet<()>,
 }
 
 /// The links to all other members.
@@ -117,19 +124,45 @@ impl Peers {
         }
         let urls = Arc::new(ArcSwap::from_pointee(urls.to_vec()));
         let metrics = Arc::new(PeerMetrics::new(self.on_lost.clone()));
+        let [calls, bulk] = [1, BULK_IDLE_FACTOR].map(|factor| {
+            let (connect, runtime) = (self.connect.clone(), self.runtime.clone());
+            CallChannel::new(connect, urls.clone(), self.idle_timeout * factor, runtime)
+        });
         let links = PeerLinks {
             control: self.frame_client(id, Purpose::Control, &urls, &metrics),
             log: self.frame_client(id, Purpose::Log, &urls, &metrics),
-            calls: self.client(id, &urls, &metrics, self.idle_timeout),
-            bulk: self.client(id, &urls, &metrics, self.idle_timeout * BULK_IDLE_FACTOR),
+            calls: self.client(id, &calls, &metrics),
+            bulk: self.client(id, &bulk, &metrics),
+        };
+        let reconnector = Reconnector {
+            peer_id: id,
+            hello: hello_request(self.cluster_id, self.member_id),
+            control: links.control.clone(),
+            log: links.log.clone(),
+            calls,
+            bulk,
+            metrics: metrics.clone(),
         };
         let peer = Peer {
             urls,
             links: links.clone(),
             metrics,
+            reconnector: Some(reconnector),
+            tasks: JoinSet::new(),
         };
         peers.insert(id, peer);
         links
+    }
+
+    /// Keeps all links to a member open from now on, while it responds. Has no effect before there are links and a
+    /// request handler, without which the member could not use the connections.
+    pub fn keep_connected(&self, id: u64) {
+        if self.handler.get().is_some()
+            && let Some(peer) = self.peers.lock().get_mut(&id)
+            && let Some(reconnector) = peer.reconnector.take()
+        {
+            peer.tasks.spawn_on(reconnector.run(), &self.runtime);
+        }
     }
 
     /// Removes the links to members for which `is_removed` returns true, with their metrics.
@@ -210,16 +243,10 @@ impl Peers {
         FrameClient::new(dialer, metrics.clone(), self.runtime.clone(), handler)
     }
 
-    fn client(
-        &self,
-        id: u64,
-        urls: &Arc<ArcSwap<Vec<String>>>,
-        metrics: &Arc<PeerMetrics>,
-        idle_timeout: Duration,
-    ) -> Client {
+    fn client(&self, id: u64, channel: &CallChannel, metrics: &Arc<PeerMetrics>) -> Client {
         let identity = PeerHeaders::new(self.cluster_id, self.member_id, id);
         let channel = MeteredClient {
-            inner: channel(self.connect.clone(), urls.clone(), idle_timeout),
+            inner: channel.clone(),
             metrics: metrics.clone(),
         };
         PeerClient::with_interceptor(channel, identity)
@@ -233,7 +260,7 @@ pub fn hello_request(cluster_id: u64, member_id: u64) -> HelloRequest {
     HelloRequest {
         cluster_id,
         member_id,
-        can_count_revisions: true,
+        ..HelloRequest::with_level()
     }
 }
 
@@ -242,31 +269,14 @@ pub fn client_without_identity(
     connect: Connect,
     url: String,
     idle_timeout: Duration,
-) -> PeerClient<Channel> {
+) -> PeerClient<CallChannel> {
     let urls = Arc::new(ArcSwap::from_pointee(vec![url]));
-    PeerClient::new(channel(connect, urls, idle_timeout))
-}
-
-/// Creates a channel to a member, which connects on first use.
-pub fn channel(
-    connect: Connect,
-    urls: Arc<ArcSwap<Vec<String>>>,
-    idle_timeout: Duration,
-) -> Channel {
-    // The connector chooses the address; the endpoint only needs a valid authority.
-    Endpoint::from_static("http://peer.metastore")
-        .tcp_nodelay(true)
-        .connect_timeout(idle_timeout)
-        // The ping is sent after a fifth of the time, and its response may take the rest.
-        .http2_keep_alive_interval(idle_timeout / 5)
-        .keep_alive_timeout(idle_timeout / 5 * 4)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(8 << 20)
-        .initial_connection_window_size(32 << 20)
-        .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-            let (connect, urls) = (connect.clone(), urls.load_full());
-            async move { first_reachable(&connect, &urls).await.map(TokioIo::new) }
-        }))
+    PeerClient::new(CallChannel::new(
+        connect,
+        urls,
+        idle_timeout,
+        Handle::current(),
+    ))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use metastore_proto::commandpb::{self, command::Request};
 use metastore_proto::peerpb::{self, ProposeRequest, SnapshotHeader};
 use metastore_proto::requests::{IntoOp, command, put, txn};
 use openraft::EntryPayload;
-use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, AppendResult, VoteRequest, VoteResponse};
 use prost::Message;
 
 use crate::rpc::snapshot_receiver::rows_to_batch;
@@ -154,11 +154,14 @@ fn requests() -> Vec<u8> {
 /// Creates an append response of each kind, and a vote response for each.
 fn responses() -> Vec<Vec<u8>> {
     let last = types::log_id(1, 2);
-    let results: [StreamAppendResult<TypeConfig>; 4] = [
+    let results: [AppendResult<TypeConfig>; 4] = [
         Ok(Some(last)),
         Ok(None),
-        Err(StreamAppendError::Conflict(last)),
-        Err(StreamAppendError::HigherVote(Vote::new_committed(2, 7))),
+        Err(AppendError::Conflict {
+            log_id: last,
+            hint: None,
+        }),
+        Err(AppendError::HigherVote(Vote::new_committed(2, 7))),
     ];
     let vote = VoteResponse::<TypeConfig>::new(Vote::new(1, 7), Some(last), true);
     let vote = wire::vote_response(&vote).encode_to_vec();

@@ -7,16 +7,17 @@ mod peer_port;
 mod start;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use metastore_metrics::{Collect, Scrape, report};
+use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::Command;
 use metastore_state_machine::Outcome;
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
 use crate::error::{Failure, ProposeError, ReadError};
-use crate::leadership::transfer;
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
 use crate::proposal::queue::{Origin, ProposalFlow, Queue};
@@ -24,6 +25,7 @@ use crate::read::batcher::ReadIndexBatcher;
 use crate::read::read_index;
 use crate::replica::Replica;
 use crate::replica::progress::LogProgress;
+use crate::replica::transfer;
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::request_handler::PeerRequestHandler;
@@ -63,6 +65,8 @@ impl Collect for RaftHandle {
         let last = replica.raft.data_metrics().borrow_watched().last_log;
         report! { scrape,
             Gauge "etcd_server_proposals_pending" = self.pending_commands(), "The current number of pending proposals to commit.";
+            Gauge "metastore_cluster_feature_level" = u64::from(self.feature_level().0), "The feature level that all members support.";
+            Gauge "metastore_server_feature_level" = u64::from(FeatureLevel::SUPPORTED.0), "The feature level that this member supports.";
             Gauge "metastore_raft_last_index" = last.map_or(0, |id| id.index + 1), "Index of the last entry of the raft log, committed or not.";
             Gauge "metastore_raft_last_term" = last.map_or(0, |id| id.committed_leader_id().term), "Term of the last entry of the raft log.";
             Gauge "metastore_raft_log_bytes" = replica.log.retained_bytes(), "Bytes of the raft log that are kept.";
@@ -179,11 +183,15 @@ impl RaftHandle {
         }
     }
 
-    /// Returns whether all members can report indexes that count revisions.
-    pub fn counts_revisions(&self) -> bool {
-        // A member may have been removed since the last call of the others.
-        self.prober.update_index_agreement(false);
-        self.prober.index_agreement.is_agreed()
+    /// Returns the feature level that all members support, as far as this one knows. It can fall at any time. Takes locks,
+    /// so it is not for each request.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.prober.levels.refresh()
+    }
+
+    /// Returns whether a sync of the log hangs while the other members keep up.
+    pub fn is_log_stalled(&self) -> bool {
+        self.replica.is_log_stalled.load(Relaxed)
     }
 
     /// Returns the number of commands that have not been applied yet.
@@ -279,7 +287,7 @@ impl RaftHandle {
     pub async fn stop(&self) {
         self.replica.shared.set_stopped();
         self.queue.wake();
-        if let Err(error) = self.replica.raft.shutdown().await {
+        if let Err(error) = self.replica.raft.try_shutdown().await {
             tracing::warn!(error = %error, "raft did not stop cleanly");
         }
     }
@@ -296,7 +304,7 @@ impl RaftHandle {
     async fn core_failed(&self) -> Failure {
         // The core closes this channel when it ends. The metrics with the reason change with every entry, so waiting for
         // them would wake this task as often.
-        let mut core = self.replica.raft.server_metrics();
+        let mut core = self.replica.raft.watch_vote_progress();
         while core.changed().await.is_ok() {}
         let metrics = self.replica.raft.metrics();
         let state = metrics.borrow_watched().running_state.clone();

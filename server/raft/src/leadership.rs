@@ -1,7 +1,293 @@
-//! Heartbeats, elections and transfers of leadership.
+//! One state machine that decides who counts as the leader, and when this member sends heartbeats, campaigns, and gives up a
+//! transfer of leadership. It replaces openraft's timers (docs/decisions/0057-slow-is-not-dead.md).
+//!
+//! It does no I/O and reads no clock: each call gets the time. `replica/leadership_task.rs` executes its actions.
 
 mod check_timer;
-pub(crate) mod election;
+mod contacts;
+mod election;
 pub(crate) mod heartbeat;
-pub(crate) mod publisher;
-pub(crate) mod transfer;
+mod observation;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::time::{Duration, Instant};
+
+use crate::timeouts::Timeouts;
+use crate::types::Vote;
+
+use check_timer::CheckTimer;
+use contacts::Contacts;
+use election::Elections;
+
+pub(crate) use election::Answer;
+pub(crate) use observation::{Observation, RaftView};
+
+/// Interval between two ticks of a member without other members, which has no other timer.
+const SOLE_LEADER_TICK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Options {
+    pub(crate) member_id: u64,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) pre_vote: bool,
+    /// Whether the first election may begin before an election timeout has passed since the start (etcd: advanceTicks of
+    /// server/etcdserver/server.go).
+    pub(crate) early_election: bool,
+    /// The seed for the random part of election timeouts.
+    pub(crate) seed: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Event {
+    /// Entries, a heartbeat or a chunk of a snapshot have arrived from the leader with this vote.
+    LeaderContact(Vote),
+    /// The process of the leader with this vote had exited at that time.
+    LeaderExited { vote: Vote, at: Instant },
+    /// A follower has acknowledged a heartbeat of this member.
+    FollowerContact { term: u64, id: u64, sent: Instant },
+    /// This member has acknowledged a heartbeat.
+    HeartbeatAccepted,
+    /// This member sends a request that is not a heartbeat.
+    RequestSent,
+    /// The result of [`Action::CheckConnections`]: whether no response is missing.
+    ConnectionsChecked { is_answered: bool },
+    /// The result of the [`Action::Poll`] of the tick at `asked`; no answer if the voter is unreachable.
+    Polled {
+        id: u64,
+        asked: Instant,
+        answer: Option<Answer>,
+    },
+    /// This member should transfer its leadership to that voter.
+    TransferRequested(u64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Tells clients and other tasks about the leader; 0 if there is none.
+    Publish {
+        leader: u64,
+        term: u64,
+    },
+    /// `leader`: another member that leads, and whether it has been in contact within the failover timeout.
+    CheckConnections {
+        leader: Option<(u64, bool)>,
+    },
+    SendHeartbeats,
+    /// Asks a voter whether it has a leader, and where its log ends.
+    Poll(u64),
+    /// Starts an election.
+    Elect,
+    BeginTransfer(u64),
+    /// Ends the term of a transfer whose target has not campaigned, because its leader accepts no writes.
+    AbortTransfer {
+        vote: Vote,
+        target: u64,
+    },
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Transfer {
+    vote: Vote,
+    target: u64,
+    deadline: Instant,
+}
+
+pub(crate) struct LeadershipMachine {
+    options: Options,
+    /// The vote at the last tick.
+    vote: Option<Vote>,
+    /// The leader and the term of the last [`Action::Publish`].
+    published: Option<(u64, u64)>,
+    contacts: Contacts,
+    elections: Elections,
+    checks: CheckTimer,
+    /// The vote at the last check of the connections, whose result says nothing about a later leader.
+    checked_vote: Option<Vote>,
+    /// None while this member sends no heartbeats.
+    next_heartbeat: Option<Instant>,
+    requested_transfer: Option<u64>,
+    transfer: Option<Transfer>,
+    /// When the next tick is due, apart from the checks of the connections.
+    deadline: Option<Instant>,
+    is_sole_leader: bool,
+}
+
+impl LeadershipMachine {
+    pub(crate) fn new(options: Options, now: Instant) -> Self {
+        Self {
+            options,
+            vote: None,
+            published: None,
+            contacts: Contacts::default(),
+            elections: Elections::new(options),
+            checks: CheckTimer::new(options.timeouts.heartbeat, now),
+            checked_vote: None,
+            next_heartbeat: None,
+            requested_transfer: None,
+            transfer: None,
+            deadline: Some(now),
+            is_sole_leader: false,
+        }
+    }
+
+    /// Returns whether this member has lost its leader, so that it may vote for another one. If the leader has exited,
+    /// clients are notified only after an election timeout, as by etcd, so most of them never notice the change.
+    pub(crate) fn is_without_leader(&self) -> bool {
+        let leader = self.leader();
+        leader == 0 || (leader != self.options.member_id && self.contacts.has_leader_exited())
+    }
+
+    /// Returns whether this member still sends heartbeats as the leader of `term`.
+    pub(crate) fn is_sending_heartbeats(&self, term: u64) -> bool {
+        self.next_heartbeat.is_some() && self.vote.is_some_and(|vote| vote.leader_id.term == term)
+    }
+
+    /// Returns when [`Self::tick`] is due. It is also due whenever the [`RaftView`] changes.
+    pub(crate) fn next_tick(&self) -> Instant {
+        match self.deadline {
+            Some(deadline) if self.is_sole_leader => deadline,
+            Some(deadline) => deadline.min(self.checks.next()),
+            None => self.checks.next(),
+        }
+    }
+
+    /// Records an event, which can change [`Self::next_tick`].
+    pub(crate) fn record(&mut self, now: Instant, event: Event) {
+        let mut needs_tick = false;
+        match event {
+            // A leader that was replaced may not know it yet.
+            Event::LeaderContact(vote) if Some(vote) >= self.vote => {
+                needs_tick = self.is_without_leader();
+                self.contacts.record_leader(now);
+            }
+            Event::LeaderExited { vote, at } if Some(vote) == self.vote => {
+                self.contacts.record_leader_exit(at);
+                needs_tick = true;
+            }
+            Event::LeaderContact(_) | Event::LeaderExited { .. } => {}
+            Event::FollowerContact { term, id, sent } => {
+                // A response that has waited for a frozen leader does not prove current contact.
+                let contact = now.min(sent + self.options.timeouts.election_timeout);
+                self.contacts.record_follower(term, id, contact);
+                needs_tick = self.leader() == 0;
+            }
+            Event::HeartbeatAccepted => self.checks.record_heartbeat(now),
+            Event::RequestSent => self.checks.record_request(now),
+            Event::ConnectionsChecked { is_answered } => {
+                // A member without a leader is not idle, so that it soon notices one.
+                self.checks.record_result(is_answered && self.leader() != 0);
+            }
+            Event::Polled { id, asked, answer } => {
+                needs_tick = self.elections.record_answer(now, id, asked, answer);
+            }
+            Event::TransferRequested(target) => {
+                self.requested_transfer = Some(target);
+                needs_tick = true;
+            }
+        }
+        if needs_tick {
+            self.deadline = Some(now);
+        }
+    }
+
+    /// Returns the actions that are due, in the order in which they must be executed.
+    pub(crate) fn tick(&mut self, now: Instant, observed: &Observation) -> Vec<Action> {
+        let mut actions = Vec::new();
+        self.vote = Some(observed.raft.vote);
+        self.is_sole_leader = observed.raft.is_sole_leader();
+        let leader = self.find_leader(now, observed);
+        let term = observed.raft.vote.leader_id.term;
+        if self.published.replace((leader, term)) != Some((leader, term)) {
+            actions.push(Action::Publish { leader, term });
+        }
+        self.tick_transfer(now, observed, &mut actions);
+        self.tick_heartbeats(now, observed, &mut actions);
+        if self.contacts.has_had_leader() {
+            self.elections.end_restart();
+        }
+        let needs_leader = self.is_without_leader();
+        let deadlines = [
+            self.elections
+                .tick(now, observed, needs_leader, &mut actions),
+            self.next_heartbeat,
+            self.transfer.map(|transfer| transfer.deadline),
+            self.is_sole_leader.then(|| now + SOLE_LEADER_TICK_INTERVAL),
+        ];
+        self.deadline = deadlines.into_iter().flatten().min();
+        actions
+    }
+
+    fn leader(&self) -> u64 {
+        self.published.map_or(0, |(leader, _)| leader)
+    }
+
+    /// Returns the leader; 0 if there is none. openraft remembers a leader until it votes for another one, even after a
+    /// restart. So there is no leader if it has not been in contact for an election timeout, or if for as long it could
+    /// not reach a quorum or this member could not reach it.
+    fn find_leader(&self, now: Instant, observed: &Observation) -> u64 {
+        let Some(leader) = observed.raft.leader else {
+            return 0;
+        };
+        let limit = self.options.timeouts.election_timeout;
+        let is_active = if leader == self.options.member_id {
+            let term = observed.raft.vote.leader_id.term;
+            let responds = |id| id == leader || self.contacts.follower_age(now, term, id) <= limit;
+            observed.quorum_ack_age <= limit || observed.raft.is_quorum(responds)
+        } else {
+            let is_unreachable =
+                self.checked_vote == self.vote && observed.leader_unanswered_for > limit;
+            self.contacts.leader_age(now) <= limit && !is_unreachable
+        };
+        if is_active { leader } else { 0 }
+    }
+
+    fn tick_transfer(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
+        let vote = observed.raft.vote;
+        self.transfer
+            .take_if(|transfer| Some(transfer.vote) != observed.saved_vote);
+        if let Some(target) = self.requested_transfer.take()
+            && observed.is_leading()
+        {
+            // Another request does not prolong the time without writes.
+            let deadline = now + self.options.timeouts.election_timeout;
+            let deadline = self.transfer.map_or(deadline, |transfer| transfer.deadline);
+            self.transfer = Some(Transfer {
+                vote,
+                target,
+                deadline,
+            });
+            actions.push(Action::BeginTransfer(target));
+        }
+        let expired = self.transfer.take_if(|transfer| transfer.deadline <= now);
+        if let Some(Transfer { vote, target, .. }) = expired {
+            actions.push(Action::AbortTransfer { vote, target });
+        }
+    }
+
+    /// Adds the heartbeats and the checks of the connections, which share their wake-ups.
+    fn tick_heartbeats(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
+        let timeouts = &self.options.timeouts;
+        let sends = observed.is_leading() && !self.is_sole_leader && self.transfer.is_none();
+        self.next_heartbeat = sends.then(|| self.next_heartbeat.unwrap_or(now));
+        let is_due = self.next_heartbeat.is_some_and(|next| next <= now);
+        if is_due {
+            self.next_heartbeat = Some(now + timeouts.heartbeat);
+            self.checks.record_heartbeat(now);
+        }
+        // The connections are checked first, so that only the response to the previous heartbeat can be missing.
+        if !self.is_sole_leader && self.checks.begin_if_due(now) {
+            self.checked_vote = self.vote;
+            let has_contact = self.contacts.leader_age(now) <= timeouts.failover_timeout;
+            let leader = observed
+                .raft
+                .leader
+                .filter(|id| *id != self.options.member_id);
+            let leader = leader.map(|id| (id, has_contact));
+            actions.push(Action::CheckConnections { leader });
+        }
+        if is_due {
+            actions.push(Action::SendHeartbeats);
+        }
+    }
+}

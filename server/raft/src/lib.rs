@@ -11,6 +11,7 @@
 mod apply;
 mod disk;
 mod error;
+mod feature_level;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod handle;
@@ -26,12 +27,14 @@ mod rpc;
 mod shared_state;
 mod snapshot;
 mod state_directory;
+mod timeouts;
 pub mod types;
 mod wire;
 
 pub use apply::adapter::IsSlowCommand;
 pub use apply::replay::apply_log;
 pub use error::{Failure, ProposeError, ReadError, StartError};
+pub use feature_level::file::save as save_feature_level;
 pub use handle::{LogIndexes, Options, RaftHandle, Settings};
 pub use lease_requests::{NotPrimaryLessor, PrimaryLessor, Renewal};
 pub use log::{initial as initial_log, store as log_store};

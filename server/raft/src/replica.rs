@@ -1,31 +1,34 @@
 //! This member's replica of the raft group: openraft's instance, the log, the peers, and what they report.
 
 pub(crate) mod disk_space;
+pub(crate) mod leadership_task;
 mod lost_leader;
 mod membership;
 pub(crate) mod origin;
 pub(crate) mod progress;
-mod timeouts;
+pub(crate) mod transfer;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Instant;
 
+use futures::future::join_all;
 use metastore_peer::{PeerLinks, Peers, hello_request};
 use metastore_proto::peerpb::HelloResponse;
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::apply::adapter::StateMachineAdapter;
 use crate::apply::visible_state::VisibleState;
+use crate::leadership::{Event, RaftView};
 use crate::log::store::LogStore;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::origin::OriginCheck;
 use crate::shared_state::SharedState;
+use crate::timeouts::Timeouts;
 use crate::types::{LogId, TypeConfig, Vote};
-
-pub(crate) use timeouts::Timeouts;
 
 /// openraft's handle with the types of this crate.
 pub(crate) type OpenRaft = openraft::Raft<TypeConfig, StateMachineAdapter>;
@@ -40,6 +43,10 @@ pub(crate) struct Replica {
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) timeouts: Timeouts,
     elected: Mutex<Option<Instant>>,
+    /// Notifies the task that keeps the membership in sync when the [`RaftView`] has changed.
+    pub(crate) view_changed: Notify,
+    /// Whether a sync of the log hangs while the other members keep up.
+    pub(crate) is_log_stalled: AtomicBool,
     /// The length that the log of this leader had `max_election_time` ago. `u64::MAX` if it is unknown, or if this
     /// member does not lead.
     pub(crate) earlier_length: AtomicU64,
@@ -64,13 +71,15 @@ impl Replica {
             disk_space,
             timeouts,
             elected: Mutex::new(None),
+            view_changed: Notify::new(),
+            is_log_stalled: AtomicBool::new(false),
             earlier_length: AtomicU64::new(u64::MAX),
         }
     }
 
     /// Returns the links to a member of the current membership, for a request.
     pub(crate) fn links(&self, id: u64) -> Option<PeerLinks> {
-        self.shared.traffic.request.notify_one();
+        self.shared.record(Event::RequestSent);
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let node = metrics.membership_config.get_node(&id)?;
@@ -97,53 +106,8 @@ impl Replica {
         *self.elected.lock()
     }
 
-    /// Publishes the current leader, as far as this member knows it.
-    ///
-    /// openraft remembers a leader until it votes for another one, even after a restart. So there is no leader if it
-    /// has not been in contact for an election timeout, or if for as long it could not reach a quorum or this member
-    /// could not reach it.
-    pub(crate) fn refresh_leadership(&self) {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let mut leader = metrics.current_leader.unwrap_or(0);
-        let voters = metrics.membership_config.voter_ids().count();
-        self.shared.set_voters(voters);
-        let limit = self.timeouts.election_timeout;
-        let term = metrics.current_term;
-        let acked = metrics.last_quorum_acked.as_ref();
-        let is_acked = acked.is_some_and(|acked| acked.elapsed() <= limit);
-        drop(metrics);
-        if leader == self.shared.member_id {
-            // openraft counts from the time of sending, which includes the round trip.
-            let contacts = &self.shared.follower_contacts;
-            let responds = |id| id == leader || contacts.is_recent(term, id, limit);
-            if voters > 1 && !is_acked && !self.is_quorum(responds) {
-                leader = 0;
-            }
-        } else if !self.shared.has_recent_leader_contact(limit) {
-            leader = 0;
-        } else if self.peers.leader_unanswered_for() > limit {
-            // The leader sends heartbeats, but requests do not reach it.
-            leader = 0;
-        }
-        let id = self.shared.member_id;
-        let previous = self.shared.leadership();
-        if leader == id && previous.leader != id {
-            *self.elected.lock() = Some(Instant::now());
-            tracing::info!("{id:x} became leader at term {term}");
-        } else if (previous.leader, previous.term, leader) == (id, term, 0) {
-            tracing::warn!("{id:x} stepped down to follower since quorum is not active");
-        }
-        self.shared.set_leadership(leader, term);
-    }
-
-    /// Checks the connections to the other members; see [`Peers::check`].
-    pub(crate) fn check_connections(&self) -> bool {
-        let leader = self.raft.server_metrics().borrow_watched().current_leader;
-        let leader = leader.filter(|id| *id != self.shared.member_id);
-        let limit = self.peers.failover_timeout();
-        let leader = leader.map(|id| (id, self.shared.has_recent_leader_contact(limit)));
-        self.peers.check(leader)
+    pub(crate) fn view(&self) -> RaftView {
+        RaftView::new(&self.raft.server_metrics().borrow_watched())
     }
 
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
@@ -157,6 +121,21 @@ impl Replica {
         let call = tokio::time::timeout(self.timeouts.call_timeout, links.calls.hello(request));
         let response = call.await.ok()?.ok()?.into_inner();
         self.check_restore(id, &response).then_some(response)
+    }
+
+    /// Returns the other voters whose response to a Hello request passes `filter`.
+    pub(crate) async fn find_voters(
+        &self,
+        filter: impl Fn(&HelloResponse) -> bool,
+    ) -> BTreeSet<u64> {
+        let voters = self.other_voters();
+        let responses = join_all(voters.iter().map(|id| self.call_hello(*id))).await;
+        let passes = |(id, response): (u64, Option<_>)| filter(&response?).then_some(id);
+        voters
+            .into_iter()
+            .zip(responses)
+            .filter_map(passes)
+            .collect()
     }
 
     /// Waits for the result of a request to `leader` until `deadline`, or until this member no longer takes it for the

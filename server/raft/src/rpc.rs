@@ -1,11 +1,10 @@
 //! Requests to other members, and the handlers of theirs.
 
 pub(crate) mod grpc_service;
-pub(crate) mod index_agreement;
+mod heartbeat;
 mod known_entries;
 pub(crate) mod network;
 pub(crate) mod prober;
 pub(crate) mod query;
 pub(crate) mod request_handler;
-mod sent_appends;
 pub(crate) mod snapshot_receiver;

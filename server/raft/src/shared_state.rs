@@ -1,19 +1,18 @@
 //! The state that the parts of this crate share: the leader, the applied index, the waiting clients.
 
-mod follower_contacts;
 mod sole_member;
 pub(crate) mod waiters;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use metastore_state_machine::Members;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
+use crate::leadership::{self, Event, LeadershipMachine};
 use crate::metrics::GroupMetrics;
-use crate::shared_state::follower_contacts::FollowerContacts;
 use crate::shared_state::sole_member::SoleMember;
 use crate::shared_state::waiters::ProposalWaiters;
 
@@ -27,24 +26,14 @@ pub struct Leadership {
     pub is_learner: bool,
 }
 
-/// Notifications about messages between this member and others.
-#[derive(Default)]
-pub(crate) struct Traffic {
-    /// This member sends or has accepted a heartbeat.
-    pub(crate) heartbeat: Notify,
-    /// This member sends another request.
-    pub(crate) request: Notify,
-}
-
 pub(crate) struct SharedState {
     pub(crate) member_id: u64,
     pub(crate) waiters: ProposalWaiters,
     pub(crate) group_metrics: GroupMetrics,
     pub(crate) sole_member: SoleMember,
-    pub(crate) follower_contacts: FollowerContacts,
-    pub(crate) traffic: Traffic,
-    /// Each read that waits for a quorum to confirm this leader has a clone.
-    pub(crate) pending_reads: Arc<()>,
+    leadership_machine: Mutex<LeadershipMachine>,
+    /// Notified when the next tick of that machine becomes due earlier.
+    tick_advanced: Notify,
     leadership: watch::Sender<Leadership>,
     /// When the last leader was lost.
     leader_lost: Mutex<Option<Instant>>,
@@ -55,13 +44,6 @@ pub(crate) struct SharedState {
     /// The origin of `members`, which each append needs.
     origin: AtomicU64,
     removed: watch::Sender<bool>,
-    start: Instant,
-    /// The last contact with a leader, in milliseconds since `start`; 0 if there was none.
-    leader_contact_ms: AtomicU64,
-    /// When the leader's process was found to have exited, in milliseconds since `start`; 0 if it was not.
-    leader_exit_ms: AtomicU64,
-    /// Notifies the task that replaces a lost leader.
-    pub(crate) leader_ended: Notify,
     voters: AtomicUsize,
     stopped: watch::Sender<bool>,
 }
@@ -69,20 +51,20 @@ pub(crate) struct SharedState {
 impl SharedState {
     /// With `force_new` this member counts as a member even if the table says that it was removed.
     pub(crate) fn new(
-        member_id: u64,
+        options: leadership::Options,
         applied: u64,
         members: Arc<Members>,
         force_new: bool,
     ) -> Self {
+        let member_id = options.member_id;
         let removed = members.is_removed(member_id) && !force_new;
         Self {
             member_id,
             waiters: ProposalWaiters::default(),
             group_metrics: GroupMetrics::default(),
             sole_member: SoleMember::default(),
-            follower_contacts: FollowerContacts::default(),
-            traffic: Traffic::default(),
-            pending_reads: Arc::default(),
+            leadership_machine: Mutex::new(LeadershipMachine::new(options, Instant::now())),
+            tick_advanced: Notify::new(),
             leadership: watch::Sender::default(),
             leader_lost: Mutex::default(),
             applied: watch::Sender::new(applied),
@@ -90,10 +72,6 @@ impl SharedState {
             origin: AtomicU64::new(members.origin()),
             members: watch::Sender::new(members),
             removed: watch::Sender::new(removed),
-            start: Instant::now(),
-            leader_contact_ms: AtomicU64::new(0),
-            leader_exit_ms: AtomicU64::new(0),
-            leader_ended: Notify::new(),
             voters: AtomicUsize::new(0),
             stopped: watch::Sender::default(),
         }
@@ -145,11 +123,6 @@ impl SharedState {
         self.origin.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a read waits for a quorum to confirm this leader.
-    pub(crate) fn has_pending_reads(&self) -> bool {
-        Arc::strong_count(&self.pending_reads) > 1
-    }
-
     pub(crate) fn watch_members(&self) -> watch::Receiver<Arc<Members>> {
         self.members.subscribe()
     }
@@ -192,7 +165,11 @@ impl SharedState {
     }
 
     pub(crate) fn set_applied(&self, next: u64) {
-        self.applied.send_replace(next);
+        let previous = self.applied.send_replace(next);
+        assert!(
+            previous <= next,
+            "invariant violated: the applied index falls from {previous} to {next}"
+        );
     }
 
     /// Waits until this member has applied the entry at `index`.
@@ -233,33 +210,30 @@ impl SharedState {
         self.voters.store(voters, Ordering::Relaxed);
     }
 
-    pub(crate) fn record_leader_contact(&self) {
-        let millis = self.start.elapsed().as_millis() as u64;
-        self.leader_contact_ms
-            .store(millis.max(1), Ordering::Relaxed);
+    pub(crate) fn leadership_machine(&self) -> MutexGuard<'_, LeadershipMachine> {
+        self.leadership_machine.lock()
     }
 
-    /// Records that the leader's process had exited at `time`. This holds until the next append or heartbeat arrives.
-    pub(crate) fn record_leader_exit(&self, time: Instant) {
-        let millis = time.saturating_duration_since(self.start).as_millis() as u64;
-        self.leader_exit_ms.store(millis.max(1), Ordering::Relaxed);
-        self.leader_ended.notify_one();
+    /// Passes an event to the state machine of leadership.
+    pub(crate) fn record(&self, event: Event) {
+        let mut machine = self.leadership_machine();
+        let planned = machine.next_tick();
+        machine.record(Instant::now(), event);
+        if machine.next_tick() < planned {
+            self.tick_advanced.notify_one();
+        }
     }
 
-    pub(crate) fn has_leader_exited(&self) -> bool {
-        let exit_ms = self.leader_exit_ms.load(Ordering::Relaxed);
-        exit_ms != 0 && exit_ms >= self.leader_contact_ms.load(Ordering::Relaxed)
-    }
-
-    /// Returns whether an append or heartbeat of a leader has arrived within `limit`.
-    pub(crate) fn has_recent_leader_contact(&self, limit: Duration) -> bool {
-        let contact = || Duration::from_millis(self.leader_contact_ms.load(Ordering::Relaxed));
-        self.has_had_leader_contact() && self.start.elapsed().saturating_sub(contact()) <= limit
-    }
-
-    /// Returns whether an append or heartbeat of a leader has arrived since the start.
-    pub(crate) fn has_had_leader_contact(&self) -> bool {
-        self.leader_contact_ms.load(Ordering::Relaxed) != 0
+    /// Resolves when the next tick of that machine is due.
+    pub(crate) async fn wait_leadership_tick(&self) {
+        loop {
+            let next = self.leadership_machine().next_tick();
+            // Even a timer that is due can take a millisecond.
+            if next <= Instant::now() {
+                return;
+            }
+            let _ = tokio::time::timeout_at(next.into(), self.tick_advanced.notified()).await;
+        }
     }
 
     pub(crate) fn set_stopped(&self) {
@@ -278,11 +252,14 @@ impl SharedState {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::leadership::tests::options;
 
     #[test]
     fn had_leader_since_includes_a_leader_that_was_lost_later() {
-        let shared = SharedState::new(1, 0, Arc::default(), false);
+        let shared = SharedState::new(options(), 0, Arc::default(), false);
         let first = Instant::now();
         assert!(!shared.had_leader_since(first));
         shared.set_leadership(2, 1);
@@ -296,18 +273,8 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_after_an_exit_restores_the_leader() {
-        let shared = SharedState::new(1, 0, Arc::default(), false);
-        assert!(!shared.has_leader_exited(), "there was no leader yet");
-        shared.record_leader_contact();
-        assert!(!shared.has_leader_exited());
-        let ended = Instant::now();
-        shared.record_leader_exit(ended);
-        assert!(shared.has_leader_exited());
-        while ended.elapsed() < Duration::from_millis(2) {
-            std::thread::yield_now();
-        }
-        shared.record_leader_contact();
-        assert!(!shared.has_leader_exited());
+    #[should_panic(expected = "the applied index falls from 5 to 4")]
+    fn the_applied_index_only_advances() {
+        SharedState::new(options(), 5, Arc::default(), false).set_applied(4);
     }
 }

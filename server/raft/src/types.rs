@@ -36,7 +36,7 @@ pub type LogId = LogIdOf<TypeConfig>;
 pub type Vote = VoteOf<TypeConfig>;
 /// An entry of the log. Not defined as `EntryOf<TypeConfig>`, because implementing a trait for that would count as an
 /// implementation for every type of other crates.
-pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Proposal, u64, PeerNode>>;
+pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Proposal, Membership>>;
 /// The voters and the learners.
 pub type Membership = openraft::Membership<u64, PeerNode>;
 /// A membership and the log id that set it.

@@ -4,9 +4,7 @@
 
 use metastore_peer::Malformed;
 use metastore_proto::peerpb;
-use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 
 use crate::types::{self, Entry, LogId, TypeConfig, Vote};
 
@@ -61,9 +59,10 @@ pub(crate) fn append_request(
 }
 
 /// Rejects entries that do not follow each other. The log would reject them, too, but then this member stops.
-fn check_indexes(request: &peerpb::AppendRequest) -> Result<(), Malformed> {
+fn check_log_ids(request: &peerpb::AppendRequest) -> Result<(), Malformed> {
     let previous = request.prev.as_ref();
     let first = previous.map_or(0, |id| id.index.saturating_add(1));
+    let mut term = previous.map_or(0, |id| id.term);
     let ids = request.entries.iter().filter_map(|entry| entry.id.as_ref());
     for (position, id) in ids.enumerate() {
         let expected = first.saturating_add(position as u64);
@@ -73,6 +72,10 @@ fn check_indexes(request: &peerpb::AppendRequest) -> Result<(), Malformed> {
                 id.index
             )));
         }
+        if id.term < term {
+            return Err(Malformed(format!("term {} after {term}", id.term)));
+        }
+        term = id.term;
     }
     Ok(())
 }
@@ -80,7 +83,7 @@ fn check_indexes(request: &peerpb::AppendRequest) -> Result<(), Malformed> {
 pub(crate) fn from_append_request(
     request: peerpb::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
-    check_indexes(&request)?;
+    check_log_ids(&request)?;
     let entries: Result<Vec<Entry>, Malformed> = request
         .entries
         .into_iter()
@@ -98,14 +101,14 @@ pub(crate) fn from_append_request(
     })
 }
 
-pub(crate) fn append_response(result: StreamAppendResult<TypeConfig>) -> peerpb::AppendResponse {
+pub(crate) fn append_response(result: AppendResult<TypeConfig>) -> peerpb::AppendResponse {
     use peerpb::append_response::Result as Answer;
     let result = match result {
         Ok(matched) => Answer::Matched(peerpb::AppendMatched {
             id: matched.map(log_id),
         }),
-        Err(StreamAppendError::Conflict(conflict)) => Answer::Conflict(log_id(conflict)),
-        Err(StreamAppendError::HigherVote(higher)) => Answer::HigherVote(vote(&higher)),
+        Err(AppendError::Conflict { log_id: id, .. }) => Answer::Conflict(log_id(id)),
+        Err(AppendError::HigherVote(higher)) => Answer::HigherVote(vote(&higher)),
     };
     peerpb::AppendResponse {
         result: Some(result),
@@ -114,15 +117,18 @@ pub(crate) fn append_response(result: StreamAppendResult<TypeConfig>) -> peerpb:
 
 pub(crate) fn from_append_response(
     response: peerpb::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, Malformed> {
+) -> Result<AppendResult<TypeConfig>, Malformed> {
     use peerpb::append_response::Result as Answer;
     let Some(result) = response.result else {
         return Err(Malformed("empty append response".into()));
     };
     Ok(match result {
         Answer::Matched(matched) => Ok(matched.id.map(from_log_id)),
-        Answer::Conflict(conflict) => Err(StreamAppendError::Conflict(from_log_id(conflict))),
-        Answer::HigherVote(higher) => Err(StreamAppendError::HigherVote(from_vote(Some(higher))?)),
+        Answer::Conflict(conflict) => Err(AppendError::Conflict {
+            log_id: from_log_id(conflict),
+            hint: None,
+        }),
+        Answer::HigherVote(higher) => Err(AppendError::HigherVote(from_vote(Some(higher))?)),
     })
 }
 
@@ -130,7 +136,7 @@ pub(crate) fn vote_request(request: &VoteRequest<TypeConfig>, origin: u64) -> pe
     peerpb::VoteRequest {
         vote: Some(vote(&request.vote)),
         last: request.last_log_id.map(log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         pre_vote: false,
         origin: Some(origin),
     }
@@ -139,9 +145,8 @@ pub(crate) fn vote_request(request: &VoteRequest<TypeConfig>, origin: u64) -> pe
 pub(crate) fn from_vote_request(
     request: peerpb::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig>, Malformed> {
-    let mut vote = VoteRequest::new(from_vote(request.vote)?, request.last.map(from_log_id));
-    vote.leadership_transfer = request.leadership_transfer;
-    Ok(vote)
+    let last = request.last.map(from_log_id);
+    Ok(VoteRequest::new(from_vote(request.vote)?, last))
 }
 
 pub(crate) fn vote_response(response: &VoteResponse<TypeConfig>) -> peerpb::VoteResponse {
@@ -195,6 +200,23 @@ mod tests {
                 is_valid,
                 "{indexes:?} after {previous:?}"
             );
+        }
+    }
+
+    #[test]
+    fn entries_with_a_falling_term_are_rejected() {
+        let entry = |(index, term)| peerpb::LogEntry {
+            id: Some(peerpb::LogId { term, index }),
+            data: vec![types::kind::BLANK].into(),
+        };
+        for (terms, is_valid) in [([2, 3], true), ([1, 2], false), ([3, 2], false)] {
+            let request = peerpb::AppendRequest {
+                vote: Some(peerpb::Vote::default()),
+                prev: Some(peerpb::LogId { term: 2, index: 4 }),
+                entries: (5..).zip(terms).map(entry).collect(),
+                ..Default::default()
+            };
+            assert_eq!(from_append_request(request).is_ok(), is_valid, "{terms:?}");
         }
     }
 }

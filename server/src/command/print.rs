@@ -172,7 +172,7 @@ pub(super) fn exit_code(result: anyhow::Result<()>) -> ExitCode {
 }
 
 pub(super) fn fail(code: u8, error: &anyhow::Error) -> ExitCode {
-    write_line(io::stderr(), &format!("Error: {error:#}\n"));
+    crate::logging::close_with_error(&format!("Error: {error:#}\n"));
     ExitCode::from(code)
 }
 

@@ -82,7 +82,7 @@ impl DeferredEvent {
         super::write(&self.line());
     }
 
-    fn line(&self) -> Line<'_> {
+    pub(super) fn line(&self) -> Line<'_> {
         Line {
             level: self.level,
             time: self.time,

@@ -18,6 +18,36 @@ pub(super) struct Line<'a> {
     pub(super) fields: &'a [(String, Value)],
 }
 
+/// The text of a line, and what the journal stores beside it.
+pub(super) struct EncodedLine {
+    pub(super) level: Level,
+    pub(super) caller: String,
+    pub(super) text: String,
+}
+
+impl EncodedLine {
+    pub(super) fn new(line: &Line<'_>, format: Format) -> Self {
+        Self {
+            level: line.level,
+            caller: line.caller.to_owned(),
+            text: line.encode(format),
+        }
+    }
+
+    /// Creates a line that is written as it is.
+    pub(super) fn plain(level: Level, text: &str) -> Self {
+        Self {
+            level,
+            caller: String::new(),
+            text: text.to_owned(),
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.caller.capacity() + self.text.capacity()
+    }
+}
+
 impl Line<'_> {
     /// Formats the line with its newline.
     pub(super) fn encode(&self, format: Format) -> String {

@@ -88,4 +88,6 @@ pub enum Error {
     Sink { name: String, reason: String },
     #[error("can't find journal (dial unixgram /run/systemd/journal/socket: connect: {0})")]
     NoJournal(String),
+    #[error("cannot start a thread for the log: {0}")]
+    Thread(String),
 }

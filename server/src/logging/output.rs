@@ -6,9 +6,9 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
 use metastore_transport::go_errors;
-use parking_lot::Mutex;
 
 use super::Level;
+use super::line::EncodedLine;
 use super::options::{Error, LogOptions, OutputOption};
 use super::rotation::RotatingFile;
 
@@ -17,8 +17,8 @@ const JOURNAL: &str = "/run/systemd/journal/socket";
 pub(super) enum Output {
     Stderr,
     Stdout,
-    File(Mutex<File>),
-    Rotating(Mutex<RotatingFile>),
+    File(File),
+    Rotating(RotatingFile),
     Journal(UnixDatagram),
 }
 
@@ -32,9 +32,10 @@ pub(super) fn open(options: &LogOptions) -> Result<Vec<Output>, Error> {
             OutputOption::Journal => open_journal(),
             OutputOption::File(path) => {
                 let opened = match &options.rotation {
-                    Some(rotation) => RotatingFile::open(path, rotation.clone())
-                        .map(|file| Output::Rotating(Mutex::new(file))),
-                    None => append_to(path).map(|file| Output::File(Mutex::new(file))),
+                    Some(rotation) => {
+                        RotatingFile::open(path, rotation.clone()).map(Output::Rotating)
+                    }
+                    None => append_to(path).map(Output::File),
                 };
                 opened.map_err(|error| Error::Sink {
                     name: path.display().to_string(),
@@ -61,20 +62,19 @@ fn open_journal() -> Result<Output, Error> {
 }
 
 impl Output {
-    /// Writes a complete line. Errors are ignored, because there is nowhere to report them.
-    pub(super) fn write(&self, level: Level, caller: &str, line: &str) {
-        let _ = match self {
-            Self::Stderr => io::stderr().lock().write_all(line.as_bytes()),
+    /// Writes a complete line, which may block without a limit.
+    pub(super) fn write(&mut self, line: &EncodedLine) -> io::Result<()> {
+        let bytes = line.text.as_bytes();
+        match self {
+            Self::Stderr => io::stderr().lock().write_all(bytes),
             Self::Stdout => {
                 let mut stdout = io::stdout().lock();
-                stdout
-                    .write_all(line.as_bytes())
-                    .and_then(|()| stdout.flush())
+                stdout.write_all(bytes).and_then(|()| stdout.flush())
             }
-            Self::File(file) => file.lock().write_all(line.as_bytes()),
-            Self::Rotating(file) => file.lock().write(line.as_bytes()),
-            Self::Journal(socket) => send(socket, level, caller, line),
-        };
+            Self::File(file) => file.write_all(bytes),
+            Self::Rotating(file) => file.write(bytes),
+            Self::Journal(socket) => send(socket, line.level, &line.caller, &line.text),
+        }
     }
 }
 
@@ -117,7 +117,9 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a.log");
         for line in ["a\n", "b\n"] {
-            open(&options(&path)).expect("an output")[0].write(Level::Info, "", line);
+            open(&options(&path)).expect("an output")[0]
+                .write(&EncodedLine::plain(Level::Info, line))
+                .expect("written");
         }
         assert_eq!(std::fs::read_to_string(path).expect("the file"), "a\nb\n");
     }

@@ -90,8 +90,9 @@ fn external_target(target: &str) -> Option<&str> {
 
 /// Modules of openraft that log a warning for every failed call to a member. The member itself logs once when another
 /// one becomes inactive, and when it is active again.
-const FAILED_CALLS: [&str; 3] = [
-    "openraft::core::heartbeat::worker",
+const FAILED_CALLS: [&str; 4] = [
+    "openraft::core::heartbeat::failure_log",
+    "openraft::core::heartbeat::heartbeat_send",
     "openraft::engine::handler::replication_handler",
     "openraft::replication",
 ];

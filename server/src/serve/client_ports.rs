@@ -218,6 +218,7 @@ fn client_api_options(
 ) -> metastore_api::Options {
     metastore_api::Options {
         registry: prometheus::Registry::new(),
+        dropped_log_lines: crate::logging::dropped_lines,
         extensive_metrics: config.http.extensive_metrics,
         election_timeout: config.raft.election,
         slow_request: config.warning_unary_request,

@@ -56,6 +56,12 @@ impl Members {
         self.removed.contains(&id)
     }
 
+    /// Returns whether a member has published its client URLs, which it does at its first start.
+    pub fn has_published(&self, id: u64) -> bool {
+        self.get(id)
+            .is_some_and(|member| !member.client_urls.is_empty())
+    }
+
     /// Returns whether this is a member without a vote.
     pub fn is_learner(&self, id: u64) -> bool {
         self.get(id).is_some_and(|member| member.is_learner)

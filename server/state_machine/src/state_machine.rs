@@ -203,6 +203,12 @@ impl StateMachine {
 
     /// Allows the store to write everything so far to the engine, together with `position`.
     pub(crate) fn set_applied(&mut self, position: LogPosition) {
+        assert!(
+            self.applied
+                .is_none_or(|applied| position.can_follow(applied)),
+            "invariant violated: entry {position:?} is applied after {:?}",
+            self.applied
+        );
         self.writer
             .set_applied(&system_rows::position_row(position));
         self.applied = Some(position);

@@ -42,6 +42,11 @@ impl<E: Entry> EntryCache<E> {
         if self.entries.is_empty() {
             self.first = entry.position().index;
         }
+        assert_eq!(
+            entry.position().index,
+            self.next(),
+            "invariant violated: the cache of the log does not end with the log"
+        );
         self.bytes += entry.byte_len();
         self.entries.push_back(entry);
     }

@@ -8,6 +8,8 @@
 //!   last record; any other corruption is an error, and the files stay unchanged.
 //! - A disk that is almost full is reported ([`LogSpace::Full`]) while there is still space for some entries. After a
 //!   failed write or sync the log stops and does not retry.
+//! - A change that raft forbids panics before it is written: a lower term, a second vote in a term, the loss of a
+//!   committed entry.
 //!
 //! The log consists of segment files, which contain only zeros before use and are never reused. The crate does not depend
 //! on openraft, and entries are opaque to it.
@@ -18,6 +20,7 @@ mod error;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod invariants;
 mod log_summary;
 mod metrics;
 mod ops;
@@ -230,6 +233,7 @@ impl<E: Entry> Wal<E> {
         }
         self.shared.check_not_failed()?;
         for entry in &entries {
+            view.log_summary.assert_can_append(entry.position());
             view.log_summary.append(entry.position())?;
             view.cache.push(entry.clone());
         }
@@ -242,6 +246,7 @@ impl<E: Entry> Wal<E> {
     pub fn save_vote(&self, vote: Vote, on_durable: DurableCallback) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
+        view.log_summary.assert_can_vote(vote);
         view.log_summary.vote = Some(vote);
         self.shared.queue_urgent(Op::Vote(vote), 0, on_durable)
     }
@@ -251,6 +256,7 @@ impl<E: Entry> Wal<E> {
     pub fn save_granted_vote(&self, vote: Vote) -> Result<(), Error> {
         let mut view = self.shared.view.write();
         self.shared.check_not_failed()?;
+        view.log_summary.assert_can_vote(vote);
         view.log_summary.vote = Some(vote);
         self.shared.queue_lazy(Op::Vote(vote))
     }
@@ -263,6 +269,7 @@ impl<E: Entry> Wal<E> {
             return Ok(());
         }
         self.shared.check_not_failed()?;
+        view.log_summary.assert_can_commit(at);
         view.log_summary.committed = Some(at);
         self.shared.queue_lazy(Op::Committed(at))
     }
@@ -275,6 +282,7 @@ impl<E: Entry> Wal<E> {
         if view.log_summary.next_index().is_none_or(|end| end <= next) {
             return Ok(());
         }
+        view.log_summary.assert_can_truncate_from(next);
         view.log_summary.truncate_after(after.map(|at| at.index));
         view.cache.truncate(next);
         view.written_end = view.written_end.min(next);

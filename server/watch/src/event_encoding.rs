@@ -64,6 +64,10 @@ impl EventList {
         self.items().len()
     }
 
+    pub(crate) fn first_revision(&self) -> i64 {
+        self.items()[0].commit.revision
+    }
+
     /// Returns the number of bytes that `encode` writes.
     pub fn encoded_len(&self) -> usize {
         self.encoded_len

@@ -134,6 +134,7 @@ impl WatchStream {
             set_index: 0,
             mode,
             next,
+            reported: next - 1,
             future_start,
             prev_kv: request.prev_kv,
             filters: Filters::of(&request),

@@ -353,6 +353,10 @@ impl Dispatcher {
 
     /// Records that the queues of all streams are complete up to `revision`.
     fn finish_matching(&self, revision: i64, registry: &mut Registry, wakers: &mut Vec<Waker>) {
+        assert!(
+            revision > self.matched(),
+            "invariant violated: revision {revision} is matched with the watches again"
+        );
         self.matched.store(revision, Ordering::Release);
         // The old pin is dropped after the new one exists, so a compaction cannot start between them.
         registry.unmatched = (!registry.is_idle()).then(|| self.source.pin(revision + 1));

@@ -21,6 +21,8 @@ pub(crate) struct Watch {
     /// The first revision that the watch has not received. A synced watch has received all lower revisions, and also
     /// those up to the position of its stream.
     pub(crate) next: i64,
+    /// The revision up to which the client expects no more events. Only assertions read it.
+    pub(crate) reported: i64,
     /// The start revision, if it was in the future.
     pub(crate) future_start: i64,
     pub(crate) prev_kv: bool,
@@ -59,6 +61,20 @@ pub(crate) enum Mode {
 }
 
 impl Watch {
+    /// Records a response whose first event has the revision `first`, and which has all events up to `through`.
+    pub(crate) fn record_events(&mut self, first: i64, through: i64) {
+        assert!(
+            self.reported < first && first <= through,
+            "invariant violated: a watch at revision {} gets the events from {first} to {through}",
+            self.reported
+        );
+        self.reported = through;
+    }
+
+    pub(crate) fn record_progress(&mut self, revision: i64) {
+        self.reported = self.reported.max(revision);
+    }
+
     /// Returns a number for the options that affect the event list. Watches with the same number share event lists.
     pub(crate) fn event_list_variant(&self) -> usize {
         usize::from(self.prev_kv) << 2
@@ -218,6 +234,7 @@ mod tests {
             set_index: 0,
             mode: Mode::Synced,
             next: 1,
+            reported: 0,
             future_start: 0,
             prev_kv: false,
             filters: Filters::default(),
@@ -254,5 +271,25 @@ mod tests {
             (watches.len(), watches.synced(), watches.unsynced()),
             (1, 1, 0)
         );
+    }
+
+    #[test]
+    #[should_panic(expected = "a watch at revision 5 gets the events from 5")]
+    fn no_event_is_delivered_twice() {
+        let mut watches = WatchTable::default();
+        add(&mut watches, 1).unwrap();
+        let (_, watch) = watches.iter_mut().next().unwrap();
+        watch.record_events(1, 5);
+        watch.record_events(5, 6);
+    }
+
+    #[test]
+    #[should_panic(expected = "a watch at revision 7 gets the events from 6")]
+    fn no_event_follows_its_progress_notification() {
+        let mut watches = WatchTable::default();
+        add(&mut watches, 1).unwrap();
+        let (_, watch) = watches.iter_mut().next().unwrap();
+        watch.record_progress(7);
+        watch.record_events(6, 8);
     }
 }

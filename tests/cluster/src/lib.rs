@@ -9,6 +9,7 @@
 //! Of MetaStore's implementation, the tests know only the names of its files.
 
 pub mod client;
+pub mod control_group;
 pub mod disk;
 pub mod distance;
 pub mod faults;

@@ -36,8 +36,10 @@ pub use identity::{cluster_id, member_id};
 pub use idle::idle_connections;
 pub use member::{Engine, Member, Target};
 pub use metrics::Metrics;
-pub use name_server::{NameServer, in_network_namespace};
-pub use paths::{cache_directory, metastore_binary, reference_binary, released_binary};
+pub use name_server::{NameServer, NameServerFault, in_network_namespace};
+pub use paths::{
+    binary_of_release, cache_directory, metastore_binary, reference_binary, released_binary,
+};
 pub use ports::Port;
 pub use process::{Exit, Process};
 pub use rustix::process::Signal;

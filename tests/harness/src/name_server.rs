@@ -6,8 +6,8 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::{env, fs};
 
@@ -32,6 +32,7 @@ const ENABLE_LOOPBACK: &str = r#"PATH="$PATH:/usr/sbin:/sbin" ip link set lo up 
 const IN_NAMESPACE: &str = "METASTORE_TEST_IN_NAMESPACE";
 
 /// Runs the body of the calling test in a new process, as root of a user namespace whose network has only loopback.
+#[allow(clippy::print_stdout)]
 pub fn in_network_namespace(body: impl FnOnce() -> Result<()>) -> Result<()> {
     if env::var_os(IN_NAMESPACE).is_some() {
         return body();
@@ -42,7 +43,8 @@ pub fn in_network_namespace(body: impl FnOnce() -> Result<()>) -> Result<()> {
         .args(["--user", "--map-root-user", "--net"])
         .args(["sh", "-c", ENABLE_LOOPBACK])
         .arg(env::current_exe()?)
-        .args(["--exact", "--include-ignored", "--color=never", test])
+        .args(["--exact", "--include-ignored", "--color=never"])
+        .args(["--show-output", test])
         .env(IN_NAMESPACE, "1")
         .stderr(Stdio::inherit())
         .output()
@@ -53,7 +55,18 @@ pub fn in_network_namespace(body: impl FnOnce() -> Result<()>) -> Result<()> {
         "{test} did not run; it needs unprivileged user namespaces and ip (iproute2)\n{report}"
     );
     ensure!(output.status.success(), "{report}");
+    for result in report.lines().filter(|line| line.starts_with("soak: ")) {
+        println!("{result}");
+    }
     Ok(())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameServerFault {
+    /// The server responds that no name exists.
+    NoNames,
+    /// The server does not respond.
+    Silent,
 }
 
 /// A running server. Dropping it stops it.
@@ -61,6 +74,7 @@ pub struct NameServer {
     address: Ipv4Addr,
     etc: TempDir,
     stop: Arc<AtomicBool>,
+    fault: Arc<OnceLock<NameServerFault>>,
     thread: Option<JoinHandle<()>>,
     _number: Port,
 }
@@ -89,15 +103,31 @@ impl NameServer {
         };
         let records: Vec<ServiceRecord> = records.iter().map(to_owned_record).collect();
         let stop = Arc::new(AtomicBool::new(false));
-        let stopped = stop.clone();
-        let thread = std::thread::spawn(move || serve(&socket, &records, &stopped));
+        let fault = Arc::new(OnceLock::new());
+        let (stopped, failed) = (stop.clone(), fault.clone());
+        let thread = std::thread::spawn(move || serve(&socket, &records, &stopped, &failed));
         Ok(Self {
             address,
             etc,
             stop,
+            fault,
             thread: Some(thread),
             _number: number,
         })
+    }
+
+    /// Lets the binaries that use this server ask `second` if it does not respond.
+    pub fn set_fallback(&self, second: &Self) -> Result<()> {
+        let servers = format!(
+            "nameserver {}\nnameserver {}\n",
+            self.address, second.address
+        );
+        Ok(fs::write(self.etc().join("resolv.conf"), servers)?)
+    }
+
+    /// Lets the server fail from now on. Only the first call has an effect.
+    pub fn fail(&self, fault: NameServerFault) {
+        self.fault.get_or_init(|| fault);
     }
 
     /// Files that replace those in `/etc` for members that use only this name server.
@@ -133,12 +163,22 @@ pub(crate) fn with_etc(directory: &Path, binary: &Path) -> Command {
     command
 }
 
-fn serve(socket: &UdpSocket, records: &[ServiceRecord], stop: &AtomicBool) {
+fn serve(
+    socket: &UdpSocket,
+    records: &[ServiceRecord],
+    stop: &AtomicBool,
+    fault: &OnceLock<NameServerFault>,
+) {
     let mut request = [0; 1500];
     while let Ok((length, from)) = socket.recv_from(&mut request) {
         if stop.load(Ordering::Relaxed) {
             return;
         }
+        let records = match fault.get() {
+            None => records,
+            Some(NameServerFault::NoNames) => &[],
+            Some(NameServerFault::Silent) => continue,
+        };
         if let Some(response) = respond(&request[..length], records) {
             // The client can have closed its socket.
             let _ = socket.send_to(&response, from);

@@ -52,9 +52,17 @@ pub fn reference_binary(name: &str) -> Result<PathBuf> {
 
 /// Returns the path of `metastore` of the release that upgrade tests start from; `tests/released/build.sh` builds it.
 pub fn released_binary() -> Result<PathBuf> {
-    let path = cache_directory()?.join("released/1f7b0e9/metastore");
+    binary_of_release("0d5b666")
+}
+
+/// Returns the path of `metastore` of a released commit.
+pub fn binary_of_release(commit: &str) -> Result<PathBuf> {
+    let path = cache_directory()?.join(format!("released/{commit}/metastore"));
     if !path.is_file() {
-        bail!("no {}: run tests/released/build.sh first", path.display());
+        bail!(
+            "no {}: run tests/released/build.sh {commit} first",
+            path.display()
+        );
     }
     Ok(path)
 }

@@ -74,8 +74,23 @@ impl CertificateAuthority {
 
     /// Issues a certificate for a server and a client, with this common name and these host names or addresses.
     pub fn issue(&self, common_name: &str, hosts: &[&str]) -> Result<Identity> {
+        self.issue_until(common_name, hosts, None)
+    }
+
+    /// Like [`Self::issue`], but the certificate has expired yesterday.
+    pub fn issue_expired(&self, common_name: &str, hosts: &[&str]) -> Result<Identity> {
+        self.issue_until(common_name, hosts, Some(SystemTime::now() - DAY))
+    }
+
+    fn issue_until(
+        &self,
+        common_name: &str,
+        hosts: &[&str],
+        end: Option<SystemTime>,
+    ) -> Result<Identity> {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).context("a certificate's names")?;
+        params.not_after = end.map_or(params.not_after, Into::into);
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         params.serial_number = Some(SerialNumber::from(serial));
         params.distinguished_name = DistinguishedName::new();

@@ -218,6 +218,7 @@ async fn connect(network: Network, from: Address, url: String) -> io::Result<Box
 fn api_options(registry: Registry) -> metastore_api::Options {
     metastore_api::Options {
         registry,
+        dropped_log_lines: || 0,
         extensive_metrics: false,
         election_timeout: ELECTION,
         slow_request: Duration::from_millis(300),

@@ -51,6 +51,8 @@ struct NetworkState {
     distance: Duration,
     /// The bytes that a connection between members carries in a second, if they are limited.
     bandwidth: Option<u32>,
+    /// Whether members cannot open connections.
+    rejects_connections: bool,
     /// Processes whose connections are reset.
     resets: BTreeSet<Address>,
     /// Processes that send nothing, not even the end of their connections.
@@ -67,6 +69,7 @@ impl Network {
             delays: BTreeMap::new(),
             distance: Duration::ZERO,
             bandwidth: None,
+            rejects_connections: false,
             resets: BTreeSet::new(),
             unresponsive: BTreeSet::new(),
             pipes: Vec::new(),
@@ -110,6 +113,9 @@ impl Network {
     /// Opens a connection, or returns none if messages do not arrive. Does not keep the port, because that would keep a
     /// member that is killed meanwhile.
     fn try_connect(&self, from: Address, url: &str) -> Option<io::Result<Stream>> {
+        if from != CLIENTS && self.0.lock().rejects_connections {
+            return Some(Err(io::Error::other("no new connections")));
+        }
         let port = self.0.lock().ports.get(url).cloned();
         let Some((to, accept)) = port else {
             return Some(Err(ErrorKind::ConnectionRefused.into()));
@@ -161,6 +167,11 @@ impl Network {
     /// Limits the bytes that each connection between members carries in a second.
     pub(crate) fn set_bandwidth(&self, bytes: u32) {
         self.0.lock().bandwidth = Some(bytes);
+    }
+
+    /// Lets every attempt of a member to open a connection fail from now on. Open connections continue to work.
+    pub(crate) fn reject_new_connections(&self) {
+        self.0.lock().rejects_connections = true;
     }
 
     fn bandwidth(&self, from: Address, to: Address) -> Option<u32> {

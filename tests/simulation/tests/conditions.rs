@@ -38,6 +38,12 @@ fn few_processor_cycles() {
     endures("throttle:300");
 }
 
+/// The next leader also has to send a snapshot.
+#[test]
+fn no_new_connections() {
+    endures("no-new-connections:2000");
+}
+
 #[test]
 fn all_together() {
     endures("round-trip:200,sync:400,bandwidth:200,throttle:100");

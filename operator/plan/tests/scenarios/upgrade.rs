@@ -90,6 +90,26 @@ fn template_hashes_equal_those_of_the_released_operator() {
     .assert_eq(&lines.join("\n"));
 }
 
+#[test]
+fn template_hashes_of_new_clusters_equal_those_of_0d5b666() {
+    let line = |(name, spec)| {
+        let cluster = cluster(&format!("{{version: 1.0.0, {spec}}}"));
+        format!("{} {name}", template_hash(&cluster))
+    };
+    expect![[r#"
+        043b05711cf1d9f0 defaults
+        0044aef725ec11b9 no TLS
+        740b27dd44e95b1f own Secrets
+        b8d1f0f22ae5bfec cert-manager
+        0aa19a1cc1453cf2 signed tokens
+        fa1f78c79e725b9d memory engine
+        5161a2b37c332bf0 compaction
+        990f271e9eb40a93 scheduling
+        4f2037a37ca0f379 pods
+        27515fefc9bcfe06 another domain and image"#]]
+    .assert_eq(&SPECS.map(line).join("\n"));
+}
+
 /// The hashes are those of commit 1f7b0e9, for the specs "defaults" and "memory engine".
 #[test]
 fn init_containers_keep_their_resources_until_the_spec_requests_another_template() {

@@ -31,6 +31,9 @@ impl Check {
     }
 }
 
+/// A check of `/readyz` that etcd lacks, so the report lists it only if it fails.
+const LOG_SYNC: &str = "log_sync";
+
 const LIVEZ: &[Check] = &[Check::SerializableRead];
 const READYZ: &[Check] = &[
     Check::DataCorruption,
@@ -75,6 +78,14 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         query_values(query, "exclude")
     };
     warn_of_unknown(&excluded, checks.list);
+    // The linearizable read of such a member could only time out.
+    if checks.list == READYZ
+        && endpoints.node.is_log_stalled()
+        && !excluded.iter().any(|name| name == LOG_SYNC)
+    {
+        let reason = "a sync of the raft log does not return, while the other members keep up";
+        return failure(checks, &format!("[-]{LOG_SYNC} failed: {reason}\n"));
+    }
     let mut report = String::new();
     let mut failed = false;
     for check in checks.list {
@@ -91,14 +102,18 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         record_result(endpoints, checks.kind, name, result.is_ok());
     }
     if failed {
-        tracing::error!(path = checks.kind, reason = report, "Health check error");
-        return http_error(StatusCode::SERVICE_UNAVAILABLE, &report);
+        return failure(checks, &report);
     }
     if query::values(query, "verbose").next().is_none() {
         report.clear();
     }
     report.push_str("ok\n");
     plain(report)
+}
+
+fn failure(checks: Checks, report: &str) -> Response<Body> {
+    tracing::error!(path = checks.kind, reason = report, "Health check error");
+    http_error(StatusCode::SERVICE_UNAVAILABLE, report)
 }
 
 async fn run_check(endpoints: &Endpoints, check: Check) -> Result<(), String> {
@@ -141,7 +156,9 @@ fn record_result(endpoints: &Endpoints, kind: &str, name: &str, success: bool) {
 }
 
 fn warn_of_unknown(excluded: &[String], list: &[Check]) {
-    let unknown = |name: &&String| !list.iter().any(|check| check.name() == name.as_str());
+    let unknown = |name: &&String| {
+        *name != LOG_SYNC && !list.iter().any(|check| check.name() == name.as_str())
+    };
     let missing: Vec<_> = excluded.iter().filter(unknown).collect();
     if !missing.is_empty() {
         tracing::warn!(missing_health_checks = ?missing, "some health checks cannot be excluded");

@@ -26,6 +26,7 @@ pub(crate) struct Exporter {
     pub(crate) calls: Arc<CallMetrics>,
     pub(crate) responses: Arc<ResponseBudget>,
     pub(crate) features: Vec<Feature>,
+    pub(crate) dropped_log_lines: fn() -> u64,
 }
 
 impl Collect for Exporter {
@@ -41,6 +42,7 @@ impl Collect for Exporter {
         report! { scrape,
             Gauge "etcd_server_feature_enabled" ["name", "stage"] = features, "Whether or not a feature is enabled. 1 is enabled, 0 is not.";
             Gauge "metastore_memory_required_bytes" = memory, "Bytes of memory that the member needs for its current content and clients.";
+            Counter "metastore_log_dropped_lines_total" = (self.dropped_log_lines)(), "Log lines that were dropped because an output was too slow or failed.";
         }
     }
 }

@@ -113,6 +113,7 @@ impl Drop for TestServer {
 pub(crate) fn api_options() -> Options {
     Options {
         registry: prometheus::Registry::new(),
+        dropped_log_lines: || 0,
         extensive_metrics: false,
         election_timeout: Duration::from_millis(200),
         slow_request: Duration::from_millis(300),

@@ -14,7 +14,7 @@ use super::is_entered;
 /// A thread that was started with [`spawn_thread`].
 #[derive(Debug)]
 pub enum JoinHandle {
-    Thread(thread::JoinHandle<()>),
+    Thread(crate::thread::JoinHandle),
     Coroutine(task::JoinHandle<()>),
 }
 
@@ -27,8 +27,7 @@ pub fn spawn_thread(
             function,
         ))));
     }
-    let builder = thread::Builder::new().name(name.to_owned());
-    builder.spawn(function).map(JoinHandle::Thread)
+    crate::thread::spawn_thread(name, function).map(JoinHandle::Thread)
 }
 
 impl JoinHandle {
@@ -52,7 +51,7 @@ impl JoinHandle {
     #[must_use]
     pub fn is_current(&self) -> bool {
         match self {
-            Self::Thread(thread) => thread.thread().id() == thread::current().id(),
+            Self::Thread(thread) => thread.is_current(),
             Self::Coroutine(task) => task::try_id() == Some(task.id()),
         }
     }
@@ -105,8 +104,7 @@ impl TaskThread {
             });
         }
         let mut builder = Builder::new_multi_thread();
-        let builder = builder.worker_threads(1).thread_name(name).enable_all();
-        let runtime = builder.build()?;
+        let runtime = crate::start_runtime(builder.worker_threads(1).thread_name(name))?;
         Ok(Self {
             handle: runtime.handle().clone(),
             runtime: Some(runtime),

@@ -10,9 +10,11 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use metastore_engine::{Batch, Engine};
 use metastore_etcd_wal::{Configuration, Position, RaftEntry, RaftLog, last_segment, to_command};
+use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::initial_log::{self, ContinuedLog};
+use metastore_raft::save_feature_level;
 use metastore_raft::types::PeerNode;
 use metastore_snapshot::{EtcdCluster, Integrity, SnapshotFile, import};
 use metastore_state_machine::LogPosition;
@@ -131,6 +133,8 @@ impl EtcdState {
         let (log, fingerprint) = (self.log, self.fingerprint);
         let create_log = |data_directory: &DataDirectory| {
             initial_log::create_log(data_directory.log().to_owned(), log)?;
+            // The other members look as if they had started, but only etcd has.
+            save_feature_level(data_directory.state(), FeatureLevel::SUPPORTED)?;
             if let Some(record) = &wait_record {
                 waiting::save_record(data_directory.member(), record)?;
             }
@@ -244,6 +248,12 @@ fn convert_log(
 ) -> anyhow::Result<ContinuedLog> {
     let hard_state = log.hard_state;
     let entries = log.into_entries_after(applied)?;
+    let terms = entries.iter().map(|entry| entry.term);
+    ensure!(
+        std::iter::once(applied.term).chain(terms).is_sorted(),
+        "etcd's log does not continue its database: the term falls after entry {}",
+        applied.index
+    );
     let committed = entries
         .iter()
         .rfind(|entry| entry.index <= hard_state.commit)

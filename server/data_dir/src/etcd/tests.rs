@@ -150,6 +150,19 @@ fn received_database_is_used_if_etcd_has_not_installed_it() {
 }
 
 #[test]
+fn a_log_whose_terms_fall_is_rejected() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
+    let log = TestLog {
+        entries: &[(3, 10, "a"), (2, 11, "b")],
+        ..LOG
+    };
+    log.write(&location.directory.join("member/wal"));
+    let error = import_error(&location);
+    assert!(error.contains("the term falls after entry 10"), "{error}");
+}
+
+#[test]
 fn separate_log_directory_is_used_for_both_logs() {
     let root = tempfile::tempdir().expect("a directory");
     let mut location = etcd(&root);

@@ -85,6 +85,8 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
     rocks.set_write_buffer_manager(memtables);
     rocks.set_max_open_files(i32::try_from(options.open_files).unwrap_or(i32::MAX));
     rocks.set_skip_stats_update_on_db_open(true);
+    // RocksDB aborts the process if it cannot start a thread, and a running member opens a database for each snapshot.
+    rocks.set_max_file_opening_threads(1);
 
     // There is only one writer, and its rows are in order, so the memtable finds the insert position immediately.
     rocks.set_allow_concurrent_memtable_write(false);

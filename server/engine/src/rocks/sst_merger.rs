@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile};
 
 use super::options::TARGET_SST_BYTES;
@@ -30,8 +31,9 @@ const MIN_SSTS_PER_MERGE: usize = 8;
 pub(super) struct SstMerger {
     flushes: AtomicU32,
     is_stopping: Arc<AtomicBool>,
-    sender: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
+    database: Arc<Database>,
+    /// Starts with the first check, so that an engine for a snapshot can be opened while there are no new threads.
+    thread: Mutex<Option<(SyncSender<()>, JoinHandle<()>)>>,
 }
 
 /// Adjacent small files of one column family: their first and last key.
@@ -44,10 +46,18 @@ struct SstRun {
 }
 
 impl SstMerger {
-    pub(super) fn start(database: Arc<Database>) -> io::Result<Self> {
+    pub(super) fn new(database: Arc<Database>) -> Self {
+        Self {
+            flushes: AtomicU32::new(0),
+            is_stopping: Arc::default(),
+            database,
+            thread: Mutex::default(),
+        }
+    }
+
+    fn start_thread(&self) -> io::Result<(SyncSender<()>, JoinHandle<()>)> {
         let (sender, receiver) = sync_channel(1);
-        let is_stopping = Arc::new(AtomicBool::new(false));
-        let stop = Arc::clone(&is_stopping);
+        let (database, stop) = (Arc::clone(&self.database), Arc::clone(&self.is_stopping));
         let thread = std::thread::Builder::new()
             .name("engine-gather".to_owned())
             .spawn(move || {
@@ -55,20 +65,21 @@ impl SstMerger {
                     merge_once(&database.db, &stop);
                 }
             })?;
-        Ok(Self {
-            flushes: AtomicU32::new(0),
-            is_stopping,
-            sender: Some(sender),
-            thread: Some(thread),
-        })
+        Ok((sender, thread))
     }
 
     /// Counts a flush, and wakes the thread if a check is due.
     pub(super) fn on_flush(&self) {
         let flushes = self.flushes.fetch_add(1, Ordering::Relaxed) + 1;
-        if let Some(sender) = self.sender.as_ref()
-            && flushes.is_multiple_of(FLUSHES_PER_CHECK)
-        {
+        if !flushes.is_multiple_of(FLUSHES_PER_CHECK) {
+            return;
+        }
+        let mut thread = self.thread.lock();
+        if thread.is_none() {
+            // After a failure, the next check tries again.
+            *thread = self.start_thread().ok();
+        }
+        if let Some((sender, _)) = &*thread {
             // If the channel is full, a check is already pending.
             let _ = sender.try_send(());
         }
@@ -78,8 +89,8 @@ impl SstMerger {
 impl Drop for SstMerger {
     fn drop(&mut self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.sender = None;
-        if let Some(thread) = self.thread.take() {
+        if let Some((sender, thread)) = self.thread.get_mut().take() {
+            drop(sender);
             // The panic hook has already reported a panic of the thread.
             let _ = thread.join();
         }

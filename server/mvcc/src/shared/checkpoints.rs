@@ -279,6 +279,12 @@ impl Persister {
     /// Records that `checkpoint` is in the engine. Returns true if the health changes.
     pub(crate) fn succeeded(&self, checkpoint: Checkpoint) -> bool {
         let mut state = self.state.lock();
+        assert!(
+            checkpoint.number >= state.written_checkpoint,
+            "invariant violated: the engine gets checkpoint {} after {}",
+            checkpoint.number,
+            state.written_checkpoint
+        );
         state.written_checkpoint = checkpoint.number;
         state.pending_bytes -= checkpoint.bytes;
         state.pending_run_rows -= checkpoint.run_rows;

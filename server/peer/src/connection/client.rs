@@ -101,8 +101,28 @@ impl FrameClient {
         is_rejected.then(|| error.to_string())
     }
 
+    /// Returns whether the member responds over a connection that is already open. Waits until it does, or until these
+    /// connections have ended.
+    pub async fn is_responding(&self) -> bool {
+        loop {
+            let Some(connection) = self.0.selector.lock().preferred().cloned() else {
+                return false;
+            };
+            match connection.send_request(Kind::Ping, &()).await {
+                Ok(_) => return true,
+                Err(CallError::Lost) => {}
+                Err(_) => return false,
+            }
+        }
+    }
+
+    /// Returns whether there is a connection, whichever member has opened it.
+    pub(crate) fn is_open(&self) -> bool {
+        self.0.selector.lock().preferred().is_some()
+    }
+
     /// Returns the preferred connection. If there is none, waits for the first that either member opens.
-    pub(super) async fn connection(&self) -> Result<Arc<OpenConnection>, CallError> {
+    pub(crate) async fn connection(&self) -> Result<Arc<OpenConnection>, CallError> {
         if let Some(connection) = self.0.selector.lock().preferred() {
             return Ok(connection.clone());
         }
@@ -128,6 +148,7 @@ impl FrameClient {
         connection.set_metrics(self.0.metrics.clone(), true);
         self.0.selector.lock().accept(connection);
         self.0.accepted.notify_waiters();
+        self.0.dialer.log_established(true);
     }
 
     /// Sends a ping over a connection that this member has opened, or opens one.
@@ -167,10 +188,13 @@ impl FrameClient {
                 let connection = task.connection().clone();
                 connection.set_metrics(inner.metrics.clone(), true);
                 inner.runtime.spawn(task.run());
+                inner.dialer.log_established(false);
                 connection
             });
             let connection = connection.map_err(|error| {
-                inner.metrics.mark_unreachable();
+                if inner.selector.lock().preferred().is_none() {
+                    inner.metrics.mark_unreachable();
+                }
                 Arc::new(error)
             });
             inner.selector.lock().finish_connecting(&connection);

@@ -191,9 +191,10 @@ impl ConnectionSelector {
         {
             drop(self.connect(start));
         }
+        let needs_connection = (is_opening || self.failed) && self.accepted.is_none();
         if activities.contains(&Activity::Received) {
             Contact::Received
-        } else if activities.contains(&Activity::Unanswered) || is_opening || self.failed {
+        } else if activities.contains(&Activity::Unanswered) || needs_connection {
             Contact::Unanswered
         } else {
             Contact::Idle

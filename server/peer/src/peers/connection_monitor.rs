@@ -17,10 +17,14 @@ const RETRY_CHECKS: u32 = 20;
 #[derive(Default)]
 pub(super) struct LeaderContact {
     id: Option<u64>,
+    /// Checks since this member has learned of the leader.
+    age: u32,
     /// Consecutive checks that found a request without a response.
     unanswered: u32,
     /// Checks since the leader was lost.
     lost: u32,
+    /// Checks since this member has needed a connection of its own for the log.
+    without_log: u32,
 }
 
 /// Returns the number of checks within `time`.
@@ -52,7 +56,7 @@ impl Peers {
 
     /// Checks the connections to all members; to be called every [`CHECK_INTERVAL`] while requests are sent or responses
     /// are missing. `leader`: another member that leads, and whether it has been in contact within
-    /// [`Peers::failover_timeout`]. Returns whether no response is missing.
+    /// the failover timeout. Returns whether no response is missing.
     pub fn check(&self, leader: Option<(u64, bool)>) -> bool {
         let mut contact_state = self.leader.lock();
         let id = leader.map(|(id, _)| id);
@@ -69,16 +73,13 @@ impl Peers {
             is_answered &= ![contact, peer.links.log.check(limit)].contains(&Contact::Unanswered);
             if let Some((_, has_contact)) = leader.filter(|(leader, _)| leader == id) {
                 contact_state.update(contact);
-                let is_lost = !has_contact || contact_state.unanswered >= limit;
+                // A second connection would stay open, so a new leader first gets the time to use the existing one.
+                let is_new = contact_state.age < limit && peer.links.control.is_open();
+                let is_lost = !(has_contact || is_new) || contact_state.unanswered >= limit;
                 contact_state.ensure_connections(&peer.links, is_lost);
             }
         }
         is_answered
-    }
-
-    /// Returns how long a response or a heartbeat may be missing before another connection is used.
-    pub fn failover_timeout(&self) -> Duration {
-        self.failover_timeout
     }
 
     /// Returns how long requests to the leader have had no response over any connection. Zero if the leader responds,
@@ -90,6 +91,7 @@ impl Peers {
 
 impl LeaderContact {
     fn update(&mut self, contact: Contact) {
+        self.age = self.age.saturating_add(1);
         match contact {
             Contact::Received => self.unanswered = 0,
             Contact::Unanswered => self.unanswered = self.unanswered.saturating_add(1),
@@ -103,7 +105,12 @@ impl LeaderContact {
             self.lost = 0;
             // The leader uses a connection that this member has opened, so it may be unable to open one for the log.
             if links.control.has_opened() && !links.log.has_opened() {
-                links.log.ping_or_connect();
+                if self.without_log.is_multiple_of(RETRY_CHECKS) {
+                    links.log.ping_or_connect();
+                }
+                self.without_log = self.without_log.wrapping_add(1);
+            } else {
+                self.without_log = 0;
             }
             return;
         }

@@ -21,6 +21,7 @@ use prost::Message;
 use crate::apply::flush::StateFlusher;
 use crate::apply::visible_state::{VisibleState, changes_only_keys};
 use crate::error::ProposeError;
+use crate::log::store::{EntryStream, LogStore};
 use crate::shared_state::SharedState;
 use crate::snapshot::{PinnedSnapshot, SnapshotCache, SnapshotData, SnapshotOf};
 use crate::state_directory::StateDirectory;
@@ -43,6 +44,7 @@ pub type IsSlowCommand = fn(&Command) -> bool;
 pub(crate) struct StateMachineAdapter {
     pub(crate) machine: StateMachine,
     pub(crate) view: StateView,
+    pub(crate) log: LogStore,
     pub(crate) store: Store,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) visible: Arc<VisibleState>,
@@ -114,6 +116,22 @@ impl StateMachineAdapter {
             .for_each(|responder| responder.send(()));
     }
 
+    /// Asserts that a received state continues the replaced one. Called before its members are published.
+    fn assert_installed(&self, meta: &SnapshotMeta, previous_revision: i64) {
+        assert_eq!(
+            self.machine.applied(),
+            meta.last_log_id.map(log_position),
+            "invariant violated: the state of a snapshot is not at the snapshot's position"
+        );
+        // The revisions of separate restores are not comparable.
+        let has_other_origin = self.view.members().origin() != self.shared.origin();
+        let revision = self.store.revision();
+        assert!(
+            revision >= previous_revision || has_other_origin,
+            "invariant violated: a snapshot lowers the revision from {previous_revision} to {revision}"
+        );
+    }
+
     /// Returns a snapshot of the current state, or the one that a transfer is reading.
     fn pin_snapshot(&mut self) -> io::Result<Arc<PinnedSnapshot>> {
         if let Some(pinned) = self.snapshot_cache.reusable() {
@@ -134,6 +152,18 @@ impl StateMachineAdapter {
         self.snapshot_cache.set(pinned.clone());
         Ok(pinned)
     }
+}
+
+/// Reads `stored` up to the entry `id`, and returns that.
+async fn read_entry(stored: &mut EntryStream, id: LogId) -> io::Result<types::Entry> {
+    while let Some(entry) = stored.next().await.transpose()? {
+        if entry.log_id == id {
+            return Ok(entry);
+        }
+    }
+    Err(io::Error::other(format!(
+        "the log lacks the committed entry {id}"
+    )))
 }
 
 /// An entry with many commands can be slow, although none of them gets its own warning.
@@ -204,13 +234,24 @@ impl RaftStateMachine<C> for StateMachineAdapter {
         let mut pending_outcomes = PendingOutcomes::new();
         let mut responders = Vec::new();
         let mut unpublished = None;
+        let mut stored = None;
         let mut slice_start = Instant::now();
         while let Some(item) = entries.next().await {
             if slice_start.elapsed() > MAX_APPLY_SLICE {
                 tokio::task::yield_now().await;
                 slice_start = Instant::now();
             }
-            let (entry, responder) = item?;
+            let (mut entry, responder) = item?;
+            if matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.is_placeholder())
+            {
+                let first = entry.log_id.index;
+                let end = entries
+                    .size_hint()
+                    .1
+                    .map_or(u64::MAX, |rest| first + 1 + rest as u64);
+                let stored = stored.get_or_insert_with(|| self.log.entries(first..end));
+                entry = read_entry(stored, entry.log_id).await?;
+            }
             let batch = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     Some(proposal.take_entry().map_err(io::Error::other)?)
@@ -270,6 +311,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             incoming_leader_snapshot_index,
             "applying snapshot"
         );
+        let previous_revision = self.store.revision();
         self.snapshot_cache.clear();
         self.visible.replacing_state(incoming_leader_snapshot_index);
         metastore_blocking::block_in_place(|| {
@@ -283,6 +325,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 .map_err(io::Error::other)?;
             self.directory.remove_unused()
         })?;
+        self.assert_installed(meta, previous_revision);
         self.flusher.set_durable(meta.clone());
         self.shared.set_members(self.view.members());
         self.shared.set_applied(incoming_leader_snapshot_index);

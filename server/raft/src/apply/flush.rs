@@ -10,19 +10,27 @@ use metastore_mvcc::{Error, Snapshot, Store};
 use metastore_state_machine::AppliedState;
 use parking_lot::Mutex;
 
+use crate::log::store::{LogStore, PurgeLimit};
 use crate::types::{self, SnapshotMeta};
 
 pub(crate) struct StateFlusher {
     store: Store,
     durable: Mutex<SnapshotMeta>,
+    purge_limit: Arc<PurgeLimit>,
 }
 
 impl StateFlusher {
     /// The state with which the store was opened is durable.
-    pub(crate) fn new(store: Store) -> io::Result<Self> {
+    pub(crate) fn new(store: Store, log: &LogStore) -> io::Result<Self> {
         let snapshot = store.snapshot().map_err(failed)?;
-        let durable = Mutex::new(snapshot_meta(&snapshot)?);
-        Ok(Self { store, durable })
+        let durable = snapshot_meta(&snapshot)?;
+        let purge_limit = log.purge_limit();
+        purge_limit.set_flushed(durable.last_log_id);
+        Ok(Self {
+            store,
+            durable: Mutex::new(durable),
+            purge_limit,
+        })
     }
 
     /// Makes everything durable that was applied before the call. Blocks on the disk.
@@ -56,6 +64,7 @@ impl StateFlusher {
     pub(crate) fn set_durable(&self, position: SnapshotMeta) {
         let mut durable = self.durable.lock();
         if position.last_log_id > durable.last_log_id {
+            self.purge_limit.set_flushed(position.last_log_id);
             *durable = position;
         }
     }
@@ -75,5 +84,33 @@ fn failed(error: Error) -> io::Error {
         source if source.is_out_of_space() => io::Error::new(io::ErrorKind::StorageFull, error),
         Error::Stopped => io::Error::new(io::ErrorKind::Interrupted, error),
         _ => io::Error::other(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metastore_engine::Kind;
+    use metastore_state_machine::{LogPosition, StateMachine};
+    use openraft::storage::RaftLogStorage;
+
+    use super::*;
+
+    #[tokio::test]
+    #[should_panic(expected = "entry 1 is purged, but only those below 1 are flushed")]
+    async fn an_applied_entry_is_not_purged_before_its_flush() {
+        let directory = tempfile::tempdir().unwrap();
+        let state = directory.path().join("state");
+        let engine = metastore_engine::open(Kind::Memory, &state, Default::default()).unwrap();
+        let (store, writer) = Store::open(engine, Default::default()).unwrap();
+        let mut machine = StateMachine::open(store.clone(), writer, Default::default()).unwrap();
+        let options = metastore_wal::Options::new(directory.path().join("log"));
+        let mut log = LogStore::open(options).unwrap();
+        let flusher = StateFlusher::new(store, &log).unwrap();
+        machine.apply_empty_entry(LogPosition { term: 1, index: 0 });
+        flusher.flush().unwrap();
+        machine.apply_empty_entry(LogPosition { term: 1, index: 1 });
+        for index in 0..2 {
+            log.purge(types::log_id(1, index)).await.unwrap();
+        }
     }
 }

@@ -43,6 +43,12 @@ pub fn apply_log(directory: PathBuf, machine: &mut StateMachine) -> io::Result<u
 
 fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Result<()> {
     let position = log_position(entry.log_id);
+    if machine
+        .applied()
+        .is_some_and(|last| !position.can_follow(last))
+    {
+        return Err(io::Error::other("the log does not belong to the state"));
+    }
     match &entry.payload {
         EntryPayload::Blank => machine.apply_empty_entry(position),
         EntryPayload::Membership(membership) => apply_membership(machine, entry.log_id, membership),

@@ -82,10 +82,13 @@ impl VisibleState {
         self.has_caught_up.store(true, Ordering::Release);
     }
 
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+
     /// Returns what the clients can see; none if they may have seen more before the last start.
     pub(crate) fn describe(&self) -> Option<peerpb::VisibleState> {
-        let has_caught_up = self.has_caught_up.load(Ordering::Acquire);
-        has_caught_up.then(|| peerpb::VisibleState {
+        self.has_caught_up().then(|| peerpb::VisibleState {
             index: self.index.load(Ordering::Acquire),
             revision: self.store.revision(),
         })

@@ -3,13 +3,10 @@
 //! etcd's member would have exited by then. Guarantees that nothing changes if no other member has free disk space, or
 //! if the disk is full only for a moment.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
-
-use crate::leadership::transfer::begin_transfer;
+use crate::leadership::Event;
 use crate::replica::Replica;
 
 /// Interval between two checks while the disk is full.
@@ -45,7 +42,7 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
                 "disk is full; transferring leadership to a member with free disk space"
             );
             // The next check shows whether the transfer succeeded.
-            begin_transfer(&replica, target);
+            replica.shared.record(Event::TransferRequested(target));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -53,10 +50,6 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
 
 /// Returns the voter with the longest log, of those with free disk space.
 async fn voter_with_disk_space(replica: &Replica) -> Option<u64> {
-    let calls = replica.other_voters().into_iter().map(async |id| {
-        let response = replica.call_hello(id).await?;
-        response.has_room.then_some(id)
-    });
-    let candidates: BTreeSet<u64> = join_all(calls).await.into_iter().flatten().collect();
+    let candidates = replica.find_voters(|hello| hello.has_room).await;
     replica.most_up_to_date_voter(|id| candidates.contains(&id))
 }

@@ -11,29 +11,15 @@ use tokio::runtime::Handle;
 
 use crate::error::StartError;
 use crate::handle::Options;
-use crate::leadership::election::Elections;
 use crate::replica::Replica;
 
 /// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same time wait for it.
 const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bootstraps the cluster if necessary, and starts the task for elections.
-pub(crate) async fn bootstrap(
-    replica: &Arc<Replica>,
-    runtime: &Handle,
-    options: &Options,
-) -> Result<(), StartError> {
-    initialize_empty_member(replica, runtime, options).await?;
-    let settings = options.settings;
-    let elections = Elections::new(replica.clone(), settings.pre_vote, settings.early_election);
-    runtime.spawn(elections.run());
-    Ok(())
-}
-
 /// Bootstraps the cluster on an empty member, unless it already runs.
 ///
 /// The members take turns by rank, so that they do not all campaign at the same time after a simultaneous start.
-async fn initialize_empty_member(
+pub(crate) async fn initialize_empty_member(
     replica: &Arc<Replica>,
     runtime: &Handle,
     options: &Options,

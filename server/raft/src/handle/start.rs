@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use metastore_mvcc::Store;
 use metastore_peer::Peers;
-use metastore_state_machine::StateMachine;
+use metastore_state_machine::{Members, StateMachine};
 use metastore_wal as wal;
+use openraft::errors::RaftError;
 use openraft::{Config, SnapshotPolicy};
 use tokio::runtime::Handle;
 
@@ -18,10 +19,10 @@ use crate::disk::full_disk_transfer;
 use crate::disk::log_retention::LogRetention;
 use crate::disk::slow_sync;
 use crate::error::{Failure, StartError};
+use crate::feature_level::LevelTracker;
 use crate::handle::bootstrap;
 use crate::handle::force_new;
-use crate::leadership::heartbeat;
-use crate::leadership::publisher::follow_leadership;
+use crate::leadership;
 use crate::log::store::LogStore;
 use crate::membership::sync;
 use crate::proposal::proposer::Proposer;
@@ -29,9 +30,8 @@ use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::origin::OriginCheck;
-use crate::replica::{OpenRaft, Replica, Timeouts};
+use crate::replica::{OpenRaft, Replica, leadership_task};
 use crate::rpc::grpc_service::PeerService;
-use crate::rpc::index_agreement::IndexAgreement;
 use crate::rpc::network::NetworkFactory;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::request_handler::PeerRequestHandler;
@@ -39,6 +39,7 @@ use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::shared_state::SharedState;
 use crate::snapshot::SnapshotCache;
 use crate::state_directory::StateDirectory;
+use crate::timeouts::Timeouts;
 
 impl RaftHandle {
     /// Opens the log, replays it and joins the group. All tasks of raft run on `runtime`.
@@ -68,18 +69,19 @@ impl RaftHandle {
         let disk_space = DiskSpace::new(options.needs_space);
         let log = open_log(&options, &machine, &disk_space).await?;
         disk_space.follow_store_health(&store);
-        let flusher = Arc::new(StateFlusher::new(store.clone()).map_err(other)?);
+        let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
         let purged_log = log.clone();
         let snapshot_cache = Arc::new(SnapshotCache::new(move || purged_log.purged()));
         let applied = machine.applied().map_or(0, |position| position.index + 1);
         let view = machine.view();
-        let (id, force_new) = (options.member_id, options.force_new);
-        let shared = Arc::new(SharedState::new(id, applied, view.members(), force_new));
+        let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
+        let shared = shared_state(&options, times, applied, view.members());
         let visible = Arc::new(VisibleState::new(store.clone(), applied));
-        let peers = Arc::new(peers(&options, &runtime));
+        let peers = Arc::new(peers(&options, times, &runtime));
         let adapter = StateMachineAdapter {
             machine,
             view,
+            log: log.clone(),
             store: store.clone(),
             shared: shared.clone(),
             visible: visible.clone(),
@@ -89,9 +91,8 @@ impl RaftHandle {
             flusher: flusher.clone(),
             snapshot_cache: snapshot_cache.clone(),
         };
-        let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
         let network = NetworkFactory::new(peers.clone(), shared.clone(), times);
-        let origin_check = OriginCheck::new(&log, options.identity.has_published(id));
+        let origin_check = OriginCheck::new(&log, options.identity.has_published(shared.member_id));
         let raft = start_raft(&options, times, network, &log, adapter).await?;
         let (raft, states) = ((raft, log.clone()), (shared.clone(), visible));
         let replica = Replica::new(raft, origin_check, peers, states, disk_space.clone(), times);
@@ -130,7 +131,8 @@ impl RaftHandle {
             peer_idle_timeout: idle_timeout(&options),
             prober,
         };
-        bootstrap::bootstrap(&this.replica, &this.runtime, &options).await?;
+        bootstrap::initialize_empty_member(&this.replica, &this.runtime, &options).await?;
+        leadership_task::start(this.replica.clone()).await;
         Ok(this)
     }
 }
@@ -145,11 +147,30 @@ fn idle_timeout(options: &Options) -> Duration {
     settings.peer_idle_timeout.max(settings.election * 2)
 }
 
-fn peers(options: &Options, runtime: &Handle) -> Peers {
+fn shared_state(
+    options: &Options,
+    timeouts: Timeouts,
+    applied: u64,
+    members: Arc<Members>,
+) -> Arc<SharedState> {
+    let leadership = leadership::Options {
+        member_id: options.member_id,
+        timeouts,
+        pre_vote: options.settings.pre_vote,
+        early_election: options.settings.early_election,
+        seed: rand::random(),
+    };
+    Arc::new(SharedState::new(
+        leadership,
+        applied,
+        members,
+        options.force_new,
+    ))
+}
+
+fn peers(options: &Options, timeouts: Timeouts, runtime: &Handle) -> Peers {
     let (cluster, member) = (options.cluster_id, options.member_id);
-    // A late heartbeat must not cause a failover, but another connection should be used before an election starts.
-    let failover_timeout = (options.settings.election / 4).max(options.settings.heartbeat * 2);
-    let times = (idle_timeout(options), failover_timeout);
+    let times = (idle_timeout(options), timeouts.failover_timeout);
     let connect = options.connect.clone();
     Peers::new(cluster, member, connect, times, runtime.clone())
 }
@@ -167,7 +188,7 @@ async fn open_log(
         return Err(StartError::LogMissing(directory.clone()));
     }
     let mut log = LogStore::open(log_options(options, disk_space))?;
-    // openraft notices this only if the log knows of later committed entries, and otherwise panics at the next one.
+    // openraft would reject this, too, but without advice, and after `force_new` has changed the log.
     if log.purged() > machine.applied().map(|position| position.index) {
         return Err(StartError::StateMissing);
     }
@@ -188,7 +209,10 @@ async fn start_raft(
     let config = Arc::new(config(options.cluster_id, times).map_err(other)?);
     OpenRaft::new(options.member_id, config, network, log.clone(), adapter)
         .await
-        .map_err(|fatal| StartError::Storage(Failure::from(&fatal)))
+        .map_err(|error| match error {
+            RaftError::Fatal(fatal) => StartError::Storage(Failure::from(&fatal)),
+            RaftError::APIError(invalid) => other(invalid),
+        })
 }
 
 /// Starts the task that proposes commands, and returns its queue.
@@ -207,22 +231,20 @@ fn start_prober(
     options: &Options,
     directory: &StateDirectory,
 ) -> Arc<PeerProber> {
-    let agreement = IndexAgreement::load(directory.path());
-    let prober = PeerProber::new(replica.clone(), options.identity.clone(), agreement);
+    let levels = LevelTracker::load(replica.clone(), directory.path());
+    let prober = PeerProber::new(replica.clone(), options.identity.clone(), levels);
     let prober = Arc::new(prober);
     runtime.spawn(prober.clone().run());
     prober
 }
 
-/// Starts the tasks that react to changes of leadership, disk space and members.
+/// Starts the tasks that react to changes of the disk and of the members.
 fn spawn_background_tasks(runtime: &Handle, replica: &Arc<Replica>) {
-    runtime.spawn(follow_leadership(replica.clone()));
-    runtime.spawn(heartbeat::trigger_heartbeats(replica.clone()));
     runtime.spawn(full_disk_transfer::transfer_leadership_when_full(
         replica.clone(),
     ));
     runtime.spawn(sync::sync_membership(replica.clone()));
-    runtime.spawn(slow_sync::log_hanging_syncs(replica.clone()));
+    runtime.spawn(slow_sync::watch_syncs(replica.clone()));
 }
 
 fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {
@@ -233,13 +255,13 @@ fn log_options(options: &Options, disk_space: &Arc<DiskSpace>) -> wal::Options {
     }
 }
 
-/// openraft's timer is off: `heartbeat` and `election` replace it. So its intervals are only timeouts.
+/// openraft's timers are off: `leadership` replaces them. So its intervals are only timeouts.
 fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigError> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: format!("{cluster_id:x}"),
         enable_tick: false,
-        // The timeout of a heartbeat.
+        enable_elect: false,
         heartbeat_interval: millis(times.call_timeout),
         // The timeout of a vote and of a leadership transfer, which include a sync.
         election_timeout_min: millis(times.request_timeout),

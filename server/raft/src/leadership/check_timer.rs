@@ -5,60 +5,77 @@
 //!
 //! Guarantees: after a request, a missing response or two missing heartbeats, a check is due in each [`CHECK_INTERVAL`].
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use metastore_peer::CHECK_INTERVAL;
-use tokio::time::{Instant, sleep_until};
-
-use crate::shared_state::Traffic;
 
 pub(super) struct CheckTimer {
     /// How long an idle member waits for a heartbeat.
     idle_timeout: Duration,
     checked: Instant,
     next: Instant,
-    /// Whether the last check has returned true, and there was no request since.
+    /// Whether the last check has found nothing to wait for, and there was no request since.
     is_idle: bool,
+    /// Whether a heartbeat has made the next check due.
+    follows_heartbeat: bool,
 }
 
 impl CheckTimer {
-    pub(super) fn new(heartbeat: Duration) -> Self {
-        let now = Instant::now();
+    pub(super) fn new(heartbeat: Duration, now: Instant) -> Self {
         Self {
             idle_timeout: (heartbeat * 2).max(CHECK_INTERVAL),
             checked: now,
             next: now,
             is_idle: false,
+            follows_heartbeat: false,
         }
     }
 
-    /// Calls `check` when it is due, and returns. `check` returns whether the member may be idle. Cancel safe.
-    pub(super) async fn check_when_due(&mut self, traffic: &Traffic, check: impl FnOnce() -> bool) {
-        let interval = loop {
-            tokio::select! {
-                biased;
-                () = traffic.request.notified(), if self.is_idle => {
-                    self.is_idle = false;
-                    self.next = self.next.min(Instant::now() + CHECK_INTERVAL);
-                }
-                () = traffic.heartbeat.notified(), if self.is_idle => {
-                    // Linearizable reads cause many more heartbeats.
-                    if self.checked.elapsed() >= CHECK_INTERVAL {
-                        break self.idle_timeout;
-                    }
-                    self.next = self.checked + self.idle_timeout;
-                }
-                () = sleep_until(self.next) => break CHECK_INTERVAL,
-            }
+    pub(super) fn next(&self) -> Instant {
+        self.next
+    }
+
+    pub(super) fn record_request(&mut self, now: Instant) {
+        if self.is_idle {
+            self.is_idle = false;
+            self.next = self.next.min(now + CHECK_INTERVAL);
+        }
+    }
+
+    pub(super) fn record_heartbeat(&mut self, now: Instant) {
+        if !self.is_idle {
+            return;
+        }
+        // Linearizable reads cause many more heartbeats.
+        self.follows_heartbeat = now >= self.checked + CHECK_INTERVAL;
+        self.next = if self.follows_heartbeat {
+            now
+        } else {
+            self.checked + self.idle_timeout
         };
-        self.is_idle = check();
-        self.checked = Instant::now();
-        self.next = self.checked
-            + if self.is_idle {
-                interval
-            } else {
-                CHECK_INTERVAL
-            };
+    }
+
+    /// Returns whether a check begins now. Until its result, the member counts as idle.
+    pub(super) fn begin_if_due(&mut self, now: Instant) -> bool {
+        if now < self.next {
+            return false;
+        }
+        let follows_heartbeat = std::mem::take(&mut self.follows_heartbeat);
+        let interval = if follows_heartbeat {
+            self.idle_timeout
+        } else {
+            CHECK_INTERVAL
+        };
+        self.checked = now;
+        self.next = now + interval;
+        self.is_idle = true;
+        true
+    }
+
+    pub(super) fn record_result(&mut self, is_idle: bool) {
+        if !is_idle {
+            self.record_request(self.checked);
+        }
     }
 }
 
@@ -67,46 +84,35 @@ mod tests {
     use super::*;
 
     /// Returns the times of the checks in the first 500 ms. Responses are missing from `unanswered_from` on.
-    async fn checks(heartbeats: &[u64], requests: &[u64], unanswered_from: u128) -> Vec<u128> {
-        let (traffic, started) = (Traffic::default(), Instant::now());
+    fn checks(heartbeats: &[u64], requests: &[u64], unanswered_from: u64) -> Vec<u64> {
+        let started = Instant::now();
+        let mut timer = CheckTimer::new(Duration::from_millis(100), started);
         let mut times = Vec::new();
-        let checking = async {
-            let mut timer = CheckTimer::new(Duration::from_millis(100));
-            loop {
-                let check = || {
-                    times.push(started.elapsed().as_millis());
-                    started.elapsed().as_millis() < unanswered_from
-                };
-                timer.check_when_due(&traffic, check).await;
+        for millis in 0..500 {
+            let now = started + Duration::from_millis(millis);
+            if heartbeats.contains(&millis) {
+                timer.record_heartbeat(now);
             }
-        };
-        let sending = async {
-            for millis in 1..500 {
-                sleep_until(started + Duration::from_millis(millis)).await;
-                if heartbeats.contains(&millis) {
-                    traffic.heartbeat.notify_waiters();
-                }
-                if requests.contains(&millis) {
-                    traffic.request.notify_one();
-                }
+            if requests.contains(&millis) {
+                timer.record_request(now);
             }
-        };
-        tokio::select! {
-            _ = checking => {}
-            () = sending => {}
+            if timer.begin_if_due(now) {
+                times.push(millis);
+                timer.record_result(millis < unanswered_from);
+            }
         }
         times
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn checks_follow_the_heartbeats_only_while_nothing_else_happens() {
-        let (all, never) = ([10, 110, 210, 310, 410], u128::MAX);
-        assert_eq!(checks(&all, &[], never).await, [0, 110, 210, 310, 410]);
-        let missing_heartbeats = checks(&all[..2], &[], never).await;
+    #[test]
+    fn checks_follow_the_heartbeats_only_while_nothing_else_happens() {
+        let (all, never) = ([10, 110, 210, 310, 410], u64::MAX);
+        assert_eq!(checks(&all, &[], never), [0, 110, 210, 310, 410]);
+        let missing_heartbeats = checks(&all[..2], &[], never);
         assert_eq!(missing_heartbeats, [0, 110, 310, 360, 410, 460]);
-        let request = checks(&all, &[120], never).await;
+        let request = checks(&all, &[120], never);
         assert_eq!(request, [0, 110, 170, 310, 410]);
-        let missing_response = checks(&all, &[], 300).await;
+        let missing_response = checks(&all, &[], 300);
         assert_eq!(missing_response, [0, 110, 210, 310, 360, 410, 460]);
     }
 }

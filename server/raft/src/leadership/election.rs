@@ -7,19 +7,15 @@
 //! lost it first. Each wait includes the measured durations of round trips and syncs, and grows after failed elections,
 //! so an election gets the time that it needs (docs/decisions/0042-elections-after-a-lost-leader.md).
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use openraft::async_runtime::WatchReceiver;
-use tokio::time::{Instant, sleep, sleep_until};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
-use crate::replica::Replica;
+use super::{Action, Observation, Options};
 use crate::types::{LogId, Vote};
-use crate::wire;
 
 /// How often each voter is polled per heartbeat interval, while an election is likely.
 const POLLS_PER_HEARTBEAT: u32 = 5;
@@ -29,165 +25,258 @@ const TURN_HEARTBEAT_INTERVALS: u32 = 3;
 /// connection.
 const RESTART_HEARTBEAT_INTERVALS: u32 = 2;
 /// The wait for the result of an election doubles with each failed one, up to this many times.
-const MAX_DOUBLINGS: u32 = 2;
+const MAX_DOUBLINGS: u64 = 2;
 
-/// The task that starts the elections of this member.
-pub(crate) struct Elections {
-    replica: Arc<Replica>,
-    pre_vote: bool,
-    /// Whether the first election may begin before an election timeout has passed since the start (etcd: advanceTicks of
-    /// server/etcdserver/server.go).
-    is_early: bool,
-    started: Instant,
-    first_vote: Vote,
+/// The answer of another voter to a poll.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Answer {
+    pub(crate) knows_leader: bool,
+    /// Its last entry, compared with this member's.
+    pub(crate) log: Ordering,
+}
+
+pub(super) struct Elections {
+    options: Options,
+    random: SmallRng,
+    /// The time and the vote of the first tick.
+    first: Option<(Instant, Vote)>,
+    /// Whether this member has neither voted nor heard from a leader since its start.
+    is_restart: bool,
     /// The term in which this member last knew a leader. Each later one has had a failed election, or has an open one.
     led_term: u64,
+    /// The vote and the membership to which `phase` belongs.
+    situation: Option<(Vote, Option<LogId>)>,
+    phase: Phase,
 }
 
-/// The inputs of a campaign, which restarts when they change.
+enum Phase {
+    Idle,
+    /// An election that is in progress, or a leader that this member does not know yet, has time until then.
+    Waiting(Instant),
+    Polling(PreVote),
+    /// openraft was asked for an election. If the vote has not changed by then, the campaign begins again.
+    Electing(Instant),
+}
+
+struct PreVote {
+    since: Instant,
+    /// With `--pre-vote=false`, the member campaigns then without a quorum.
+    deadline: Option<Instant>,
+    /// Since when a quorum would vote for this member.
+    agreed_at: Option<Instant>,
+    voters: BTreeMap<u64, Voter>,
+}
+
+struct Voter {
+    poll: Poll,
+    /// The duration of the last poll; none until the first has ended.
+    round_trip: Option<Duration>,
+    answer: Option<Answer>,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Situation {
-    vote: Vote,
-    membership: Option<LogId>,
-    can_campaign: bool,
+enum Poll {
+    Due(Instant),
+    Sent(Instant),
 }
-
-/// The last answer of another voter.
-#[derive(Clone, Copy, Debug)]
-struct Answer {
-    knows_leader: bool,
-    has_longer_log: bool,
-    goes_first: bool,
-    round_trip: Duration,
-}
-
-/// The last answer of each other voter; none if it is unreachable. A voter is missing until its first answer.
-type Answers = BTreeMap<u64, Option<Answer>>;
 
 impl Elections {
-    pub(crate) fn new(replica: Arc<Replica>, pre_vote: bool, is_early: bool) -> Self {
-        let first_vote = replica.vote();
+    pub(super) fn new(options: Options) -> Self {
         Self {
-            replica,
-            pre_vote,
-            is_early,
-            started: Instant::now(),
-            first_vote,
-            led_term: first_vote.leader_id.term,
+            options,
+            random: SmallRng::seed_from_u64(options.seed),
+            first: None,
+            is_restart: true,
+            led_term: 0,
+            situation: None,
+            phase: Phase::Idle,
         }
     }
 
-    /// Runs until the group is stopped.
-    pub(crate) async fn run(mut self) {
-        let replica = self.replica.clone();
-        let mut metrics = replica.raft.server_metrics();
-        let mut leadership = replica.shared.watch_leadership();
-        while !replica.shared.is_stopped() {
-            let situation = Situation::of(&replica);
-            if situation.vote.committed {
-                self.led_term = situation.vote.leader_id.term;
-            }
-            let changed = async {
-                while Situation::of(&replica) == situation {
-                    tokio::select! {
-                        changed = metrics.changed() => if changed.is_err() { return false },
-                        _ = leadership.changed() => {}
-                        () = replica.shared.leader_ended.notified() => {}
+    pub(super) fn end_restart(&mut self) {
+        self.is_restart = false;
+    }
+
+    /// Records the result of a poll. Returns false if it belongs to an earlier campaign.
+    pub(super) fn record_answer(
+        &mut self,
+        now: Instant,
+        id: u64,
+        asked: Instant,
+        answer: Option<Answer>,
+    ) -> bool {
+        let Phase::Polling(pre_vote) = &mut self.phase else {
+            return false;
+        };
+        let voter = pre_vote.voters.get_mut(&id);
+        let Some(voter) = voter.filter(|voter| voter.poll == Poll::Sent(asked)) else {
+            return false;
+        };
+        let timeouts = &self.options.timeouts;
+        let mut pause = timeouts.heartbeat / POLLS_PER_HEARTBEAT;
+        // Without a quorum the polls become rare.
+        if pre_vote.agreed_at.is_none() {
+            pause = pause.max(((now - pre_vote.since) / 8).min(timeouts.election_timeout / 2));
+        }
+        *voter = Voter {
+            poll: Poll::Due(now + pause),
+            round_trip: Some(now - asked),
+            answer,
+        };
+        true
+    }
+
+    /// Adds the polls or the election that are due. Returns when the next ones are.
+    pub(super) fn tick(
+        &mut self,
+        now: Instant,
+        observed: &Observation,
+        needs_leader: bool,
+        actions: &mut Vec<Action>,
+    ) -> Option<Instant> {
+        let raft = &observed.raft;
+        if raft.vote.committed || self.first.is_none() {
+            self.led_term = raft.vote.leader_id.term;
+        }
+        let (started, first_vote) = *self.first.get_or_insert((now, raft.vote));
+        self.is_restart &= raft.vote == first_vote;
+        // openraft lets no leader campaign, not even one without a quorum.
+        let can_campaign =
+            !raft.is_leading() && (needs_leader || raft.is_sole_voter()) && raft.is_eligible();
+        let situation = can_campaign.then_some((raft.vote, *raft.membership.log_id()));
+        if std::mem::replace(&mut self.situation, situation) != situation {
+            self.phase = Phase::Idle;
+        }
+        if !can_campaign {
+            return None;
+        }
+        let start_end = started + self.options.timeouts.election_timeout;
+        loop {
+            self.phase = match &mut self.phase {
+                Phase::Waiting(end) | Phase::Electing(end) if now < *end => return Some(*end),
+                Phase::Idle | Phase::Electing(_) => self.begin(now, observed, start_end, actions),
+                Phase::Waiting(_) => Phase::Polling(self.begin_pre_vote(now, observed)),
+                Phase::Polling(pre_vote) => {
+                    let is_starting = self.is_restart && now < start_end;
+                    pre_vote.count(now, observed, is_starting);
+                    // A lost leader does not campaign, so no member waits for it.
+                    let lost = raft.leader.filter(|_| !self.is_restart);
+                    let wait = pre_vote.time_until_turn(&self.options, observed, lost, is_starting);
+                    let turn = pre_vote.agreed_at.map(|agreed_at| agreed_at + wait);
+                    let turn = turn.into_iter().chain(pre_vote.deadline).min();
+                    if turn.is_none_or(|turn| now < turn) {
+                        return turn.into_iter().chain(pre_vote.poll(now, actions)).min();
                     }
+                    self.elect(now, observed, actions)
                 }
-                true
             };
-            tokio::select! {
-                biased;
-                is_running = changed => if !is_running { return },
-                () = self.campaign(situation), if situation.can_campaign => {}
-            }
         }
     }
 
-    /// Waits for the turn of this member, and starts an election.
-    async fn campaign(&self, situation: Situation) {
-        let (replica, vote) = (&self.replica, situation.vote);
-        let is_restart = vote == self.first_vote && !replica.shared.has_had_leader_contact();
-        let is_own = vote.leader_id.voted_for == replica.shared.member_id;
-        if replica.is_sole_voter() && (is_restart || !is_own) {
-            return self.elect(situation).await;
+    /// Returns the first phase of a campaign. `start_end` is an election timeout after the start of this member.
+    fn begin(
+        &mut self,
+        now: Instant,
+        observed: &Observation,
+        start_end: Instant,
+        actions: &mut Vec<Action>,
+    ) -> Phase {
+        let raft = &observed.raft;
+        let is_own = raft.vote.leader_id.voted_for == raft.member_id;
+        if raft.is_sole_voter() && (self.is_restart || !is_own) {
+            self.elect(now, observed, actions)
+        } else if self.is_restart && !self.options.early_election {
+            Phase::Waiting(start_end)
+        } else if !self.is_restart && !raft.vote.committed {
+            Phase::Waiting(now + self.election_time(observed))
+        } else {
+            Phase::Waiting(now)
         }
-        if is_restart && !self.is_early {
-            sleep_until(self.started + replica.timeouts.election_timeout).await;
-        } else if !is_restart && !vote.committed {
-            sleep(self.election_time(vote)).await;
-        }
+    }
+
+    fn begin_pre_vote(&mut self, now: Instant, observed: &Observation) -> PreVote {
         // A restored member must hear from the others before it changes its vote.
-        let skips_pre_vote = !self.pre_vote && !replica.is_newly_restored();
-        tokio::select! {
-            () = self.wait_for_turn(vote, is_restart) => {}
-            () = sleep(self.election_time(vote)), if skips_pre_vote => {}
+        let is_optional = !self.options.pre_vote && !observed.is_newly_restored;
+        let voters = observed.raft.membership.voter_ids();
+        let others = voters.filter(|id| *id != observed.raft.member_id);
+        let unknown = || Voter {
+            poll: Poll::Due(now),
+            round_trip: None,
+            answer: None,
+        };
+        PreVote {
+            since: now,
+            deadline: is_optional.then(|| now + self.election_time(observed)),
+            agreed_at: None,
+            voters: others.map(|id| (id, unknown())).collect(),
         }
-        self.elect(situation).await;
+    }
+
+    fn elect(&self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) -> Phase {
+        // A later vote may still wait for its sync.
+        let is_current = |saved: Vote| saved.leader_id == observed.raft.vote.leader_id;
+        if observed.saved_vote.is_none_or(is_current) {
+            actions.push(Action::Elect);
+        }
+        Phase::Electing(now + self.options.timeouts.election_timeout)
     }
 
     /// Returns how long an election may take. The random part separates two candidates.
-    fn election_time(&self, vote: Vote) -> Duration {
-        let timeout = self.replica.timeouts.election_timeout;
-        let round_trip = self.replica.peers.longest_round_trip();
-        let time = rand::random_range(timeout / 2..timeout) + self.vote_time(round_trip);
-        let failed = vote.leader_id.term.saturating_sub(self.led_term + 1);
-        time * (1 << failed.min(MAX_DOUBLINGS.into()))
+    fn election_time(&mut self, observed: &Observation) -> Duration {
+        let timeout = self.options.timeouts.election_timeout;
+        let time = self.random.random_range(timeout / 2..timeout);
+        let failed = observed
+            .raft
+            .vote
+            .leader_id
+            .term
+            .saturating_sub(self.led_term + 1);
+        (time + vote_time(observed, observed.round_trip)) * (1 << failed.min(MAX_DOUBLINGS))
     }
+}
 
-    /// Returns the time for the syncs and the messages of one vote. The other member's disk is assumed to be like this one.
-    fn vote_time(&self, round_trip: Duration) -> Duration {
-        (round_trip + self.replica.log.metrics().last_sync_time()) * 2
-    }
-
-    /// Resolves when a quorum would vote for this member, and the voters that go first have had their turn.
-    async fn wait_for_turn(&self, vote: Vote, is_restart: bool) {
-        let replica = &self.replica;
-        let timeouts = &replica.timeouts;
-        let (voters, since) = (replica.other_voters(), Instant::now());
-        // openraft lets no leader campaign, not even one without a quorum.
-        let lost_leader = (vote.committed && !is_restart).then_some(vote.leader_id.voted_for);
-        let min_pause = timeouts.heartbeat / POLLS_PER_HEARTBEAT;
-        let first_poll = |id: &u64| ask(replica, *id, Duration::ZERO);
-        let mut polls: FuturesUnordered<_> = voters.iter().map(first_poll).collect();
-        let mut answers = Answers::new();
-        let mut agreed_at = None;
-        loop {
-            let is_starting = is_restart && self.started.elapsed() < timeouts.election_timeout;
-            let has_agreed = has_quorum(replica, &answers, is_starting);
-            agreed_at = has_agreed.then(|| agreed_at.unwrap_or_else(Instant::now));
-            let turn = agreed_at.map(|agreed_at| {
-                let rivals = voters.iter().filter(|id| Some(**id) != lost_leader);
-                let rivals: Vec<_> = rivals.map(|id| answers.get(id).copied()).collect();
-                agreed_at + self.time_until_turn(&rivals, is_starting)
-            });
-            tokio::select! {
-                biased;
-                () = wait_until(turn) => return,
-                Some((id, answer)) = polls.next() => {
-                    answers.insert(id, answer);
-                    // Without a quorum the polls become rare.
-                    let pause = if has_agreed { Duration::ZERO } else { since.elapsed() / 8 };
-                    let pause = pause.min(timeouts.election_timeout / 2).max(min_pause);
-                    polls.push(ask(replica, id, pause));
-                }
-            }
-        }
+impl PreVote {
+    /// Finds out whether a quorum would vote for this member. If most members have just started, they do not know their
+    /// leader yet; so during a start no member at all may know one.
+    fn count(&mut self, now: Instant, observed: &Observation, is_starting: bool) {
+        let would_vote = |answer: Answer| !answer.knows_leader && answer.log.is_le();
+        let agrees = |id| {
+            let answer = self.voters.get(&id).and_then(|voter| voter.answer);
+            id == observed.raft.member_id || answer.is_some_and(would_vote)
+        };
+        let mut answers = self.voters.values().filter_map(|voter| voter.answer);
+        let has_leader = is_starting && answers.any(|answer| answer.knows_leader);
+        let has_agreed = observed.raft.is_quorum(agrees) && !has_leader;
+        self.agreed_at = has_agreed.then(|| self.agreed_at.unwrap_or(now));
     }
 
     /// Returns how long this member waits for the other candidates after a quorum has agreed.
-    fn time_until_turn(&self, rivals: &[Option<Option<Answer>>], is_starting: bool) -> Duration {
-        let heartbeat = self.replica.timeouts.heartbeat;
-        let answers = || rivals.iter().flatten().flatten();
-        let round_trip = answers().map(|answer| answer.round_trip).max();
-        let round_trip = round_trip.unwrap_or_default();
-        let turn = heartbeat * TURN_HEARTBEAT_INTERVALS + self.vote_time(round_trip);
-        let earlier = answers().filter(|answer| answer.goes_first && !answer.knows_leader);
+    fn time_until_turn(
+        &self,
+        options: &Options,
+        observed: &Observation,
+        lost_leader: Option<u64>,
+        is_starting: bool,
+    ) -> Duration {
+        let heartbeat = options.timeouts.heartbeat;
+        let rivals = || {
+            self.voters
+                .iter()
+                .filter(|(id, _)| Some(**id) != lost_leader)
+        };
+        let round_trips = rivals().filter_map(|(_, voter)| voter.answer.and(voter.round_trip));
+        let round_trip = round_trips.max().unwrap_or_default();
+        let turn = heartbeat * TURN_HEARTBEAT_INTERVALS + vote_time(observed, round_trip);
+        let earlier = rivals().filter(|(id, voter)| {
+            let goes_first = |answer: Answer| answer.log.then(options.member_id.cmp(id)).is_gt();
+            voter
+                .answer
+                .is_some_and(|answer| !answer.knows_leader && goes_first(answer))
+        });
         let turns: Duration = earlier.map(|_| turn).sum();
         if is_starting {
             turns + heartbeat * RESTART_HEARTBEAT_INTERVALS + round_trip
-        } else if rivals.iter().any(Option::is_none) {
+        } else if rivals().any(|(_, voter)| voter.round_trip.is_none()) {
             // A voter that has not answered yet may go first, too.
             turns + heartbeat + round_trip
         } else {
@@ -195,80 +284,24 @@ impl Elections {
         }
     }
 
-    async fn elect(&self, situation: Situation) {
-        let replica = &self.replica;
-        // The metrics show a new vote only after its sync.
-        let saved = replica.log.vote();
-        let has_voted = saved.is_some_and(|saved| saved.leader_id != situation.vote.leader_id);
-        if !has_voted && Situation::of(replica) == situation {
-            let (id, term) = (replica.shared.member_id, situation.vote.leader_id.term);
-            tracing::info!("{id:x} is starting a new election at term {term}");
-            let _ = replica.raft.trigger().elect(false).await;
+    /// Adds the polls that are due. Returns when the next one is.
+    fn poll(&mut self, now: Instant, actions: &mut Vec<Action>) -> Option<Instant> {
+        let mut next = None;
+        for (id, voter) in &mut self.voters {
+            match voter.poll {
+                Poll::Due(due) if due <= now => {
+                    voter.poll = Poll::Sent(now);
+                    actions.push(Action::Poll(*id));
+                }
+                Poll::Due(due) => next = Some(due.min(next.unwrap_or(due))),
+                Poll::Sent(_) => {}
+            }
         }
-        // The new vote ends this wait. Until then the member would start another election.
-        sleep(replica.timeouts.election_timeout).await;
+        next
     }
 }
 
-impl Situation {
-    fn of(replica: &Replica) -> Self {
-        let metrics = replica.raft.server_metrics().borrow_watched().clone();
-        let memberships = [
-            &metrics.membership_config,
-            &metrics.committed_membership_config,
-        ];
-        let mut voters = memberships.iter().flat_map(|stored| stored.voter_ids());
-        // A member whose removal is not committed may be the only one that can lead.
-        let is_voter = voters.any(|id| id == metrics.id);
-        let needs_leader = replica.is_without_leader() || replica.is_sole_voter();
-        Self {
-            vote: metrics.vote,
-            membership: *metrics.membership_config.log_id(),
-            can_campaign: is_voter && needs_leader && !metrics.state.is_leader(),
-        }
-    }
-}
-
-/// Returns whether a quorum would vote for this member. If most members have just started, they do not know their leader
-/// yet; so during a start no member at all may know one.
-fn has_quorum(replica: &Replica, answers: &Answers, is_starting: bool) -> bool {
-    let agrees = |id| {
-        let answer = answers.get(&id).copied().flatten();
-        let agrees = |answer: Answer| !answer.knows_leader && !answer.has_longer_log;
-        id == replica.shared.member_id || answer.is_some_and(agrees)
-    };
-    let has_leader = answers.values().flatten().any(|answer| answer.knows_leader);
-    replica.is_quorum(agrees) && !(is_starting && has_leader)
-}
-
-/// Asks a voter after a pause.
-async fn ask(replica: &Replica, id: u64, pause: Duration) -> (u64, Option<Answer>) {
-    if !pause.is_zero() {
-        sleep(pause).await;
-    }
-    // The logs may still grow by entries that the leader has sent. This member's last log id is read first, so it is
-    // never too high: two members rather wait for each other than campaign at the same time.
-    let (own_last, asked_at) = (replica.log.last(), Instant::now());
-    let response = replica.call_hello(id).await;
-    let response = response.filter(|response| replica.has_same_origin(response.origin));
-    let answer = response.map(|response| {
-        let last = response.last.map(wire::from_log_id);
-        Answer {
-            knows_leader: response.knows_leader,
-            has_longer_log: last > own_last,
-            goes_first: (last, Reverse(id)) > (own_last, Reverse(replica.shared.member_id)),
-            round_trip: asked_at.elapsed(),
-        }
-    });
-    (id, answer)
-}
-
-/// Resolves at `time`; never if there is none.
-async fn wait_until(time: Option<Instant>) {
-    match time {
-        // A timer has a resolution of a millisecond.
-        Some(time) if time <= Instant::now() => {}
-        Some(time) => sleep_until(time).await,
-        None => std::future::pending().await,
-    }
+/// Returns the time for the syncs and the messages of one vote. The other member's disk is assumed to be like this one.
+fn vote_time(observed: &Observation, round_trip: Duration) -> Duration {
+    (round_trip + observed.sync_time) * 2
 }

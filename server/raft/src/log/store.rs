@@ -12,16 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use metastore_wal::{self as wal, Position, Wal};
-use openraft::storage::{IOFlushed, LeaderBoundedStreamResult, LogState, RaftLogStorage};
-use openraft::type_config::alias::LeaderIdOf;
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
-use crate::types::{self, Entry, LogId, TypeConfig, Vote};
+use crate::types::{self, Entry, LogId, Proposal, TypeConfig, Vote};
 
-use stream::EntryStream;
+pub use stream::EntryStream;
 
 /// Maximum size of the entries in one message to a follower, and in one read from files.
 const MAX_READ_BYTES: usize = 1 << 20;
@@ -45,12 +44,31 @@ impl From<LogEntry> for Entry {
     }
 }
 
+/// The index after the last entry that the engine has flushed. A log without an engine has no limit.
+#[derive(Debug)]
+pub(crate) struct PurgeLimit(AtomicU64);
+
+impl PurgeLimit {
+    pub(crate) fn set_flushed(&self, last: Option<LogId>) {
+        self.0.store(last.next_index(), Ordering::Release);
+    }
+
+    fn assert_is_flushed(&self, index: u64) {
+        let end = self.0.load(Ordering::Acquire);
+        assert!(
+            index < end,
+            "invariant violated: entry {index} is purged, but only those below {end} are flushed"
+        );
+    }
+}
+
 /// The raft log of a member. Clones refer to the same log.
 #[derive(Debug, Clone)]
 pub struct LogStore {
     wal: Wal<LogEntry>,
     /// The index after the last entry with a membership that raft has appended since the start; 0 if there is none.
     membership_end: Arc<AtomicU64>,
+    purge_limit: Arc<PurgeLimit>,
 }
 
 impl LogStore {
@@ -62,6 +80,7 @@ impl LogStore {
         Ok(Self {
             wal: Wal::open(options)?,
             membership_end: Arc::default(),
+            purge_limit: Arc::new(PurgeLimit(AtomicU64::new(u64::MAX))),
         })
     }
 
@@ -111,7 +130,7 @@ impl LogStore {
         committed.map(log_id)
     }
 
-    pub(crate) fn contains(&self, id: LogId) -> bool {
+    fn contains(&self, id: LogId) -> bool {
         self.wal.with_summary(|log| log.term_at(id.index)) == Some(position(id).term)
     }
 
@@ -120,10 +139,19 @@ impl LogStore {
         self.contains(id) || self.purged() >= Some(id.index)
     }
 
+    pub(crate) fn purge_limit(&self) -> Arc<PurgeLimit> {
+        self.purge_limit.clone()
+    }
+
     /// Returns the index of the last purged entry, if there is one.
     pub(crate) fn purged(&self) -> Option<u64> {
         let purged = self.wal.with_summary(|log| log.purged);
         purged.map(|position| position.index)
+    }
+
+    /// Returns the entries of a range. Only a chunk of them is in memory at a time.
+    pub fn entries(&self, range: Range<u64>) -> EntryStream {
+        EntryStream::new(self.wal.clone(), range)
     }
 
     pub fn metrics(&self) -> &wal::Metrics {
@@ -226,6 +254,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+        self.purge_limit.assert_is_flushed(log_id.index);
         Ok(self.wal.purge(position(log_id))?)
     }
 }
@@ -254,17 +283,8 @@ impl LogReader {
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
-    async fn leader_bounded_stream<RB>(
-        &mut self,
-        leader: LeaderIdOf<TypeConfig>,
-        range: RB,
-    ) -> impl Stream<Item = LeaderBoundedStreamResult<TypeConfig>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        EntryStream::new(self.wal.clone(), indexes(&range)).bounded(leader)
-    }
-
+    /// Returns a placeholder for each proposal. openraft collects this stream before it applies the first entry, which would
+    /// keep a backlog of any size in memory. The state machine's adapter reads the proposals when it needs them.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -272,7 +292,12 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        EntryStream::new(self.wal.clone(), indexes(&range))
+        EntryStream::new(self.wal.clone(), indexes(&range)).map_ok(|mut entry| {
+            if let EntryPayload::Normal(proposal) = &mut entry.payload {
+                *proposal = Proposal::placeholder();
+            }
+            entry
+        })
     }
 
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> Result<Vec<Entry>, io::Error>

@@ -20,11 +20,11 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, EntryPayload};
 
-use crate::leadership::transfer::transfer_leadership;
 use crate::membership::log_growth::LogGrowth;
 use crate::read::read_index::read_index;
 use crate::replica::Replica;
 use crate::replica::progress::PeerView;
+use crate::replica::transfer::transfer_leadership;
 use crate::types::{CommittedLeaderId, Membership, PeerNode, TypeConfig};
 
 /// Interval between two checks of whether a member has caught up.
@@ -60,7 +60,6 @@ enum MembershipStep {
 pub(crate) async fn sync_membership(replica: Arc<Replica>) {
     let mut members = replica.shared.watch_members();
     let mut leadership = replica.shared.watch_leadership();
-    let mut raft_members = replica.raft.server_metrics();
     let mut log = replica.raft.data_metrics();
     let mut growth = LogGrowth::default();
     while !replica.shared.is_stopped() {
@@ -77,7 +76,8 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
         tokio::select! {
             changed = members.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
-            changed = raft_members.changed() => if changed.is_err() { return },
+            () = replica.view_changed.notified() => {}
+            () = replica.shared.wait_stopped() => return,
             // Each response to a heartbeat changes the other metrics.
             grown = log.wait_until(|now| now.last_log != last), if is_leader && !polls => if grown.is_err() { return },
             () = tokio::time::sleep(POLL_INTERVAL), if polls => {}

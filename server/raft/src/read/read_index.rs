@@ -79,7 +79,6 @@ pub(crate) async fn read_index(replica: &Replica) -> Option<u64> {
 }
 
 async fn read_index_until(replica: &Replica, deadline: Instant) -> Option<u64> {
-    let _pending = replica.shared.pending_reads.clone();
     let request = replica.raft.get_read_log_id(ReadPolicy::ReadIndex);
     let request = async { Some(request.await.ok()?.0.log_id().index) };
     replica

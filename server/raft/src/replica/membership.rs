@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 
 use super::Replica;
@@ -14,27 +13,6 @@ impl Replica {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.clone()
-    }
-
-    /// Returns whether this member leads, and raft's membership contains no other one. Then there are no heartbeats, and
-    /// no other member can take over.
-    pub(crate) fn is_sole_leader(&self) -> bool {
-        // openraft publishes these metrics last, and `refresh_leadership` reads them.
-        let is_published = self.raft.metrics().borrow_watched().state.is_leader();
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let mut nodes = metrics.membership_config.nodes();
-        is_published
-            && metrics.state.is_leader()
-            && nodes.all(|(id, _)| *id == self.shared.member_id)
-    }
-
-    /// Returns the index after the entry with raft's membership, if it contains no other member.
-    pub(crate) fn sole_membership_end(&self) -> Option<u64> {
-        let membership = self.membership();
-        let mut nodes = membership.nodes();
-        let is_sole = nodes.all(|(id, _)| *id == self.shared.member_id);
-        is_sole.then(|| membership.log_id().next_index())
     }
 
     /// Returns whether a former member no longer takes part in raft. A removed leader still does until it has
@@ -54,17 +32,7 @@ impl Replica {
     /// Returns whether no other member has a vote, so that none can be elected. Unlike `SharedState::voters`, this does not
     /// lag behind raft.
     pub(crate) fn is_sole_voter(&self) -> bool {
-        let membership = self.membership();
-        let mut configs = membership.get_joint_config().iter();
-        configs.all(|voters| voters.iter().all(|id| *id == self.shared.member_id))
-    }
-
-    /// Returns whether the members for which `agrees` returns true are a quorum, in both halves of a membership change
-    /// in progress.
-    pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
-        let membership = self.membership();
-        let mut configs = membership.get_joint_config().iter();
-        configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)
+        self.view().is_sole_voter()
     }
 
     /// Returns all other members that take part in raft, including learners.

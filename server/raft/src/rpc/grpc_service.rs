@@ -10,7 +10,6 @@ use metastore_proto::peerpb::peer_server::Peer;
 use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::leadership::transfer::wait_for_log;
 use crate::membership::progress::confirmed_progress;
 use crate::read::read_index::run_read_index;
 use crate::replica::Replica;
@@ -53,6 +52,8 @@ impl Peer for PeerService {
         self.prober.peer_contacted(&request);
         // openraft is not asked, because it waits while a vote is synced.
         let last = self.replica.log.last();
+        let syncs = self.replica.log.metrics();
+        let sync_time = syncs.last_sync_time().max(syncs.running_sync_time());
         let initialized = last.is_some() || self.replica.log.vote().is_some();
         Ok(Response::new(peerpb::HelloResponse {
             cluster_id: self.replica.peers.cluster_id(),
@@ -67,8 +68,8 @@ impl Peer for PeerService {
             asker_votes: self.replica.may_vote(peer_id),
             last: last.map(wire::log_id),
             origin: self.replica.origin(),
-            can_count_revisions: true,
-            counts_revisions: self.prober.index_agreement.is_agreed(),
+            sync_millis: u64::try_from(sync_time.as_millis()).unwrap_or(u64::MAX),
+            ..peerpb::HelloResponse::with_levels(self.prober.levels.refresh())
         }))
     }
 
@@ -78,6 +79,7 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::VoteResponse>, Status> {
         let request = request.into_inner();
         let (replica, pre_vote, origin) = (&self.replica, request.pre_vote, request.origin);
+        let is_transfer = request.leadership_transfer;
         let mut request = wire::from_vote_request(request)?;
         let candidate = request.vote.leader_id.voted_for;
         // A removed member whose vote still counts may be the only one that can lead.
@@ -87,7 +89,7 @@ impl Peer for PeerService {
         if !replica.clear(candidate).await || !replica.has_same_origin(origin) {
             return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
         }
-        let is_free = request.leadership_transfer || replica.is_without_leader();
+        let is_free = is_transfer || replica.is_without_leader();
         // Only earlier versions send a pre-vote.
         let response = if pre_vote || !is_free {
             let (vote, last) = (replica.vote(), replica.log.last());
@@ -95,7 +97,7 @@ impl Peer for PeerService {
             VoteResponse::new(vote, last, is_granted)
         } else {
             // This makes openraft ignore its own lease for the leader, which is far longer than an election timeout.
-            request.leadership_transfer = true;
+            request.leadership_transfer_from = replica.log.vote();
             let response = replica.raft.vote(request).await;
             response.map_err(|error| Status::unavailable(error.to_string()))?
         };
@@ -118,10 +120,6 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let last = request.last.map(wire::from_log_id);
         let from = wire::from_vote(request.from)?;
-        if request.to == self.replica.shared.member_id {
-            let limit = self.replica.timeouts.max_election_time;
-            let _ = tokio::time::timeout(limit, wait_for_log(&self.replica.raft, last)).await;
-        }
         let message = TransferLeaderRequest::new(from, request.to, last);
         let result = self.replica.raft.handle_transfer_leader(message).await;
         let result = result.map_err(|error| Status::unavailable(error.to_string()))?;

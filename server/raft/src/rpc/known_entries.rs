@@ -1,7 +1,7 @@
 //! Keeps a new leader from sending entries that a follower has already.
 //!
-//! openraft searches for the end of a follower's log by bisection, and each step carries a full request of entries. With
-//! little bandwidth, the first writes after an election would time out behind them.
+//! If its first request to a follower fails, openraft searches for the end of that log by bisection, and each step carries
+//! a full request of entries. With little bandwidth, writes would time out behind them.
 
 use futures::{Stream, StreamExt, stream};
 use metastore_peer::{FrameClient, Kind};

@@ -3,7 +3,6 @@
 //! The log has its own connection, on which many requests are in flight and responses arrive in order. Heartbeats must
 //! not wait behind a long append, so they use the connection for short requests.
 
-use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,27 +17,25 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{LogIdOptionExt, OptionalSend, RaftNetworkFactory};
-use parking_lot::Mutex;
 
-use crate::leadership::heartbeat::HeartbeatSender;
-use crate::replica::Timeouts;
+use crate::leadership::Event;
+use crate::rpc::heartbeat::HeartbeatSender;
 use crate::rpc::known_entries::omit_known;
-use crate::rpc::sent_appends::SentAppends;
 use crate::shared_state::SharedState;
 use crate::snapshot::{self, SnapshotData};
+use crate::timeouts::Timeouts;
 use crate::types::{PeerNode, TypeConfig};
 use crate::wire;
 
 type C = TypeConfig;
 
 /// Pause after the log could not be sent to a member. It is short, so that a restarted member is found within one
-/// election timeout. openraft only pauses when it polls the first request of a session, which it does not without a
-/// connection.
+/// election timeout.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct NetworkFactory {
@@ -63,7 +60,6 @@ impl NetworkFactory {
             links,
             peers: self.peers.clone(),
             shared: self.shared.clone(),
-            heartbeat_interval: self.timeouts.heartbeat,
             heartbeats: None,
         }
     }
@@ -88,7 +84,6 @@ impl RaftNetworkFactory<C> for NetworkFactory {
 
 pub(crate) struct PeerNetwork {
     target: u64,
-    heartbeat_interval: Duration,
     /// Set only on the network that sends heartbeats.
     heartbeats: Option<HeartbeatSender>,
     links: PeerLinks,
@@ -125,7 +120,7 @@ impl PeerNetwork {
     async fn send_heartbeat<S>(
         &mut self,
         mut input: S,
-    ) -> Result<BoxStream<'_, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>
+    ) -> Result<BoxStream<'_, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>
     where
         S: Stream<Item = AppendEntriesRequest<C>> + Unpin,
     {
@@ -141,7 +136,7 @@ impl PeerNetwork {
     fn append_result(
         &self,
         response: Result<peerpb::AppendResponse, CallError>,
-    ) -> Result<StreamAppendResult<C>, RPCError<C>> {
+    ) -> Result<AppendResult<C>, RPCError<C>> {
         let response = response.map_err(|error| self.call_error(&error))?;
         wire::from_append_response(response).map_err(|error| malformed(&error))
     }
@@ -162,7 +157,7 @@ impl NetStreamAppend<C> for PeerNetwork {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>
     where
         S: Stream<Item = AppendEntriesRequest<C>> + OptionalSend + Unpin + 'static,
     {
@@ -170,36 +165,17 @@ impl NetStreamAppend<C> for PeerNetwork {
             return Box::pin(self.send_heartbeat(input));
         }
         Box::pin(async move {
-            let sent = Arc::new(Mutex::new(SentAppends::default()));
-            let (sending, origin) = (sent.clone(), self.shared.origin());
             let shared = self.shared.clone();
+            let origin = shared.origin();
             let requests = input.map(move |request| {
-                shared.traffic.request.notify_one();
-                let last = request.entries.last().map(|entry| entry.log_id);
-                let last = last.or(request.prev_log_id);
-                sending.lock().add(last, Instant::now());
+                shared.record(Event::RequestSent);
                 wire::append_request(&request, origin)
             });
             let requests = omit_known(requests, self.links.control.clone());
-            let session = match self.links.log.session(requests).await {
-                Ok(session) => session,
-                Err(error) => {
-                    tokio::time::sleep(BACKOFF).await;
-                    return Err(self.call_error(&error));
-                }
-            };
+            let session = self.links.log.session(requests).await;
+            let session = session.map_err(|error| self.call_error(&error))?;
             let this = &*self;
-            let results = session.filter_map(move |response| {
-                let has_reads = this.shared.has_pending_reads();
-                let max_duration = (!has_reads).then_some(this.heartbeat_interval);
-                let is_ambiguous = sent
-                    .lock()
-                    .is_response_ambiguous(Instant::now(), max_duration);
-                let result = this.append_result(response);
-                // The next response replaces an ambiguous one.
-                ready((!is_ambiguous || !matches!(result, Ok(Ok(_)))).then_some(result))
-            });
-            Ok(results.boxed())
+            Ok(session.map(|response| this.append_result(response)).boxed())
         })
     }
 }

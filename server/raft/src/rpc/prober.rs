@@ -13,10 +13,11 @@ use metastore_peer::hello_request;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
+use crate::feature_level::LevelTracker;
 use crate::replica::Replica;
 use crate::rpc::grpc_service::LocalMemberInfo;
-use crate::rpc::index_agreement::IndexAgreement;
 
 /// Interval between two calls of a member.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -27,7 +28,7 @@ const INITIAL_CALLS: u32 = 10;
 pub(crate) struct PeerProber {
     replica: Arc<Replica>,
     identity: Arc<dyn LocalMemberInfo>,
-    pub(crate) index_agreement: IndexAgreement,
+    pub(crate) levels: LevelTracker,
     /// The last error that was logged for each member that does not belong to this cluster, so that each is logged
     /// once.
     logged_errors: Mutex<HashMap<u64, String>>,
@@ -42,12 +43,12 @@ impl PeerProber {
     pub(crate) fn new(
         replica: Arc<Replica>,
         identity: Arc<dyn LocalMemberInfo>,
-        index_agreement: IndexAgreement,
+        levels: LevelTracker,
     ) -> Self {
         Self {
             replica,
             identity,
-            index_agreement,
+            levels,
             logged_errors: Mutex::default(),
             appeared: Notify::new(),
             active: Mutex::default(),
@@ -64,26 +65,16 @@ impl PeerProber {
         if !is_member || request.cluster_id != self.replica.peers.cluster_id() {
             return;
         }
-        self.index_agreement.record(id, request.can_count_revisions);
-        self.update_index_agreement(false);
+        self.levels.record_request(request);
         if self.replica.peers.active_for(id).is_none() {
             self.appeared.notify_one();
-        }
-    }
-
-    /// Recomputes whether all members can count revisions; see [`IndexAgreement::update`].
-    pub(crate) fn update_index_agreement(&self, is_agreed_elsewhere: bool) {
-        // An empty member does not know the others yet.
-        if self.replica.membership().log_id().is_some() {
-            let others = self.replica.other_members();
-            self.index_agreement.update(&others, is_agreed_elsewhere);
         }
     }
 
     pub(crate) async fn call_all(&self) {
         let others = self.replica.other_members();
         join_all(others.into_iter().map(|id| self.call(id))).await;
-        self.update_index_agreement(false);
+        self.levels.refresh();
     }
 
     /// Runs until the group is stopped.
@@ -116,8 +107,11 @@ impl PeerProber {
             self.replica.peers.cluster_id(),
             self.replica.shared.member_id,
         );
-        let (since, limit) = (Instant::now(), self.replica.timeouts.call_timeout);
-        match tokio::time::timeout(limit, links.calls.hello(request)).await {
+        let since = Instant::now();
+        let deadline = tokio::time::Instant::now() + self.replica.timeouts.call_timeout;
+        let result = timeout_at(deadline, links.calls.hello(request)).await;
+        self.replica.peers.keep_connected(id);
+        match result {
             Ok(Ok(response)) => {
                 peer_metrics.record_round_trip(since.elapsed());
                 self.log_active(id);
@@ -127,17 +121,15 @@ impl PeerProber {
                 }
                 self.replica.check_restore(id, &response);
                 self.check_compatibility(id, &response);
-                self.index_agreement
-                    .record(id, response.can_count_revisions);
-                self.update_index_agreement(response.counts_revisions);
+                self.levels.record_response(id, &response);
             }
             // The failure has already been counted by the client.
-            Ok(Err(status)) => match links.control.rejection_reason().await {
-                Some(reason) => self.log_once(
+            Ok(Err(status)) => match timeout_at(deadline, links.control.rejection_reason()).await {
+                Ok(Some(reason)) => self.log_once(
                     id,
                     format!("another server responds at its peer URLs: {reason}"),
                 ),
-                None => self.log_inactive(id, &root_cause(&status)),
+                _ => self.log_inactive(id, status.message()),
             },
             Err(_) => {
                 peer_metrics.mark_inactive();
@@ -196,18 +188,5 @@ impl PeerProber {
             );
             logged_errors.insert(id, reason);
         }
-    }
-}
-
-/// Returns the innermost error, which describes what the operating system or the other side has rejected.
-fn root_cause(status: &tonic::Status) -> String {
-    let mut error: &dyn std::error::Error = status;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    if error.is::<tonic::Status>() {
-        status.message().to_owned()
-    } else {
-        error.to_string()
     }
 }

@@ -1,7 +1,8 @@
 //! Requests the versions and hashes of other members, for comparison. A member can do this before it takes part in
 //! raft.
 //!
-//! These requests are rare, so each uses its own connection and delays no other message.
+//! These requests are rare, so each uses its own connection and delays no other message. Neither an election nor a
+//! write waits for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +10,15 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::future::join_all;
 use metastore_mvcc::{Error, HashKv, Store};
-use metastore_peer::{Connect, PeerHeaders, channel, hello_request};
+use metastore_peer::{CallChannel, Connect, PeerHeaders, hello_request};
 use metastore_proto::etcdserverpb::Member;
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HashKvRequest, HashKvResponse};
+use tokio::runtime::Handle;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-type Client = PeerClient<InterceptedService<Channel, PeerHeaders>>;
+type Client = PeerClient<InterceptedService<CallChannel, PeerHeaders>>;
 
 #[derive(Clone)]
 pub struct PeerQuery {
@@ -96,7 +97,12 @@ impl PeerQuery {
     fn client(&self, member: &Member) -> Client {
         let urls = Arc::new(ArcSwap::from_pointee(member.peer_urls.clone()));
         let identity = PeerHeaders::new(self.cluster_id, self.member_id, member.id);
-        let channel = channel(self.connect.clone(), urls, self.idle_timeout);
+        let channel = CallChannel::new(
+            self.connect.clone(),
+            urls,
+            self.idle_timeout,
+            Handle::current(),
+        );
         PeerClient::with_interceptor(channel, identity)
     }
 }

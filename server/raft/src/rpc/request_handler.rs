@@ -7,15 +7,16 @@ use futures::future::BoxFuture;
 use metastore_peer::{AppendFuture, AppendReply, Kind, RequestHandler, ResponseFuture};
 use metastore_proto::peerpb::{self, Refusal, propose_response, refusal::Reason};
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use prost::Message;
 
-use crate::leadership::heartbeat::accept_heartbeat;
+use crate::leadership::Event;
 use crate::lease_requests::{Leases, PrimaryLessor};
 use crate::proposal::append::{AppendOutcome, append};
 use crate::read::read_index::read_index;
 use crate::replica::Replica;
 use crate::replica::origin::OTHER_HISTORY_MESSAGE;
+use crate::rpc::heartbeat;
 use crate::types::{Entry, Proposal, TypeConfig};
 use crate::wire;
 
@@ -95,22 +96,17 @@ impl PeerRequestHandler {
                     "the member has lost entries",
                 ));
             }
-            // A leader that was replaced may not know it yet.
-            if request.vote >= replica.vote() {
-                replica.shared.record_leader_contact();
-            }
+            replica.shared.record(Event::LeaderContact(request.vote));
             if must_reject_for_space(&replica, &request) {
                 return Err(rejection(Reason::NoRoom, NO_SPACE_MESSAGE));
             }
-            let prev = request.prev_log_id;
-            let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-            let response = if is_heartbeat && accept_heartbeat(&replica, &request) {
-                Ok(AppendEntriesResponse::Success)
+            let result = if is_heartbeat {
+                heartbeat::respond(&replica, request).await
             } else {
-                replica.raft.append_entries(request).await
+                let result = replica.raft.append_entries(request).await;
+                result.map_err(|fatal| fatal.to_string())
             };
-            let response = response.map_err(|fatal| rejection(Reason::Unavailable, fatal))?;
-            let result = response.into_stream_result(prev, last);
+            let result = result.map_err(|reason| rejection(Reason::Unavailable, reason))?;
             Ok(AppendReply {
                 continues: result.is_ok(),
                 response: wire::append_response(result),

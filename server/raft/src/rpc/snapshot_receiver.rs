@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 use futures::{Stream, StreamExt};
 use metastore_engine::Batch;
 use metastore_proto::peerpb::{SnapshotChunk, SnapshotHeader};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 
+use crate::leadership::Event;
 use crate::replica::Replica;
 use crate::rpc::request_handler::MEMBER_REMOVED_MESSAGE;
 use crate::snapshot::{FORMAT, SnapshotData, first_row};
 use crate::state_directory::{StagedEngine, StateDirectory};
-use crate::types::{self, LogId, SnapshotMeta, Vote};
+use crate::types::{self, SnapshotMeta, Vote};
 use crate::wire;
 
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -143,10 +143,7 @@ impl SnapshotReceiver {
                 );
                 return self.install(replica, header, since).await;
             }
-            // A leader that was replaced may not know it yet.
-            if vote >= replica.vote() {
-                replica.shared.record_leader_contact();
-            }
+            replica.shared.record(Event::LeaderContact(vote));
             next = next_chunk(&mut chunks, &mut newest).await?;
         }
         Err(Status::aborted("the snapshot ended before its last chunk"))
@@ -238,43 +235,9 @@ impl SnapshotReceiver {
             snapshot: SnapshotData::Received(staged),
         };
         let vote = wire::from_vote(header.vote)?;
-        let last = snapshot.meta.last_log_id;
-        if let Some(last) = last.filter(|id| replica.log.contains(*id))
-            && let Some(vote) = commit_through(replica, vote, last).await?
-        {
-            return Ok(vote);
-        }
         let response = replica.raft.install_full_snapshot(vote, snapshot).await;
-        let vote = response.map_err(unavailable)?.vote;
-        // If the entries have arrived meanwhile, openraft discards the snapshot and responds before they are durable.
-        replica
-            .log
-            .wait_until_durable()
-            .await
-            .map_err(unavailable)?;
-        Ok(vote)
+        Ok(response.map_err(unavailable)?.vote)
     }
-}
-
-/// Commits the log up to `last` instead of installing a snapshot that ends there. openraft would forget how much of the log
-/// it has after the snapshot. Returns this member's vote; none if the log no longer has the entry.
-async fn commit_through(
-    replica: &Replica,
-    vote: Vote,
-    last: LogId,
-) -> Result<Option<Vote>, Status> {
-    let request = AppendEntriesRequest {
-        vote,
-        prev_log_id: Some(last),
-        entries: Vec::new(),
-        leader_commit: Some(last),
-    };
-    let response = replica.raft.append_entries(request).await;
-    Ok(match response.map_err(unavailable)? {
-        AppendEntriesResponse::Success => Some(vote),
-        AppendEntriesResponse::HigherVote(higher) => Some(higher),
-        _ => None,
-    })
 }
 
 fn internal(error: impl ToString) -> Status {

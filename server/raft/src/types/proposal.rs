@@ -1,7 +1,7 @@
 //! A proposal: a batch of commands with its encoding.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use metastore_proto::commandpb;
@@ -66,6 +66,17 @@ impl Proposal {
             sequence: 0,
             commands: vec![command],
         })
+    }
+
+    /// Returns a proposal without any bytes, which stands for one that is only in the log. It cannot be decoded.
+    pub(crate) fn placeholder() -> Self {
+        static PLACEHOLDER: LazyLock<Proposal> =
+            LazyLock::new(|| Proposal::from_tagged(Bytes::new()));
+        PLACEHOLDER.clone()
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.0.tagged.is_empty()
     }
 
     pub(super) fn from_tagged(tagged: Bytes) -> Self {

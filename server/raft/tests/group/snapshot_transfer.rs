@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
-use metastore_engine::Kind;
-use metastore_peer::{Peers, client_without_identity};
+use metastore_engine::{Keyspace, Kind};
+use metastore_peer::{CallChannel, Peers, client_without_identity};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{
     AppendRequest, AppendResponse, LogEntry, LogId, SnapshotChunk, SnapshotHeader,
@@ -12,7 +12,6 @@ use metastore_proto::peerpb::{
 };
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
 
 use crate::member::{CLUSTER, Group, until, url, within};
 use crate::network::{Network, NetworkLink};
@@ -34,7 +33,25 @@ fn log_id(index: u64) -> LogId {
     LogId { term: TERM, index }
 }
 
-/// Returns a transfer with one chunk without rows. Unless that is the last chunk, the transfer does not end.
+/// Returns the rows of a state without keys at [`SNAPSHOT_INDEX`]. Its compaction gives it a later revision than the member's.
+fn rows() -> Vec<u8> {
+    let mut rows = Vec::new();
+    for (key, numbers) in [
+        ("mvcc/applied", &[TERM, SNAPSHOT_INDEX][..]),
+        ("mvcc/compaction/finished", &[100]),
+        ("mvcc/compaction/scheduled", &[100]),
+    ] {
+        rows.push(Keyspace::System as u8);
+        for length in [key.len(), size_of_val(numbers)] {
+            rows.extend((length as u32).to_le_bytes());
+        }
+        rows.extend(key.bytes());
+        rows.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
+    }
+    rows
+}
+
+/// Returns a transfer with one chunk. Unless that is the last chunk, the transfer does not end.
 fn chunks(snapshot_id: u64, last: bool) -> impl Stream<Item = SnapshotChunk> {
     let header = SnapshotHeader {
         format: 1,
@@ -46,6 +63,8 @@ fn chunks(snapshot_id: u64, last: bool) -> impl Stream<Item = SnapshotChunk> {
     };
     let chunk = SnapshotChunk {
         header: Some(header),
+        rows: rows().into(),
+        checksum: crc32c::crc32c(&rows()),
         last,
         ..SnapshotChunk::default()
     };
@@ -53,7 +72,7 @@ fn chunks(snapshot_id: u64, last: bool) -> impl Stream<Item = SnapshotChunk> {
 }
 
 /// Waits until the member has stored a chunk of a snapshot.
-async fn wait_stored(mut client: PeerClient<Channel>, snapshot_id: u64) {
+async fn wait_stored(mut client: PeerClient<CallChannel>, snapshot_id: u64) {
     loop {
         let progress = client.snapshot_progress(SnapshotProgressRequest { snapshot_id });
         if progress.await.expect("a response").into_inner().chunks > 0 {
@@ -63,7 +82,7 @@ async fn wait_stored(mut client: PeerClient<Channel>, snapshot_id: u64) {
     }
 }
 
-/// Both use the same directory, and openraft would apply entries before the second one is installed.
+/// Both use the same directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     // The member cannot install a snapshot while it applies the deletion.
@@ -87,9 +106,8 @@ async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     within("the second transfer", wait_stored(client, 2)).await;
 }
 
-/// If it installed the snapshot, openraft would forget the later entries and never apply them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_within_the_log_commits_the_log() {
+async fn the_entries_after_a_snapshot_within_the_log_are_applied() {
     let group = Group::new(Network::new());
     let member = group.join(1, &[1, SENDER]).await;
     let connect = group.network.connect(NetworkLink::new(SENDER));

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use metastore_proto::commandpb::{self, command::Request};
 use metastore_proto::requests::{command, put};
 use metastore_raft::log_store::{LogReader, LogStore};
-use metastore_raft::types::{Entry, LogId, Proposal, TypeConfig, Vote, log_id};
+use metastore_raft::types::{Entry, LogId, Proposal, TypeConfig, Vote, encode_entry, log_id};
 use metastore_wal::Options;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -155,27 +155,17 @@ async fn streams_read_from_files_and_then_from_memory() {
     let mut log = LogStore::open(options).unwrap();
     let entries: Vec<Entry> = (0..3000).map(|index| entry(1, index, 900)).collect();
     append(&mut log, entries.clone()).await;
-    let mut reader = log.get_log_reader().await;
-    let read: Vec<Entry> = reader
-        .entries_stream(10..2990)
-        .await
-        .map(Result::unwrap)
-        .collect()
-        .await;
+    let read: Vec<Entry> = log.entries(10..2990).map(Result::unwrap).collect().await;
     assert_eq!(read, entries[10..2990]);
 }
 
 #[tokio::test]
-async fn a_bounded_stream_ends_when_the_vote_changes() {
+async fn the_entries_that_openraft_collects_for_applying_have_no_content() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = LogStore::open(options(&directory)).unwrap();
-    append(&mut log, (0..20).map(|index| entry(1, index, 10))).await;
-    let vote = Vote::new_committed(1, 5);
-    log.save_vote(&vote).await.unwrap();
+    append(&mut log, (0..3).map(|index| entry(1, index, 1_000))).await;
     let mut reader = log.get_log_reader().await;
-    let mut stream = Box::pin(reader.leader_bounded_stream(vote.leader_id, ..).await);
-    assert_eq!(stream.next().await.unwrap().unwrap().log_id, log_id(1, 0));
-    log.save_vote(&Vote::new(2, 6)).await.unwrap();
-    assert!(stream.next().await.unwrap().is_err());
-    assert!(stream.next().await.is_none());
+    let entries = reader.entries_stream(1..3).await.map(Result::unwrap);
+    let sizes = entries.map(|entry| (entry.log_id.index, encode_entry(&entry).len()));
+    assert_eq!(sizes.collect::<Vec<_>>().await, [(1, 0), (2, 0)]);
 }

@@ -109,6 +109,24 @@ fn entries_are_applied_once() {
 }
 
 #[test]
+#[should_panic(expected = "is applied after")]
+fn no_entry_is_skipped() {
+    let mut member = Member::new();
+    let machine = &mut member.machine;
+    machine.apply_empty_entry(LogPosition { term: 3, index: 1 });
+    machine.apply_empty_entry(LogPosition { term: 3, index: 3 });
+}
+
+#[test]
+#[should_panic(expected = "is applied after")]
+fn terms_of_applied_entries_never_fall() {
+    let mut member = Member::new();
+    let machine = &mut member.machine;
+    machine.apply_empty_entry(LogPosition { term: 3, index: 1 });
+    machine.apply_empty_entry(LogPosition { term: 2, index: 2 });
+}
+
+#[test]
 fn entry_with_a_newer_format_stops_the_member() {
     let mut member = Member::new();
     let newer = Entry {

@@ -11,6 +11,7 @@ mod corruption;
 mod crash;
 mod disk_space;
 mod full_disk;
+mod invariants;
 mod model;
 mod readers;
 mod support;

@@ -183,7 +183,7 @@ impl Pair {
                 wait(|done| self.log().save_vote(vote, done));
             }
             Step::Committed { back } => {
-                if let Some(to) = self.model.before_last(back) {
+                if let Some(to) = self.model.before_last(back).max(self.model.committed) {
                     self.model.committed = Some(to);
                     self.log().save_committed(to).unwrap();
                 }
@@ -211,14 +211,10 @@ impl Pair {
         let Some(after) = self.model.before_last(back) else {
             return;
         };
+        let after = self.model.committed.map_or(after, |at| at.max(after));
         self.model.items.retain(|item| item.at.index <= after.index);
         self.log().truncate_after(Some(after)).unwrap();
-        // Raft never truncates committed entries, but this test may.
-        self.model.committed = self.model.committed.min(self.model.last());
         self.model.term += 1;
-        if let Some(committed) = self.model.committed {
-            self.log().save_committed(committed).unwrap();
-        }
     }
 
     fn truncate_all(&mut self) {

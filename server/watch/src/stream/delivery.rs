@@ -78,6 +78,7 @@ impl WatchStream {
         let revision = self.batch.last_revision();
         self.progress.record_sent_revision(revision);
         let watch = self.watches.get_mut(key)?;
+        watch.record_events(event_list.first_revision(), revision);
         if let Some(is_due) = &mut watch.progress_due {
             *is_due = false;
         }

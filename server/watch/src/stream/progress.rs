@@ -133,13 +133,14 @@ impl WatchStream {
         }
         let live = self.synced_revision();
         while let Some(key) = self.progress.due.pop_front() {
-            if let Some(watch) = self.watches.get(key)
+            if let Some(watch) = self.watches.get_mut(key)
                 && watch.mode == Mode::Synced
                 && watch.future_start <= live
             {
                 let watch_id = watch.id;
                 // A watch that has just caught up can be ahead of the others.
                 let revision = live.max(watch.next - 1);
+                watch.record_progress(revision);
                 self.progress.record_sent_revision(revision);
                 return Some(WatchResponse::Progress { watch_id, revision });
             }
@@ -188,6 +189,12 @@ impl WatchStream {
             return None;
         }
         self.progress.record_sent_revision(revision);
+        // In a release, a request must not take time for each watch.
+        if cfg!(debug_assertions) {
+            for (_, watch) in self.watches.iter_mut() {
+                watch.record_progress(revision);
+            }
+        }
         self.progress.requested = (revision < requested.last).then_some(ProgressRequest {
             first: requested.last,
             last: requested.last,

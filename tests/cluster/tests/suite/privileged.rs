@@ -4,3 +4,4 @@ mod disk;
 mod many_lists;
 mod memory_limit;
 mod power_loss;
+mod resources;

@@ -12,8 +12,8 @@ use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::verify::{same_hashes, urls};
 use metastore_harness::requests::get;
 use metastore_harness::{
-    Cluster, Engine, Exit, Member, Signal, Spec, TOKEN, Target, metastore_binary, reference_binary,
-    released_binary,
+    Cluster, Engine, Exit, Member, Signal, Spec, TOKEN, Target, binary_of_release,
+    metastore_binary, reference_binary, released_binary,
 };
 use metastore_proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 
@@ -420,7 +420,7 @@ async fn an_import_keeps_certificates_and_is_reverted_or_finished() -> Result<()
     Ok(())
 }
 
-/// Cases with the previous release.
+/// Cases with earlier releases.
 mod upgrade {
     use super::*;
     use crate::switch::WAITING;
@@ -428,19 +428,41 @@ mod upgrade {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "needs the previous release: make soak"]
     async fn both_versions_continue_an_import_of_either() -> Result<()> {
-        let (released, current) = (released_binary()?, metastore_binary()?);
-        for (importer, deletes_member) in [(&released, false), (&released, true), (&current, false)]
-        {
+        let released = released_binary()?;
+        continue_imports(
+            &released,
+            &[(&released, false), (&metastore_binary()?, false)],
+        )
+        .await
+    }
+
+    /// That release imports to a directory beside `member`, so its users may have deleted `member`.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs an earlier release: make soak"]
+    async fn this_version_and_1f7b0e9_continue_an_import_of_either() -> Result<()> {
+        let released = binary_of_release("1f7b0e9")?;
+        let current = metastore_binary()?;
+        continue_imports(
+            &released,
+            &[(&released, false), (&released, true), (&current, false)],
+        )
+        .await
+    }
+
+    /// Each case has the binary that imports, and whether `member` is deleted afterwards.
+    async fn continue_imports(released: &Path, cases: &[(&Path, bool)]) -> Result<()> {
+        let current = metastore_binary()?;
+        for &(importer, deletes_member) in cases {
             let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
             let member = cluster.member(0);
             let mut value = "etcd".to_owned();
             write(member, &value).await?;
             member.stop().await?;
-            for (step, binary) in [importer, &current, &released, &current]
+            for (step, binary) in [importer, &current, released, &current]
                 .into_iter()
                 .enumerate()
             {
-                member.set_binary(Some(binary.clone()));
+                member.set_binary(Some(binary.to_owned()));
                 member.start().await?;
                 expect_value(member, Some(&value)).await?;
                 value = format!("step {step}");
@@ -457,10 +479,10 @@ mod upgrade {
         Ok(())
     }
 
-    /// The previous release does not wait. Its use of the import must end the wait, or the import would be discarded.
+    /// That release does not wait. Its use of the import must end the wait, or the import would be discarded.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "needs the previous release: make soak"]
-    async fn the_previous_release_ends_the_wait_for_a_majority() -> Result<()> {
+    #[ignore = "needs an earlier release: make soak"]
+    async fn release_1f7b0e9_ends_the_wait_for_a_majority() -> Result<()> {
         let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 3)).await?;
         write(cluster.member(0), "etcd").await?;
         for index in 0..3 {
@@ -472,7 +494,9 @@ mod upgrade {
         member.process()?.wait_for_text(WAITING, WAIT).await?;
         member.kill()?;
         for index in 0..3 {
-            cluster.member(index).set_binary(Some(released_binary()?));
+            cluster
+                .member(index)
+                .set_binary(Some(binary_of_release("1f7b0e9")?));
         }
         cluster.start_members(0..3).await?;
         expect_value(cluster.member(0), Some("etcd")).await?;

@@ -1,4 +1,4 @@
-//! Members log one line when a peer becomes unreachable, and one when it returns.
+//! Members log one line when a peer becomes unreachable, and one when it returns, besides those of its new connections.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use metastore_harness::{Cluster, Engine, Process, Spec, Target};
 const AWAY: Duration = Duration::from_secs(8);
 const INACTIVE: &str = "\"msg\":\"peer became inactive (message send to peer failed)\"";
 const ACTIVE: &str = "\"msg\":\"peer became active\"";
+const CONNECTED: &str = "established TCP streaming connection with remote peer";
 /// The last line of a start, apart from those of peers.
 const STARTED: &str = "successfully notified init daemon";
 /// Messages that a stalled process causes.
@@ -98,6 +99,14 @@ async fn check_logs(flags: &[&str], allows_stalls: bool) -> Result<()> {
             let mut lines = wait_for_status(process, id, ACTIVE)
                 .await?
                 .split_off(line_counts);
+            // Both members may open both connections; those of the start may be logged this late, too.
+            let connections = lines
+                .extract_if(.., |line| line.contains(CONNECTED))
+                .count();
+            ensure!(
+                allows_stalls || connections <= 8,
+                "{connections} new connections"
+            );
             if allows_stalls {
                 lines.retain(|line| {
                     if is_status(line) {

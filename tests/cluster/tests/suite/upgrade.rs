@@ -1,6 +1,8 @@
 //! A running cluster of the last release is upgraded member by member, and goes back the same way. These cases belong
 //! to `make soak`; `server/tests/released.rs` opens recorded data of each release.
 
+mod mixed;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -11,36 +13,29 @@ use metastore_cluster_tests::faults::transfer_leadership;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{same_hashes, urls, verify_writes};
 use metastore_harness::requests::{IntoOp, PutExt, delete_range, physical_compaction, put, txn};
-use metastore_harness::{Clients, Cluster, Engine, Exit, Spec, Target, released_binary};
+use metastore_harness::{
+    Clients, Cluster, Engine, Exit, Spec, Target, binary_of_release, released_binary,
+};
+use metastore_proto::FeatureLevel;
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use tonic::Code;
+
+use crate::feature_level::{wait_comparable_indexes, wait_level};
 
 const WAIT: Duration = Duration::from_secs(60);
 /// The longest time without a write while members are replaced and leadership moves.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-
-/// Waits until all members report the same kind of indexes: with the revision, or the positions in the log. The operator
-/// of the previous release compares them, and restarts no member while another one seems to lag.
-async fn wait_comparable_indexes(cluster: &Cluster, counts_revisions: bool) -> Result<()> {
-    retry("comparable indexes", WAIT, async || {
-        for url in urls(cluster) {
-            let status = lazy_clients(&url)?.status().await?;
-            let revision = status.header.unwrap_or_default().revision.unsigned_abs();
-            let offset = if counts_revisions { revision } else { 0 };
-            ensure!(
-                status.raft_index == status.committed_position() + offset
-                    && status.raft_applied_index == status.applied_position() + offset,
-                "{url}: {status:?}"
-            );
-        }
-        Ok(())
-    })
-    .await
-}
+/// The feature level of the previous release.
+const RELEASED_LEVEL: FeatureLevel = FeatureLevel::COUNTS_REVISIONS;
 
 /// Restarts the members one after another with `binary`. After each restart, leadership moves to this member and to
 /// one with the other binary, so that both binaries transfer leadership to each other.
-async fn replace_all(cluster: &mut Cluster, load: &Load, binary: Option<PathBuf>) -> Result<()> {
+async fn replace_all(
+    cluster: &mut Cluster,
+    load: &Load,
+    binary: Option<PathBuf>,
+    released_level: FeatureLevel,
+) -> Result<()> {
     let size = cluster.members().len();
     for index in 0..size {
         let exit = cluster.member(index).stop().await?;
@@ -48,8 +43,20 @@ async fn replace_all(cluster: &mut Cluster, load: &Load, binary: Option<PathBuf>
         load.progress(50, WAIT).await?;
         cluster.member(index).set_binary(binary.clone());
         cluster.member(index).start().await?;
-        let are_all_new = binary.is_none() && index + 1 == size;
-        wait_comparable_indexes(cluster, are_all_new).await?;
+        let urls = urls(cluster);
+        let (replaced, remaining) = urls.split_at(index + 1);
+        let new = if binary.is_none() {
+            replaced
+        } else {
+            remaining
+        };
+        let level = if new.len() == size {
+            FeatureLevel::SUPPORTED
+        } else {
+            released_level
+        };
+        wait_level(new, level).await?;
+        wait_comparable_indexes(&urls, level).await?;
         transfer_leadership(cluster, index).await?;
         load.progress(50, WAIT).await?;
         transfer_leadership(cluster, (index + 1) % size).await?;
@@ -58,8 +65,12 @@ async fn replace_all(cluster: &mut Cluster, load: &Load, binary: Option<PathBuf>
     Ok(())
 }
 
-async fn upgrade_and_roll_back(engine: Engine) -> Result<()> {
-    let released = Some(released_binary()?);
+async fn upgrade_and_roll_back(
+    engine: Engine,
+    released: PathBuf,
+    level: FeatureLevel,
+) -> Result<()> {
+    let released = Some(released);
     let mut cluster = Cluster::prepare(&Spec::new(Target::MetaStore(engine), 3))?;
     for index in 0..3 {
         cluster.member(index).set_binary(released.clone());
@@ -69,8 +80,8 @@ async fn upgrade_and_roll_back(engine: Engine) -> Result<()> {
     let load = Load::start("upgrade", &endpoints, &LoadOptions::default())?;
     load.progress(100, WAIT).await?;
     let started = Instant::now();
-    replace_all(&mut cluster, &load, None).await?;
-    replace_all(&mut cluster, &load, released).await?;
+    replace_all(&mut cluster, &load, None, level).await?;
+    replace_all(&mut cluster, &load, released, level).await?;
     let end = Instant::now();
     let writes = load.finish().await?;
     let pause = writes.longest_pause(started, end);
@@ -82,13 +93,20 @@ async fn upgrade_and_roll_back(engine: Engine) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the binary of the previous release: tests/cluster/run.sh --ignored upgrade::"]
 async fn a_cluster_on_rocksdb_is_upgraded_and_rolled_back_under_load() -> Result<()> {
-    upgrade_and_roll_back(Engine::RocksDb).await
+    upgrade_and_roll_back(Engine::RocksDb, released_binary()?, RELEASED_LEVEL).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the binary of the previous release: tests/cluster/run.sh --ignored upgrade::"]
 async fn a_cluster_in_memory_is_upgraded_and_rolled_back_under_load() -> Result<()> {
-    upgrade_and_roll_back(Engine::Memory).await
+    upgrade_and_roll_back(Engine::Memory, released_binary()?, RELEASED_LEVEL).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of an earlier release: tests/cluster/run.sh --ignored upgrade::"]
+async fn a_cluster_of_1f7b0e9_is_upgraded_and_rolled_back_under_load() -> Result<()> {
+    let released = binary_of_release("1f7b0e9")?;
+    upgrade_and_roll_back(Engine::RocksDb, released, FeatureLevel::NONE).await
 }
 
 const LEASE: i64 = 7;
@@ -201,12 +219,14 @@ async fn raise_alarm_and_recover(old: &Clients, new: &Clients) -> Result<()> {
 /// The first member has the old binary. New members decide before they propose, so it applies the same log to the same
 /// data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of the previous release: tests/cluster/run.sh --ignored upgrade::"]
-async fn new_members_enforce_limits_and_disarm_the_alarm_of_an_old_one() -> Result<()> {
+#[ignore = "needs the binary of an earlier release: tests/cluster/run.sh --ignored upgrade::"]
+async fn new_members_enforce_limits_and_disarm_the_alarm_of_1f7b0e9() -> Result<()> {
     let quota = format!("--quota-backend-bytes={QUOTA_BYTES}");
     let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags([&quota, STABLE_LEADER]);
     let mut cluster = Cluster::prepare(&spec)?;
-    cluster.member(0).set_binary(Some(released_binary()?));
+    cluster
+        .member(0)
+        .set_binary(Some(binary_of_release("1f7b0e9")?));
     for index in 1..3 {
         let member = cluster.member(index);
         member.add_flag("--prefix-quota-keys=/tenant/=1");

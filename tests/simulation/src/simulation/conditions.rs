@@ -1,5 +1,5 @@
-//! Conditions that last from the first start of a cluster to its end: distance, slow disks, little bandwidth, few processor
-//! cycles. They are no faults, so the cluster must keep its leader and execute every request meanwhile.
+//! Conditions that last until the end of a cluster: distance, slow disks, little bandwidth, few processor cycles, no new
+//! connections. They are no faults, so the cluster must keep its leader and execute every request meanwhile.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,6 +21,8 @@ use crate::trace;
 const ELECTION_LIMIT: Duration = Duration::from_secs(30);
 /// Interval at which the leader is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Members execute the writes of [`Cluster::grow_log`] and purge their logs within this time.
+const PURGE_TIME: Duration = Duration::from_secs(8);
 
 /// A kind of condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -33,6 +35,8 @@ enum Kind {
     Bandwidth,
     /// Each member runs only briefly, and then waits so many milliseconds for the processor.
     Throttle,
+    /// Members cannot open connections, from so many milliseconds after a restart of one of them.
+    NoNewConnections,
 }
 
 /// A condition of all members.
@@ -61,7 +65,7 @@ impl Condition {
             })
         };
         parse().with_context(|| {
-            format!("{text:?} is no condition; one is written as round-trip:300, sync:600, bandwidth:100 or throttle:300")
+            format!("{text:?} is no condition; one is written as round-trip:300, sync:600, bandwidth:100, throttle:300 or no-new-connections:2000")
         })
     }
 
@@ -74,6 +78,8 @@ impl Condition {
                 .network
                 .set_bandwidth(self.value.saturating_mul(1_000)),
             Kind::Throttle => cluster.world.set_throttle(time),
+            // The members have to connect first.
+            Kind::NoNewConnections => {}
             Kind::Sync => {
                 for address in cluster.addresses() {
                     cluster
@@ -89,7 +95,7 @@ impl Condition {
         match self.kind {
             // One value needs half a second.
             Kind::Bandwidth => (self.value as usize * 500).min(1 << 20),
-            Kind::RoundTrip | Kind::Sync | Kind::Throttle => 0,
+            Kind::RoundTrip | Kind::Sync | Kind::Throttle | Kind::NoNewConnections => 0,
         }
     }
 }
@@ -101,10 +107,39 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
         condition.begin(&mut cluster);
     }
     cluster.wait_ready(ELECTION_LIMIT)?;
+    let no_connections = plan
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == Kind::NoNewConnections);
+    if let Some(condition) = no_connections {
+        // The links that end with a restart have to be opened again, too.
+        let restarted = 1 + (plan.seed / 2) as usize % plan.members;
+        cluster.run(Duration::from_millis(condition.value.into()));
+        cluster.kill_member(restarted, false)?;
+        cluster.start_member(restarted)?;
+        cluster.wait_ready(ELECTION_LIMIT)?;
+        cluster.run(Duration::from_millis(condition.value.into()));
+        cluster.world.network.reject_new_connections();
+    }
     let (leader, mut responses) = check_service(&mut cluster, plan)?;
     if plan.members > 2 {
+        let lagging = no_connections
+            .map(|_| leave_follower_behind(&mut cluster, leader))
+            .transpose()?;
         // With an even seed its connections stay open.
         cluster.kill_member(leader, plan.seed.is_multiple_of(2))?;
+        if let Some(member) = lagging {
+            let has_snapshot = || {
+                member
+                    .metric("etcd_network_snapshot_receive_success")
+                    .is_some()
+            };
+            cluster.run_until(
+                "the next leader sends a snapshot",
+                ELECTION_LIMIT,
+                has_snapshot,
+            )?;
+        }
         responses += check_service_after(&mut cluster, plan, leader)?;
     }
     Ok(Summary {
@@ -114,6 +149,24 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
         elapsed: cluster.world.elapsed(),
         trace: trace::hash(),
     })
+}
+
+/// Cuts a follower off from the leader until the others have purged entries that it lacks. Returns that follower, which
+/// needs a snapshot from the next leader.
+fn leave_follower_behind(cluster: &mut Cluster, leader: Address) -> Result<Member> {
+    // The first member writes.
+    let follower = cluster
+        .members()
+        .into_iter()
+        .rfind(|member| member.address != leader);
+    let follower = follower.context("no follower")?;
+    cluster
+        .world
+        .network
+        .set_cut(leader, follower.address, true);
+    cluster.grow_log()?;
+    cluster.run(PURGE_TIME);
+    Ok(follower)
 }
 
 fn check_service_after(cluster: &mut Cluster, plan: Plan, lost: Address) -> Result<usize> {

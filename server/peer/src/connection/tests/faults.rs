@@ -352,3 +352,38 @@ async fn reports_a_leader_that_sends_heartbeats_but_does_not_respond() {
     sleep(Duration::from_secs(7)).await;
     assert_eq!(follower.peers.leader_unanswered_for(), Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn asks_whether_a_member_responds_without_a_new_connection() {
+    let network = Network::new(&[]);
+    let control = network.node(3).links().control;
+    assert!(!control.is_responding().await);
+    network.node(2).renew(1).await.expect("a response");
+    assert!(control.is_responding().await);
+    network.drop_from(2, true);
+    assert!(!control.is_responding().await);
+    assert_eq!(network.opened.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_dial_does_not_count_against_a_connected_member() {
+    let network = Network::new(&[]);
+    network.node(2).renew(1).await.expect("a response");
+    network.drop_from(3, true);
+    let follower = network.node(3);
+    follower.links().control.ping_or_connect();
+    for _ in 0..200 {
+        sleep(CHECK_INTERVAL).await;
+        assert!(follower.peers.check(Some((2, true))));
+    }
+    assert!(follower.peers.active_for(2).is_some());
+    assert_eq!(
+        follower
+            .peers
+            .metrics(2)
+            .expect("a peer")
+            .send_failures
+            .get(),
+        0
+    );
+}

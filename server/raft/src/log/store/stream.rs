@@ -8,20 +8,17 @@ use std::{io, vec};
 use futures::Stream;
 use metastore_blocking::spawn_blocking;
 use metastore_wal::{self as wal, Wal};
-use openraft::errors::LeaderChanged;
-use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
-use openraft::type_config::alias::LeaderIdOf;
 use tokio::task::JoinHandle;
 
-use crate::types::{Entry, TypeConfig};
+use crate::types::Entry;
 
-use super::{LogEntry, MAX_READ_BYTES, raft_vote};
+use super::{LogEntry, MAX_READ_BYTES};
 
 /// Maximum number of entries that are copied while the log is locked.
 const MAX_ENTRIES_PER_LOCK: u64 = 256;
 
 /// The entries of a range, as far as they exist. Those that are not cached are read on a thread that may block.
-pub(super) struct EntryStream {
+pub struct EntryStream {
     wal: Wal<LogEntry>,
     remaining: Range<u64>,
     chunk: vec::IntoIter<LogEntry>,
@@ -37,15 +34,6 @@ impl EntryStream {
             remaining,
             chunk: Vec::new().into_iter(),
             reading: None,
-        }
-    }
-
-    /// Ends the stream with an error when the granted vote of `leader` has been replaced.
-    pub(super) fn bounded(self, leader: LeaderIdOf<TypeConfig>) -> LeaderBoundedStream {
-        LeaderBoundedStream {
-            entries: self,
-            leader,
-            ended: false,
         }
     }
 
@@ -97,31 +85,5 @@ impl Stream for EntryStream {
                 Err(error) => return Poll::Ready(Some(Err(error))),
             }
         }
-    }
-}
-
-/// An [`EntryStream`] that ends when the leader changes.
-pub(super) struct LeaderBoundedStream {
-    entries: EntryStream,
-    leader: LeaderIdOf<TypeConfig>,
-    ended: bool,
-}
-
-impl Stream for LeaderBoundedStream {
-    type Item = LeaderBoundedStreamResult<TypeConfig>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.ended {
-            return Poll::Ready(None);
-        }
-        let next = ready!(Pin::new(&mut self.entries).poll_next(context));
-        // The vote is checked after the read, because entries from before a truncation are not the leader's.
-        let vote = self.entries.wal.vote().map(raft_vote);
-        if vote.is_none_or(|vote| vote.leader_id != self.leader || !vote.committed) {
-            self.ended = true;
-            let changed = LeaderChanged::new(self.leader, vote);
-            return Poll::Ready(Some(Err(LeaderBoundedStreamError::LeaderChanged(changed))));
-        }
-        Poll::Ready(next.map(|entry| entry.map_err(LeaderBoundedStreamError::IoError)))
     }
 }

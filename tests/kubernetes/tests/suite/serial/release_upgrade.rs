@@ -13,8 +13,6 @@ use crate::TIMEOUT;
 const FORMER_API: &str = "v1alpha1";
 /// The newest version of the custom resources.
 const PRESENT_API: &str = "v1beta1";
-/// Name of the cluster, of its backup schedule and of the claim for its backups.
-const NAME: &str = "continued";
 
 /// Waits until the API server has this version of all custom resources as the newest one. The command also makes kubectl
 /// forget the former versions, which it would use for six hours.
@@ -71,12 +69,12 @@ fn replace_operator(
 }
 
 /// Waits until a backup has succeeded that the schedule has not created yet.
-fn wait_for_backup() -> Result<()> {
+fn wait_for_backup(name: &str) -> Result<()> {
     let backups = || -> Result<Vec<Value>> {
         let all = get("metastorebackups")?;
         let all = all["items"].as_array().into_iter().flatten();
         let scheduled =
-            all.filter(|backup| backup["metadata"]["labels"]["metastore.io/schedule"] == NAME);
+            all.filter(|backup| backup["metadata"]["labels"]["metastore.io/schedule"] == name);
         Ok(scheduled.cloned().collect())
     };
     let uid = |backup: &Value| backup["metadata"]["uid"].clone();
@@ -114,24 +112,33 @@ fn reset_managed_fields(object: &str) -> Result<()> {
 }
 
 #[test]
-fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Result<()> {
+fn an_upgrade_from_0d5b666_and_its_rollback_lose_no_write() -> Result<()> {
+    upgrade_and_roll_back(&Release("0d5b666"), PRESENT_API, "previous")
+}
+
+#[test]
+fn an_upgrade_from_3026a6d_and_its_rollback_lose_no_write() -> Result<()> {
+    upgrade_and_roll_back(&Release("3026a6d"), FORMER_API, "continued")
+}
+
+/// `name` is that of the cluster, of its backup schedule and of the claim for its backups.
+fn upgrade_and_roll_back(release: &Release, released_api: &str, name: &str) -> Result<()> {
     let _uninstalled_chart = UninstalledChart::uninstall()?;
-    let release = Release("3026a6d");
     release.install_operator()?;
-    discover(FORMER_API)?;
+    discover(released_api)?;
     let former = release.version()?;
-    let manifest = Cluster::manifest(FORMER_API, NAME, &json!({ "version": former }))?;
+    let manifest = Cluster::manifest(released_api, name, &json!({ "version": former }))?;
     apply(&manifest)?;
-    let cluster = Cluster::applied(NAME);
-    claim(NAME)?;
+    let cluster = Cluster::applied(name);
+    claim(name)?;
     apply(&json!({
-        "apiVersion": format!("metastore.io/{FORMER_API}"),
+        "apiVersion": format!("metastore.io/{released_api}"),
         "kind": "MetaStoreBackupSchedule",
-        "metadata": { "name": NAME },
+        "metadata": { "name": name },
         "spec": {
-            "clusterName": NAME,
+            "clusterName": name,
             "schedule": "* * * * *",
-            "destination": { "claim": { "name": NAME } },
+            "destination": { "claim": { "name": name } },
             "verify": false,
         },
     }))?;
@@ -140,13 +147,15 @@ fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Resu
     let writer = cluster.write()?;
 
     // Backups must continue with members of the other release.
-    replace_operator(&cluster, PRESENT_API, upgrade, wait_for_backup)?;
+    replace_operator(&cluster, PRESENT_API, upgrade, || wait_for_backup(name))?;
     let current = env!("CARGO_PKG_VERSION");
     cluster.change(&json!({ "version": current }))?;
     expect_version(&cluster, current)?;
 
-    replace_operator(&cluster, FORMER_API, roll_back, wait_for_backup)?;
-    reset_managed_fields(&format!("metastorecluster/{NAME}"))?;
+    replace_operator(&cluster, released_api, roll_back, || wait_for_backup(name))?;
+    if released_api != PRESENT_API {
+        reset_managed_fields(&format!("metastorecluster/{name}"))?;
+    }
     apply_server_side(&manifest)?;
     cluster.wait_until_observed()?;
     expect_version(&cluster, &former)?;
@@ -154,7 +163,7 @@ fn an_upgrade_from_the_previous_release_and_its_rollback_lose_no_write() -> Resu
     writer.finish()?;
     let now = cluster.members()?;
     ensure!(now == members, "members were {members:?}, and are {now:?}");
-    let schedule = format!("metastorebackupschedule/{NAME}");
+    let schedule = format!("metastorebackupschedule/{name}");
     kubectl(&["delete", &schedule, "--wait=false"]).map(drop)
 }
 

@@ -14,6 +14,9 @@ pub(crate) struct Timeouts {
     pub(crate) max_election_time: Duration,
     /// Timeout for a request that another member answers without its disk.
     pub(crate) call_timeout: Duration,
+    /// How long a response or a heartbeat may be missing before another connection is used. One late heartbeat is not
+    /// enough, but it happens before an election starts.
+    pub(crate) failover_timeout: Duration,
 }
 
 impl Timeouts {
@@ -24,6 +27,7 @@ impl Timeouts {
             election_timeout,
             max_election_time: election_timeout * 2,
             call_timeout: (election_timeout * 2).max(Duration::from_secs(1)),
+            failover_timeout: (election_timeout / 4).max(heartbeat * 2),
         }
     }
 }

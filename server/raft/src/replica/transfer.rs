@@ -2,12 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use openraft::async_runtime::WatchReceiver;
-use openraft::raft::VoteRequest;
-
+use crate::leadership::Event;
+use crate::replica::Replica;
 use crate::replica::progress::PeerView;
-use crate::replica::{OpenRaft, Replica};
-use crate::types::{LogId, Vote};
 
 /// Interval between two checks of whether a member has become a voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -50,7 +47,7 @@ async fn wait_for_transfer(replica: &Replica, target: u64) {
     );
     let mut leadership = replica.shared.watch_leadership();
     let term = leadership.borrow().term;
-    begin_transfer(replica, target);
+    replica.shared.record(Event::TransferRequested(target));
     let elected = leadership.wait_for(|now| now.leader != 0 && now.term > term);
     let leader = elected.await.map_or(local_id, |now| now.leader);
     if leader != local_id {
@@ -64,28 +61,6 @@ async fn wait_for_transfer(replica: &Replica, target: u64) {
     }
 }
 
-/// Starts a transfer, which ends even if the caller is cancelled and the target never campaigns.
-///
-/// In openraft a transfer never expires: the leader accepts no writes, and cannot campaign, until it sees a later term.
-/// So after an election timeout it grants the vote that the target would have requested, and becomes a follower.
-pub(crate) fn begin_transfer(replica: &Replica, target: u64) {
-    let (raft, log, vote) = (replica.raft.clone(), replica.log.clone(), replica.vote());
-    if !vote.committed || vote.leader_id.voted_for != replica.shared.member_id {
-        return;
-    }
-    let timeout = replica.timeouts.election_timeout;
-    tokio::spawn(async move {
-        let _ = raft.trigger().transfer_leader(target).await;
-        tokio::time::sleep(timeout).await;
-        if log.vote() == Some(vote) {
-            let next = Vote::new(vote.leader_id.term + 1, target);
-            let mut request = VoteRequest::new(next, log.last());
-            request.leadership_transfer = true;
-            let _ = raft.vote(request).await;
-        }
-    });
-}
-
 /// Returns whether a reachable member is about to become a voter.
 fn has_pending_promotion(replica: &Replica) -> bool {
     let (members, voters) = (replica.shared.members(), replica.other_voters());
@@ -95,16 +70,4 @@ fn has_pending_promotion(replica: &Replica) -> bool {
             !member.is_learner && member.id != local_id && !voters.contains(&member.id);
         is_pending && replica.has_caught_up(member.id)
     })
-}
-
-/// Resolves when the log of this member is as long as the leader's, which arrives over another connection; the
-/// caller limits the time. In openraft a member without the last entry rejects the leadership, although the leader
-/// has already stopped writing.
-pub(crate) async fn wait_for_log(raft: &OpenRaft, last: Option<LogId>) {
-    let mut metrics = raft.data_metrics();
-    while metrics.borrow_watched().last_log < last {
-        if metrics.changed().await.is_err() {
-            return;
-        }
-    }
 }

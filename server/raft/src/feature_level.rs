@@ -1,0 +1,75 @@
+//! Tracks the feature level that all members support. `decision` computes it from their Hello messages, and `file` keeps
+//! it for the next start.
+
+mod decision;
+pub(crate) mod file;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use metastore_proto::FeatureLevel;
+use metastore_proto::peerpb::{HelloRequest, HelloResponse};
+use parking_lot::Mutex;
+
+use crate::replica::Replica;
+use decision::{ClusterLevel, Member};
+
+pub(crate) struct LevelTracker {
+    replica: Arc<Replica>,
+    state_directory: PathBuf,
+    cluster: Mutex<ClusterLevel>,
+}
+
+impl LevelTracker {
+    pub(crate) fn load(replica: Arc<Replica>, state_directory: &Path) -> Self {
+        let cluster = ClusterLevel::new(file::load(state_directory));
+        Self {
+            replica,
+            state_directory: state_directory.to_owned(),
+            cluster: Mutex::new(cluster),
+        }
+    }
+
+    pub(crate) fn record_request(&self, request: &HelloRequest) {
+        let level = request.supported_level();
+        self.cluster.lock().record(request.member_id, level);
+        self.refresh();
+    }
+
+    pub(crate) fn record_response(&self, id: u64, response: &HelloResponse) {
+        self.cluster.lock().record(id, response.supported_level());
+        self.update(response.cluster_level());
+    }
+
+    /// Returns the level of the current members.
+    pub(crate) fn refresh(&self) -> FeatureLevel {
+        self.update(FeatureLevel::NONE)
+    }
+
+    fn update(&self, reported: FeatureLevel) -> FeatureLevel {
+        // Locked first, so that an older list of members cannot replace a newer one.
+        let mut cluster = self.cluster.lock();
+        if self.replica.visible.has_caught_up() {
+            cluster.set_caught_up();
+        }
+        let previous = cluster.level();
+        let level = cluster.update(&self.other_members(), reported);
+        if level != previous {
+            tracing::info!(from = previous.0, to = level.0, "updated feature level");
+            if let Err(error) = file::save(&self.state_directory, level) {
+                tracing::warn!(%error, "failed to save the feature level; after a restart the other members are asked again");
+            }
+        }
+        level
+    }
+
+    fn other_members(&self) -> Vec<Member> {
+        let table = self.replica.shared.members();
+        let ids = self.replica.other_members();
+        let member = |id| Member {
+            id,
+            has_started: table.has_published(id),
+        };
+        ids.into_iter().map(member).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! Decides the feature level of the cluster, without I/O.
+//!
+//! Guarantees: the level is never above that of this binary, nor above the last one that a member has announced. A member
+//! that is down does not change it, even after a restart of this one: comparable indexes are needed most when a quorum
+//! is lost. A member that has never started does not count.
+
+use std::collections::BTreeMap;
+
+use metastore_proto::FeatureLevel;
+
+/// Another member of raft, with or without a vote.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Member {
+    pub(super) id: u64,
+    /// Whether the applied entries show that it has ever run.
+    pub(super) has_started: bool,
+}
+
+pub(super) struct ClusterLevel {
+    has_caught_up: bool,
+    level: FeatureLevel,
+    /// The supported level of each member that has been in contact since the start.
+    announced: BTreeMap<u64, FeatureLevel>,
+}
+
+impl ClusterLevel {
+    /// A later version may have saved the level.
+    pub(super) fn new(saved: FeatureLevel) -> Self {
+        Self {
+            has_caught_up: false,
+            level: saved.min(FeatureLevel::SUPPORTED),
+            announced: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn level(&self) -> FeatureLevel {
+        self.level
+    }
+
+    pub(super) fn record(&mut self, id: u64, supported: FeatureLevel) {
+        self.announced.insert(id, supported);
+    }
+
+    /// Records that this member has applied everything that was committed at its start. Until then its list can lack members
+    /// and their starts, so only the report of another member raises the level.
+    pub(super) fn set_caught_up(&mut self) {
+        self.has_caught_up = true;
+    }
+
+    /// Recomputes the level. `reported` is the result of another member, which may know those that are down.
+    pub(super) fn update(&mut self, others: &[Member], reported: FeatureLevel) -> FeatureLevel {
+        self.announced
+            .retain(|id, _| others.iter().any(|member| member.id == *id));
+        let assumed = reported.clamp(self.level, FeatureLevel::SUPPORTED);
+        let limit = if self.has_caught_up {
+            FeatureLevel::SUPPORTED
+        } else {
+            assumed
+        };
+        let level_of = |member: &Member| {
+            let announced = self.announced.get(&member.id).copied();
+            announced.or(member.has_started.then_some(assumed))
+        };
+        self.level = others.iter().filter_map(level_of).fold(limit, Ord::min);
+        self.level
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NONE: FeatureLevel = FeatureLevel::NONE;
+    const OLD: FeatureLevel = FeatureLevel::COUNTS_REVISIONS;
+    const NEW: FeatureLevel = FeatureLevel::SUPPORTED;
+
+    fn caught_up(saved: FeatureLevel) -> ClusterLevel {
+        let mut cluster = ClusterLevel::new(saved);
+        cluster.set_caught_up();
+        cluster
+    }
+
+    /// Returns the members 2 and 3, of which these have started.
+    fn members(started: &[u64]) -> [Member; 2] {
+        [2, 3].map(|id| Member {
+            id,
+            has_started: started.contains(&id),
+        })
+    }
+
+    #[test]
+    fn an_old_member_lowers_the_level_until_it_is_upgraded_or_removed() {
+        let all = members(&[2, 3]);
+        let mut cluster = caught_up(NONE);
+        cluster.record(2, NEW);
+        for level in [OLD, NEW, OLD, NONE] {
+            cluster.record(3, level);
+            assert_eq!(cluster.update(&all, NEW), level);
+        }
+        assert_eq!(cluster.update(&all[..1], NONE), NEW);
+    }
+
+    #[test]
+    fn a_member_that_is_down_has_the_saved_or_the_reported_level() {
+        for (saved, reported, expected) in [
+            (NONE, NONE, NONE),
+            (OLD, OLD, OLD),
+            (NEW, NONE, NEW),
+            (NONE, NEW, NEW),
+        ] {
+            let mut cluster = caught_up(saved);
+            cluster.record(2, NEW);
+            assert_eq!(cluster.update(&members(&[2, 3]), reported), expected);
+        }
+    }
+
+    #[test]
+    fn a_member_that_has_never_started_counts_from_its_first_contact() {
+        let mut cluster = caught_up(NONE);
+        cluster.record(2, NEW);
+        assert_eq!(cluster.update(&members(&[2]), NONE), NEW);
+        cluster.record(3, OLD);
+        assert_eq!(cluster.update(&members(&[2]), NONE), OLD);
+    }
+
+    #[test]
+    fn an_outdated_list_of_members_does_not_raise_the_level() {
+        let mut cluster = ClusterLevel::new(NONE);
+        assert_eq!(cluster.update(&[], NONE), NONE);
+        cluster.record(2, NEW);
+        assert_eq!(cluster.update(&members(&[2])[..1], OLD), OLD);
+        assert_eq!(cluster.update(&members(&[2]), OLD), OLD);
+        cluster.set_caught_up();
+        assert_eq!(cluster.update(&members(&[2, 3]), OLD), OLD);
+    }
+
+    #[test]
+    fn later_versions_do_not_raise_the_level_above_that_of_this_binary() {
+        let later = FeatureLevel(NEW.0 + 1);
+        let mut cluster = caught_up(later);
+        assert_eq!(cluster.update(&[], later), NEW);
+        cluster.record(2, later);
+        assert_eq!(cluster.update(&members(&[2, 3]), later), NEW);
+    }
+}

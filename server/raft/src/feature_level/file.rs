@@ -1,0 +1,49 @@
+//! The file with the last feature level.
+//!
+//! Members of level 1 use the same file, and only look whether it exists. So it is missing at level 0, and content that is
+//! not a number means level 1. It is not synced, because the other members correct it.
+
+use std::path::Path;
+use std::{fs, io};
+
+use metastore_proto::FeatureLevel;
+
+const FILE: &str = "COUNTS_REVISIONS";
+
+pub(super) fn load(state_directory: &Path) -> FeatureLevel {
+    let Ok(content) = fs::read(state_directory.join(FILE)) else {
+        return FeatureLevel::NONE;
+    };
+    let number = String::from_utf8_lossy(&content).trim().parse();
+    number.map_or(FeatureLevel::COUNTS_REVISIONS, FeatureLevel)
+}
+
+/// Saves the level that a member assumes, at its next start, of the members that it cannot reach.
+pub fn save(state_directory: &Path, level: FeatureLevel) -> io::Result<()> {
+    let file = state_directory.join(FILE);
+    if level == FeatureLevel::NONE {
+        fs::remove_file(file)
+    } else {
+        fs::write(file, level.0.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_of_level_1_share_the_file() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("COUNTS_REVISIONS");
+        for content in [&b""[..], b"\xff\0"] {
+            fs::write(&file, content).expect("written");
+            assert_eq!(load(directory.path()), FeatureLevel::COUNTS_REVISIONS);
+        }
+        for level in [2, 1, 0] {
+            save(directory.path(), FeatureLevel(level)).expect("saved");
+            assert_eq!(load(directory.path()), FeatureLevel(level));
+            assert_eq!(file.exists(), level > 0);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The facts from which a tick decides.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::metrics::RaftServerMetrics;
+
+use crate::types::{StoredMembership, TypeConfig, Vote};
+
+#[derive(Debug, Clone)]
+pub(crate) struct Observation {
+    pub(crate) raft: RaftView,
+    /// The last vote in the log, which may not be durable yet.
+    pub(crate) saved_vote: Option<Vote>,
+    /// The time since this member sent the last request that a quorum has acknowledged; the maximum if there is none.
+    pub(crate) quorum_ack_age: Duration,
+    /// For how long the checks of the connections have found requests to the leader without a response.
+    pub(crate) leader_unanswered_for: Duration,
+    /// The longest round trip to a member that responds.
+    pub(crate) round_trip: Duration,
+    /// The duration of the last sync of the log.
+    pub(crate) sync_time: Duration,
+    /// Whether this member was restored, and has neither voted nor followed a leader since.
+    pub(crate) is_newly_restored: bool,
+}
+
+impl Observation {
+    /// Returns whether this member leads, and is not syncing a vote for its successor.
+    pub(super) fn is_leading(&self) -> bool {
+        self.raft.is_leading() && self.saved_vote == Some(self.raft.vote)
+    }
+}
+
+/// The part of openraft's state that changes only with elections and memberships.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RaftView {
+    pub(crate) member_id: u64,
+    /// The last durable vote.
+    pub(crate) vote: Vote,
+    /// The member that has won the term of `vote`, however long ago.
+    pub(crate) leader: Option<u64>,
+    pub(crate) membership: Arc<StoredMembership>,
+    pub(crate) committed_membership: Arc<StoredMembership>,
+}
+
+impl RaftView {
+    pub(crate) fn new(metrics: &RaftServerMetrics<TypeConfig>) -> Self {
+        let vote = metrics.vote;
+        let has_won = |id: &u64| vote.committed && vote.leader_id.voted_for == *id;
+        // A removed leader keeps its vote when it steps down.
+        let is_in_office = |id: &u64| *id != metrics.id || metrics.state.is_leader();
+        Self {
+            member_id: metrics.id,
+            vote,
+            leader: metrics.current_leader.filter(has_won).filter(is_in_office),
+            membership: metrics.membership_config.clone(),
+            committed_membership: metrics.committed_membership_config.clone(),
+        }
+    }
+
+    /// Returns whether openraft acts as the leader, with or without a quorum.
+    pub(super) fn is_leading(&self) -> bool {
+        self.leader == Some(self.member_id)
+    }
+
+    /// Returns whether this member leads, and raft's membership contains no other one.
+    pub(crate) fn is_sole_leader(&self) -> bool {
+        self.is_leading() && self.membership.nodes().all(|(id, _)| *id == self.member_id)
+    }
+
+    /// Returns whether this member may campaign. One whose removal is not committed may be the only one that can lead.
+    pub(super) fn is_eligible(&self) -> bool {
+        let memberships = [&self.membership, &self.committed_membership].into_iter();
+        let mut configs = memberships.flat_map(|stored| stored.get_joint_config());
+        configs.any(|voters| voters.contains(&self.member_id))
+    }
+
+    /// Returns whether no other member has a vote, so that none can be elected.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.is_quorum(|id| id == self.member_id)
+    }
+
+    /// Returns whether the members for which `agrees` returns true are a quorum, in both halves of a membership change
+    /// in progress.
+    pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
+        let mut configs = self.membership.get_joint_config().iter();
+        configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)
+    }
+}

@@ -1,0 +1,139 @@
+//! The task that ticks the state machine of `leadership`, and executes its actions.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::VoteRequest;
+use openraft::{Instant as _, LogIdOptionExt};
+
+use crate::leadership::{Action, Answer, Event, Observation, RaftView};
+use crate::replica::Replica;
+use crate::types::Vote;
+use crate::wire;
+
+/// Publishes the term, and starts the task, which runs until raft stops.
+pub(crate) async fn start(replica: Arc<Replica>) {
+    let view = tick(&replica, None).await;
+    tokio::spawn(run(replica, view));
+}
+
+async fn run(replica: Arc<Replica>, mut view: RaftView) {
+    let shared = &replica.shared;
+    let mut metrics = replica.raft.server_metrics();
+    while !shared.is_stopped() {
+        tokio::select! {
+            biased;
+            // On a follower each append changes other fields of these metrics.
+            changed = metrics.wait_until(|now| RaftView::new(now) != view) => if changed.is_err() { break },
+            () = shared.wait_leadership_tick() => {}
+        }
+        view = tick(&replica, Some(&view)).await;
+    }
+    shared.sole_member.clear();
+    shared.set_leadership(0, 0);
+}
+
+/// Runs one tick, and returns the state of raft that it has seen.
+async fn tick(replica: &Arc<Replica>, previous: Option<&RaftView>) -> RaftView {
+    let shared = &replica.shared;
+    let observed = observe(replica);
+    if previous != Some(&observed.raft) {
+        shared.set_voters(observed.raft.membership.voter_ids().count());
+        replica.view_changed.notify_one();
+    }
+    let now = Instant::now();
+    let actions = shared.leadership_machine().tick(now, &observed);
+    for action in actions {
+        execute(replica, action, now).await;
+    }
+    if observed.raft.is_sole_leader() {
+        // The length is read first, so it does not include a membership that is appended meanwhile.
+        let log_length = replica.log.length();
+        let membership = observed.raft.membership.log_id().next_index();
+        shared
+            .sole_member
+            .update(membership, log_length, replica.log.membership_end());
+    } else {
+        shared.sole_member.clear();
+    }
+    observed.raft
+}
+
+fn observe(replica: &Replica) -> Observation {
+    let raft = replica.view();
+    let acked = replica
+        .raft
+        .data_metrics()
+        .borrow_watched()
+        .last_quorum_acked;
+    Observation {
+        raft,
+        saved_vote: replica.log.vote(),
+        quorum_ack_age: acked.map_or(Duration::MAX, |acked| acked.elapsed()),
+        leader_unanswered_for: replica.peers.leader_unanswered_for(),
+        round_trip: replica.peers.longest_round_trip(),
+        sync_time: replica.log.metrics().last_sync_time(),
+        is_newly_restored: replica.is_newly_restored(),
+    }
+}
+
+/// Waits neither for the disk nor for the network. A trigger fails only if raft has stopped, which ends the task.
+async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
+    let trigger = replica.raft.trigger();
+    match action {
+        Action::Publish { leader, term } => publish(replica, leader, term, now),
+        Action::CheckConnections { leader } => {
+            let is_answered = replica.peers.check(leader);
+            replica
+                .shared
+                .record(Event::ConnectionsChecked { is_answered });
+        }
+        Action::SendHeartbeats => drop(trigger.heartbeat().await),
+        Action::Poll(id) => drop(tokio::spawn(poll(replica.clone(), id, now))),
+        Action::Elect => {
+            let term = replica.shared.leadership().term;
+            tracing::info!(
+                "{:x} is starting a new election at term {term}",
+                replica.shared.member_id
+            );
+            drop(trigger.elect(false).await);
+        }
+        Action::BeginTransfer(target) => drop(trigger.transfer_leader(target).await),
+        Action::AbortTransfer { vote, target } => {
+            // A leader cannot step down, so it grants the vote that the target would have requested.
+            let request = VoteRequest {
+                vote: Vote::new(vote.leader_id.term + 1, target),
+                last_log_id: replica.log.last(),
+                leadership_transfer_from: Some(vote),
+            };
+            let raft = replica.raft.clone();
+            tokio::spawn(async move { raft.vote(request).await });
+        }
+    }
+}
+
+fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
+    let id = replica.shared.member_id;
+    let previous = replica.shared.leadership();
+    if leader == id && previous.leader != id {
+        *replica.elected.lock() = Some(now);
+        tracing::info!("{id:x} became leader at term {term}");
+    } else if (previous.leader, previous.term, leader) == (id, term, 0) {
+        tracing::warn!("{id:x} stepped down to follower since quorum is not active");
+    }
+    replica.shared.set_leadership(leader, term);
+}
+
+async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
+    // The logs may still grow by entries that the leader has sent. This member's last log id is read first, so it is
+    // never too high: two members rather wait for each other than campaign at the same time.
+    let own_last = replica.log.last();
+    let response = replica.call_hello(id).await;
+    let response = response.filter(|response| replica.has_same_origin(response.origin));
+    let answer = response.map(|response| Answer {
+        knows_leader: response.knows_leader,
+        log: response.last.map(wire::from_log_id).cmp(&own_last),
+    });
+    replica.shared.record(Event::Polled { id, asked, answer });
+}

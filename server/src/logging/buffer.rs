@@ -1,0 +1,212 @@
+//! The lines that wait for an output, and the thread that writes them.
+//!
+//! Guarantees that adding a line never waits for the output. If the buffer is full, its oldest lines are dropped, because
+//! the newest ones explain an exit. The output gets a line with their number in their place.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use super::line::EncodedLine;
+use super::{DeferredEvent, Format, Level};
+
+const MAX_BUFFER_BYTES: usize = 1 << 20;
+/// How long an exit waits for the outputs.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// After half of [`CLOSE_TIMEOUT`], a slow output skips to this many bytes before the end.
+const LAST_LINES_BYTES: usize = 32 << 10;
+
+#[derive(Default)]
+pub(super) struct Buffer {
+    queue: Mutex<Queue>,
+    added: Condvar,
+    drained: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    lines: VecDeque<Arc<EncodedLine>>,
+    bytes: usize,
+    dropped: u64,
+    /// Whether a line is queued or being written.
+    is_busy: bool,
+    closed_at: Option<Instant>,
+}
+
+impl Queue {
+    fn pop(&mut self) -> Option<Arc<EncodedLine>> {
+        let line = self.lines.pop_front()?;
+        self.bytes -= line.memory_bytes();
+        Some(line)
+    }
+
+    /// Drops the oldest lines. The newest one stays, whatever its length.
+    fn shrink_to(&mut self, bytes: usize) {
+        while self.bytes > bytes && self.lines.len() > 1 {
+            self.pop();
+            self.dropped += 1;
+        }
+    }
+}
+
+impl Buffer {
+    /// Starts a thread that calls `write` for each line, until the process exits.
+    pub(super) fn start(
+        format: Format,
+        write: impl FnMut(&EncodedLine) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Arc<Self>> {
+        let buffer = Arc::new(Self::default());
+        let shared = buffer.clone();
+        let builder = thread::Builder::new().name("log-output".to_owned());
+        builder.spawn(move || shared.write_lines(format, write))?;
+        Ok(buffer)
+    }
+
+    pub(super) fn push(&self, line: Arc<EncodedLine>) {
+        let mut queue = self.queue.lock();
+        // Threads that still run must not displace the reason for the exit.
+        if queue.closed_at.is_some() && line.level < Level::Panic {
+            return;
+        }
+        queue.bytes += line.memory_bytes();
+        queue.lines.push_back(line);
+        queue.shrink_to(MAX_BUFFER_BYTES);
+        queue.is_busy = true;
+        drop(queue);
+        self.added.notify_one();
+    }
+
+    /// Returns the number of lines for which the buffer had no room, or whose write failed.
+    pub(super) fn dropped_lines(&self) -> u64 {
+        self.queue.lock().dropped
+    }
+
+    fn write_lines(&self, format: Format, mut write: impl FnMut(&EncodedLine) -> io::Result<()>) {
+        let mut reported = 0;
+        let mut queue = self.queue.lock();
+        loop {
+            let Some(line) = queue.pop() else {
+                queue.is_busy = false;
+                self.drained.notify_all();
+                self.added.wait(&mut queue);
+                continue;
+            };
+            let dropped = queue.dropped;
+            let written = MutexGuard::unlocked(&mut queue, || {
+                if dropped > reported {
+                    write(&dropped_lines_warning(dropped - reported, format))?;
+                    reported = dropped;
+                }
+                write(&line)
+            });
+            queue.dropped += u64::from(written.is_err());
+        }
+    }
+
+    /// Waits until all lines are written, or the buffer has been closed for `timeout`.
+    fn wait_drained(&self, timeout: Duration) -> MutexGuard<'_, Queue> {
+        let mut queue = self.queue.lock();
+        let deadline = *queue.closed_at.get_or_insert_with(Instant::now) + timeout;
+        self.drained
+            .wait_while_until(&mut queue, |queue| queue.is_busy, deadline);
+        queue
+    }
+}
+
+/// Waits until the buffers are written, at most until [`CLOSE_TIMEOUT`] after the first call.
+pub(super) fn close(buffers: &[Arc<Buffer>]) {
+    for (timeout, kept_bytes) in [
+        // All buffers are closed before the first wait, so that their timeouts do not add up.
+        (Duration::ZERO, MAX_BUFFER_BYTES),
+        (CLOSE_TIMEOUT / 2, LAST_LINES_BYTES),
+        (CLOSE_TIMEOUT, LAST_LINES_BYTES),
+    ] {
+        for buffer in buffers {
+            buffer.wait_drained(timeout).shrink_to(kept_bytes);
+        }
+    }
+}
+
+fn dropped_lines_warning(count: u64, format: Format) -> EncodedLine {
+    let event = DeferredEvent::warn("dropped log lines; the output was too slow or failed");
+    EncodedLine::new(&event.with("dropped-lines", count).line(), format)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{self, Receiver};
+
+    use super::*;
+
+    const LINE_BYTES: usize = 1000;
+    const LINES: usize = 3 * MAX_BUFFER_BYTES / LINE_BYTES;
+
+    fn push(buffer: &Buffer, text: &str) {
+        buffer.push(Arc::new(EncodedLine::plain(Level::Info, text)));
+    }
+
+    /// Returns a buffer that got [`LINES`] numbered lines, and its output, which blocks until it is read.
+    fn overfilled() -> (Arc<Buffer>, Receiver<String>) {
+        let (sender, output) = mpsc::sync_channel(0);
+        let write =
+            move |line: &EncodedLine| sender.send(line.text.clone()).map_err(io::Error::other);
+        let buffer = Buffer::start(Format::Json, write).unwrap();
+        for number in 0..LINES {
+            push(&buffer, &format!("{number:LINE_BYTES$}"));
+            assert!(buffer.queue.lock().bytes <= MAX_BUFFER_BYTES);
+        }
+        (buffer, output)
+    }
+
+    /// Checks that each line either arrives or is counted in its place. Returns how many have arrived.
+    fn read_to_last_line(output: &Receiver<String>) -> usize {
+        let (mut next, mut arrived) = (0, 0);
+        while next < LINES as u64 {
+            let text = output.recv_timeout(Duration::from_secs(60)).unwrap();
+            let line: serde_json::Value = serde_json::from_str(&text).unwrap();
+            if let Some(count) = line["dropped-lines"].as_u64() {
+                next += count;
+                assert!(next < LINES as u64, "the last line was dropped");
+            } else {
+                assert_eq!(line, next);
+                (next, arrived) = (next + 1, arrived + 1);
+            }
+        }
+        arrived
+    }
+
+    #[test]
+    fn a_blocked_output_gets_the_newest_lines_and_the_number_of_the_others() {
+        let (buffer, output) = overfilled();
+        let arrived = read_to_last_line(&output);
+        assert!(arrived * LINE_BYTES > MAX_BUFFER_BYTES / 2);
+        assert_eq!(buffer.dropped_lines(), (LINES - arrived) as u64);
+    }
+
+    #[test]
+    fn closing_a_blocked_output_ends_and_skips_to_the_last_lines() {
+        let (buffer, output) = overfilled();
+        close(std::slice::from_ref(&buffer));
+        push(&buffer, &"x".repeat(MAX_BUFFER_BYTES));
+        assert!(read_to_last_line(&output) <= LAST_LINES_BYTES / LINE_BYTES + 1);
+    }
+
+    #[test]
+    fn failed_writes_are_reported_when_the_output_works_again() {
+        let (sender, output) = mpsc::channel();
+        let mut failures = 0..2;
+        let write = move |line: &EncodedLine| match failures.next() {
+            Some(_) => Err(io::ErrorKind::StorageFull.into()),
+            None => sender.send(line.text.clone()).map_err(io::Error::other),
+        };
+        let buffer = Buffer::start(Format::Json, write).unwrap();
+        for text in ["a", "b", "c"] {
+            push(&buffer, text);
+        }
+        assert!(output.recv().unwrap().contains("\"dropped-lines\":2"));
+        assert_eq!(output.recv().unwrap(), "c");
+    }
+}
