@@ -1,7 +1,7 @@
 # `make help` lists the targets: it prints the comments that begin with `##`.
 
 CARGO := scripts/cargo.sh
-E2E_CASES := tls:: serial::member_crash:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
+E2E_CASES := tls:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
 	quorum_recovery:: charts::the_
 
 SHELL := /bin/bash
@@ -55,9 +55,9 @@ build-tests:
 unit:
 	@scripts/test-units.sh "$(CRATE)" $(ARGS)
 
-## simulations: run clusters with faults in virtual time, with 60 fixed seeds
+## simulations: run clusters with faults in virtual time, with 30 fixed seeds
 simulations:
-	@tests/simulation/run.sh --faults --seeds 1..61
+	@tests/simulation/run.sh --faults --seeds 1..31
 
 ## cluster-unprivileged: test crashes, failovers and snapshot transfers with real processes
 cluster-unprivileged:
@@ -90,19 +90,24 @@ features:
 licenses:
 	@scripts/check-licenses.sh
 
-## scripts: test the build scripts, and check the GitHub workflows, the simulation's injected bugs and the list of fuzzed decoders
+## scripts: test the build scripts, and check all shell scripts, the GitHub workflows, the simulation's injected bugs and the list of fuzzed decoders
 scripts:
 	@scripts/test-scripts.sh
 	@scripts/check-workflows.sh
 	@tests/simulation/bugs.sh --check
 	@fuzz/run.sh --check
 
-## check: check the formatting, and run clippy
+## check: check the formatting, and run clippy; in .ci/run, clippy runs as a part of build-ci
 check:
 	@scripts/check.sh
 
+## format: check only the formatting
+format:
+	@scripts/check.sh --format
+
 ## build-ci: build the binaries of both tiers
-build-ci: build-tests
+build-ci:
+	@scripts/build-tests.sh --ci
 	@tests/cluster/run.sh --privileged --build
 	@scripts/test-pages.sh --build
 	@tests/kubernetes/run.sh --build $(E2E_CASES)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Checks the formatting, and runs clippy, which must report no warning:
 #   scripts/check.sh [--operator]    both workspaces, or only the operator's
+#   scripts/check.sh --format        only the formatting
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/packages.sh"
@@ -13,16 +14,20 @@ done
 cd "$root"
 clippy() { scripts/cargo.sh clippy "$@" -- -D warnings; }
 
-# `--all-targets` does not include targets with `test = false`, so these are named.
+cargo fmt --manifest-path operator/Cargo.toml --all --check
 if [ "${1:-}" != --operator ]; then
   cargo fmt --all --check
   cargo fmt --manifest-path fuzz/Cargo.toml --check
+fi
+echo "the formatting is correct"
+[ "${1:-}" != --format ] || exit 0
+
+# `--all-targets` does not include targets with `test = false`.
+if [ "${1:-}" != --operator ]; then
   clippy "${server_packages[@]}" --all-targets
-  clippy "${server_packages[@]}" --test conformance --test cluster --test apiserver --test cost
+  clippy "${server_packages[@]}" --test '*'
   clippy "${simulation_packages[@]}" --package metastore-blocking --all-targets
 fi
-cargo fmt --manifest-path operator/Cargo.toml --all --check
 clippy "${operator_packages[@]}" --all-targets
-# Without failpoints, like a release build.
-clippy --locked --manifest-path operator/Cargo.toml --workspace --bins --test e2e
-echo "the formatting is correct, and clippy reports no warnings"
+clippy "${operator_packages[@]}" --test '*'
+echo "clippy reports no warnings"

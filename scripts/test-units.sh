@@ -15,8 +15,10 @@ main() {
     "")
       tests/reference/build.sh >/dev/null
       scripts/cargo.sh test "${server_packages[@]}" "${@:2}"
-      scripts/cargo.sh test "${simulation_packages[@]}" "${@:2}"
-      test_operator "${@:2}"
+      # Otherwise the compiler's messages could fill the pipe while cargo holds the lock of the target directory.
+      scripts/cargo.sh test "${simulation_packages[@]}" --no-run
+      # The operator's tests wait for a minute, and load cannot disturb virtual time. The pipe keeps the two outputs apart.
+      scripts/cargo.sh test "${simulation_packages[@]}" "${@:2}" 2>&1 | { test_operator "${@:2}" </dev/null; cat; }
       ;;
     --operator) test_operator ;;
     *) test_crate "$@" ;;

@@ -43,12 +43,22 @@ fn episodes(
     Ok(interruptions)
 }
 
-#[test]
-fn a_million_random_steps_lose_no_quorum_no_write_and_no_identity() {
+fn assert_safety(seed_count: u64) {
     for conditions in [Conditions::Exact, Conditions::Stale] {
-        episodes(SAFETY_RULES, conditions, seeds(500))
+        episodes(SAFETY_RULES, conditions, seeds(seed_count))
             .unwrap_or_else(|violation| panic!("{violation}"));
     }
+}
+
+#[test]
+fn random_steps_lose_no_quorum_no_write_and_no_identity() {
+    assert_safety(100);
+}
+
+#[test]
+#[ignore = "part of `make soak`"]
+fn soak_a_million_random_steps_lose_no_quorum_no_write_and_no_identity() {
+    assert_safety(500);
 }
 
 #[test]

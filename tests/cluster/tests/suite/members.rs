@@ -226,9 +226,25 @@ enum Step {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_is_replaced_in_every_order_of_add_start_remove_and_a_killed_leader() -> Result<()>
-{
-    for order in orders() {
+async fn a_member_is_replaced_with_each_step_at_each_position() -> Result<()> {
+    use Step::{Add, KillLeader, Remove, Start};
+    replace_in_orders(vec![
+        [Add, Start, KillLeader, Remove],
+        [Start, Remove, Add, KillLeader],
+        [KillLeader, Add, Remove, Start],
+        [Remove, KillLeader, Start, Add],
+    ])
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make soak"]
+async fn soak_replaces_a_member_in_every_order() -> Result<()> {
+    replace_in_orders(orders()).await
+}
+
+async fn replace_in_orders(orders: Vec<[Step; 4]>) -> Result<()> {
+    for order in orders {
         let context = format!("{order:?}");
         replace(&order).await.context(context)?;
     }

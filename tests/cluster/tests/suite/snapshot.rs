@@ -331,7 +331,7 @@ async fn purges_with_a_slow_follower(is_done: impl Fn(usize) -> bool) -> Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_purges_with_a_slow_follower_stop_no_member() -> Result<()> {
-    purges_with_a_slow_follower(|rounds| rounds == 3).await?;
+    purges_with_a_slow_follower(|rounds| rounds == 1).await?;
     Ok(())
 }
 

@@ -184,6 +184,7 @@ fn bugs_of_watches() -> Vec<Bug> {
 }
 
 #[test]
+#[ignore = "tests the comparison itself, with etcd on both sides; make soak runs it"]
 fn injected_bugs_are_detected() -> Result<()> {
     let coverage = Arc::new(Mutex::new(Coverage::default()));
     let seed = seed();
