@@ -1,5 +1,5 @@
 # Sourced, after environment.sh and go.sh. Writes archives and images whose bytes depend only on their contents.
-# shellcheck shell=bash
+# shellcheck disable=SC2154 # environment.sh sets root
 
 # archive FILE DIRECTORY: writes the contents of the directory to a tar file, which is compressed if its name ends with gz.
 archive() {

@@ -1,6 +1,6 @@
 # Sourced, after environment.sh and settings.sh. Cross-compiles for other architectures and older glibc versions. Zig is the C and C++
 # compiler and the linker, because it ships the libraries for all these targets.
-# shellcheck shell=bash
+# shellcheck disable=SC2154 # environment.sh sets root
 tools="$METASTORE_CACHE/release/tools-$ZIG-$CARGO_ZIGBUILD-$CARGO_AUDITABLE"
 
 # install_zig TARGET: installs Zig and what it needs for a Rust target.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the GitHub workflows with actionlint, and their shell commands with shellcheck.
+# Checks the GitHub workflows with actionlint, and their commands and all shell scripts with shellcheck.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/go.sh"
@@ -15,6 +15,7 @@ fi
 command -v shellcheck >/dev/null || install_packages "checking the workflows" shellcheck
 
 cd "$root"
+git ls-files -z '*.sh' .ci/run | xargs -0 --max-args=16 --max-procs="$(nproc)" shellcheck --severity=warning
 "$cache/actionlint" .github/workflows/*.yaml
 # Each job of soak.yaml must select a test.
 patterns="$(sed -n 's/^ *soak: \[\(.*\)\]$/\1/p' .github/workflows/soak.yaml | sed 's/, /\n/g')"
@@ -23,4 +24,4 @@ names="$(sed '/^#/d; s/|.*//' tests/soak/list.txt)"
 while read -r pattern; do
   grep -qE "$pattern" <<<"$names" || die "soak.yaml: no test in tests/soak/list.txt has '$pattern' in its name"
 done <<<"$patterns"
-echo "the workflows are valid"
+echo "the shell scripts and the workflows are valid"

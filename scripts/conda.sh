@@ -1,6 +1,6 @@
 # Sourced, after environment.sh and go.sh. Installs binaries from conda-forge if micromamba is available, which saves compiling
 # them. METASTORE_CONDA=0 compiles them anyway.
-# shellcheck shell=bash
+# shellcheck disable=SC2154 # environment.sh sets root
 
 has_conda() { [ "${METASTORE_CONDA:-1}" != 0 ] && command -v micromamba >/dev/null; }
 

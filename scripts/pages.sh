@@ -4,6 +4,7 @@
 # manifest, and is applied; other `yaml` blocks are single fields. A comment in the line before a block excludes it, and must give the
 # reason:
 #   <!-- not tested: REASON -->
+# shellcheck disable=SC2034,SC2154 # it shares variables with the caller
 
 # The pages that scripts/test-pages.sh runs, and those that tests/kubernetes/lab/pages.sh runs, in this order.
 member_pages=(getting-started members snapshots migration failures)

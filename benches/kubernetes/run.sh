@@ -18,6 +18,7 @@ store_flags=(--quota-backend-bytes=8589934592 --log-level=warn --client-cert-aut
 # certificates.sh uses these variables, too.
 LAB="$(mktemp -d "${TMPDIR:-/tmp}/metastore-kubernetes.XXXXXX")"
 NODE=127.0.37.1 API_SERVICE=10.96.0.1 API_SERVER=https://127.0.37.1:6443
+# shellcheck source=tests/kubernetes/lab/certificates.sh
 . "$lab/certificates.sh"
 
 main() {

@@ -86,6 +86,6 @@ for version in "$@"; do
   ctl --user root:secret snapshot save snapshot.db
   write_transcript "$version" >"$here/etcd-${version%.*}.txt"
   gzip -9n <snapshot.db >"$here/etcd-${version%.*}.db.gz"
-  kill $(jobs -p)
+  jobs -p | xargs kill
   wait || true
 done

@@ -3,7 +3,7 @@
 # make_certificates: creates the certificates in $LAB/pki, if they do not exist or are for another address of the node.
 make_certificates() (
   ! grep -qsxF "$NODE" "$LAB/pki/complete" || return 0
-  rm -rf "$LAB/pki"; mkdir -p "$LAB/pki"; cd "$LAB/pki"
+  rm -rf "$LAB/pki"; mkdir -p "$LAB/pki"; cd "$LAB/pki" || exit
   openssl ecparam -name prime256v1 -genkey -noout -out ca.key
   openssl req -x509 -new -key ca.key -days 3650 -subj /CN=lab -out ca.crt \
     -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,keyCertSign,digitalSignature

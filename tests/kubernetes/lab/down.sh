@@ -18,4 +18,4 @@ remove_cgroups() {
   return "$remaining"
 }
 wait_for "the cgroups to be removed" remove_cgroups
-rm -rf "$LAB"/{run,var,volumes,configuration,init.pid,init.namespace}
+rm -rf "${LAB:?}"/{run,var,volumes,configuration,init.pid,init.namespace}

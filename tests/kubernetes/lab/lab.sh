@@ -1,4 +1,5 @@
 # Sourced by the lab's scripts. Defines the directories of the node, and how to run commands in it.
+# shellcheck disable=SC2034 # for the callers
 . "$(dirname "${BASH_SOURCE[0]}")/../../../scripts/environment.sh"
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 PATH="$PATH:/usr/sbin:/sbin"
