@@ -72,3 +72,16 @@ fn a_leader_that_regains_its_quorum_does_not_renew_a_lease_that_it_is_revoking()
         "--fault-list=suspend:3:0@262..7960,cut:2:1@2458..7903",
     ]);
 }
+
+#[test]
+fn a_leader_that_resumes_out_of_reach_of_its_successor_returns_no_old_values() {
+    for seed in 1..=10 {
+        simulate(&[
+            &format!("--seed={seed}"),
+            "--members=3",
+            "--seconds=6",
+            "--clients=registers,readers",
+            "--fault-list=transfer:1:0@0..500,suspend:1:0@1000..4000,cut:2:1@1000..5500",
+        ]);
+    }
+}

@@ -127,7 +127,7 @@ async fn a_follower_is_not_ready_until_its_sync_returns() -> Result<()> {
 async fn nothing_changes_if_all_disks_hang() -> Result<()> {
     let (cluster, _tracers) = start(&[0, 1, 2]).await?;
     let urls = urls(&cluster);
-    let mut leader = lazy_clients(&urls[0])?;
+    let leader = lazy_clients(&urls[0])?;
     let before = leader.status().await?;
     let hangs = retry("a sync of the leader has hung for long", WAIT, async || {
         ensure!(running_sync_seconds(&urls[0]).await? > 13.0);
