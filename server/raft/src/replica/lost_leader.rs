@@ -11,7 +11,8 @@ use crate::replica::Replica;
 impl Replica {
     /// Returns whether this member has lost its leader, so that it may vote for another one.
     pub(crate) fn is_without_leader(&self) -> bool {
-        self.shared.leadership_machine().is_without_leader()
+        // When raft has ended, the state machine keeps its last leader.
+        self.shared.leadership().leader == 0 || self.shared.leadership_machine().is_without_leader()
     }
 
     /// Called when a connection with `from` has ended. If `from` leads and is unreachable, it is lost.
