@@ -124,7 +124,8 @@ async fn a_follower_is_not_ready_until_its_sync_returns() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_changes_if_all_disks_hang() -> Result<()> {
+#[ignore = "all syncs must begin to hang within 5 s of real time: make soak"]
+async fn soak_timing_nothing_changes_if_all_disks_hang() -> Result<()> {
     let (cluster, _tracers) = start(&[0, 1, 2]).await?;
     let urls = urls(&cluster);
     let leader = lazy_clients(&urls[0])?;
