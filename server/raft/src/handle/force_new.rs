@@ -13,19 +13,23 @@ use metastore_state_machine::Members;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::error::StartError;
-use crate::handle::Options;
 use crate::log::store::LogStore;
-use crate::types::{Entry, Membership, PeerNode, Proposal, Vote, log_id};
+use crate::types::{Entry, LogId, Membership, PeerNode, Proposal, Vote, log_id};
 
-/// Makes this member the only one. Does nothing if there is no log.
+/// Makes `member` the only one. Does nothing if there is no log. `members` and `applied` describe its state.
 pub(crate) async fn force_new_cluster(
     log: &mut LogStore,
-    options: &Options,
+    member: u64,
+    configured_urls: &[String],
     members: &Members,
+    applied: Option<LogId>,
 ) -> Result<(), StartError> {
-    let member = options.member_id;
     let failed = |error: std::io::Error| StartError::Other(format!("force a new cluster: {error}"));
-    let Some(last) = log.get_log_state().await.map_err(failed)?.last_log_id else {
+    // A crash can leave the state ahead of the log. Entries at indexes that are applied already would have no effect.
+    if let Some(applied) = applied.filter(|applied| applied.index >= log.length()) {
+        log.purge(applied).await.map_err(failed)?;
+    }
+    let Some(last) = log.last() else {
         return Ok(());
     };
     let vote = log.get_log_reader().await.read_vote().await;
@@ -33,13 +37,13 @@ pub(crate) async fn force_new_cluster(
     let term = voted.max(last.committed_leader_id().term) + 1;
     let current = members.get(member);
     // A removed member is no longer in the table, and without a URL no other member could join it.
-    let peer_urls = current.map(|member| &member.peer_urls);
+    let peer_urls = current.map(|member| member.peer_urls.as_slice());
     let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
     let node = PeerNode {
         name: current
             .map(|member| member.name.as_str().into())
             .unwrap_or_default(),
-        peer_urls: peer_urls.unwrap_or(&options.peer_urls).as_slice().into(),
+        peer_urls: peer_urls.unwrap_or(configured_urls).into(),
     };
     let only_member = OnlyMember {
         member_id: member,
@@ -68,4 +72,34 @@ pub(crate) async fn force_new_cluster(
         .await
         .map_err(failed)?;
     log.append_and_wait(entries).await.map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_entries_follow_a_state_that_is_ahead_of_the_log() {
+        for (length, applied, last) in [(5, 2, 6), (5, 4, 6), (5, 5, 7), (5, 9, 11), (0, 9, 11)] {
+            let directory = tempfile::tempdir().unwrap();
+            let open = || LogStore::open(metastore_wal::Options::new(directory.path().to_owned()));
+            let mut log = open().unwrap();
+            for index in 0..length {
+                let (log_id, payload) = (log_id(1, index), openraft::EntryPayload::Blank);
+                log.append_and_wait(vec![Entry { log_id, payload }])
+                    .await
+                    .unwrap();
+            }
+            let applied = Some(log_id(1, applied));
+            force_new_cluster(&mut log, 1, &[], &Members::default(), applied)
+                .await
+                .unwrap();
+            drop(log);
+            assert_eq!(
+                open().unwrap().last(),
+                Some(log_id(2, last)),
+                "{length}, {applied:?}"
+            );
+        }
+    }
 }

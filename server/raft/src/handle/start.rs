@@ -40,6 +40,7 @@ use crate::shared_state::SharedState;
 use crate::snapshot::SnapshotCache;
 use crate::state_directory::StateDirectory;
 use crate::timeouts::Timeouts;
+use crate::types::log_id;
 
 impl RaftHandle {
     /// Opens the log, replays it and joins the group. All tasks of raft run on `runtime`.
@@ -194,7 +195,9 @@ async fn open_log(
     }
     if options.force_new {
         let members = machine.view().members();
-        force_new::force_new_cluster(&mut log, options, &members).await?;
+        let applied = machine.applied().map(|last| log_id(last.term, last.index));
+        let (member, urls) = (options.member_id, &options.peer_urls);
+        force_new::force_new_cluster(&mut log, member, urls, &members, applied).await?;
     }
     Ok(log)
 }
