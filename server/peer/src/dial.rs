@@ -2,10 +2,16 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Uri;
+
+/// How long the next URL of a member waits for the earlier ones, whose lookups can take far longer.
+const NEXT_URL_DELAY: Duration = Duration::from_secs(2);
 
 /// A byte stream to another member.
 pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -41,11 +47,46 @@ pub(crate) async fn first_reachable(
     urls: &[String],
 ) -> io::Result<Box<dyn PeerStream>> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "member has no peer url");
-    for url in urls {
-        match connect(url.clone()).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
+    let (mut urls, mut attempts) = (urls.iter(), FuturesUnordered::new());
+    loop {
+        attempts.extend(urls.next().map(|url| connect(url.clone())));
+        match tokio::time::timeout(NEXT_URL_DELAY, attempts.next()).await {
+            Ok(Some(Ok(stream))) => return Ok(stream),
+            Ok(Some(Err(error))) => last = error,
+            Ok(None) => return Err(last),
+            Err(_elapsed) => {}
         }
     }
-    Err(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// Returns whether one of the URLs is reached, and after how many seconds that is known.
+    async fn dial(urls: [&str; 2]) -> (bool, u64) {
+        let connect: Connect = Arc::new(|url| {
+            Box::pin(async move {
+                match url.as_str() {
+                    "closed" => return Err(io::ErrorKind::ConnectionRefused.into()),
+                    "slow" => sleep(Duration::from_secs(5)).await,
+                    _ => {}
+                }
+                Ok(Box::new(tokio::io::empty()) as Box<dyn PeerStream>)
+            })
+        });
+        let start = Instant::now();
+        let stream = first_reachable(&connect, &urls.map(String::from)).await;
+        (stream.is_ok(), start.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_url_neither_holds_up_the_next_one_nor_is_given_up() {
+        assert_eq!(dial(["closed", "open"]).await, (true, 0));
+        assert_eq!(dial(["slow", "open"]).await, (true, 2));
+        assert_eq!(dial(["slow", "closed"]).await, (true, 5));
+        assert_eq!(dial(["closed", "closed"]).await, (false, 0));
+    }
 }
