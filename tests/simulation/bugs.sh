@@ -95,10 +95,11 @@ copy_source() {
 find_bug() {
   local bug="$1" options seed error started="$SECONDS" found=NO
   read -ra options < <(header "$bug" options; echo)
+  [[ "${options[*]}" == *--conditions* ]] || options+=(--faults)
   seed="$(METASTORE_BUG="$bug" run_until_failure "${options[@]}")"
   if [ -z "$seed" ]; then
     error=none
-  elif ! "$binary" --faults --seed="$seed" "${options[@]}" >/dev/null; then
+  elif ! "$binary" --seed="$seed" "${options[@]}" >/dev/null; then
     error="the seed also fails without the bug"
   elif error="$(grep -Eo --max-count=1 "($ASSERTION|$(expected_error "$bug")).{0,100}" "$errors/$seed")"; then
     found=yes max_seed=$((seed > max_seed ? seed : max_seed))
@@ -120,7 +121,7 @@ run_until_failure() {
   # simulations that still run.
   # shellcheck disable=SC2016
   seq "$seeds" | xargs -P "$(nproc)" -I{} bash -c 'if "${@:2}" >/dev/null 2>"$1"; then rm "$1"; else exit 255; fi' - \
-    "$errors/{}" "$binary" --faults --seed={} "$@" 2>/dev/null 9>&- | cat || true
+    "$errors/{}" "$binary" --seed={} "$@" 2>/dev/null 9>&- | cat || true
   find "$errors" -name '[0-9]*' -printf '%f\n' | sort -n | head -n 1
 }
 

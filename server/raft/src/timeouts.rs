@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Duration of one sync after which a member can count as stalled.
+pub(crate) const SYNC_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Timeouts of the group. All follow from the heartbeat interval and the election timeout.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {

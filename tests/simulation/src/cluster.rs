@@ -205,7 +205,8 @@ impl Cluster {
 
     /// Lets a member write so much that the cluster purges a part of the log.
     pub(crate) fn grow_log(&self) -> Result<()> {
-        let Some((address, node)) = self.nodes().into_iter().next() else {
+        let mut nodes = self.nodes().into_iter();
+        let Some((address, node)) = nodes.find(|(_, node)| !node.is_log_stalled()) else {
             return Ok(());
         };
         self.world.runtime(address)?.spawn(async move {

@@ -48,6 +48,8 @@ pub(crate) struct DiskFaults {
     pub(crate) sync_delay: Duration,
     /// The minimum time of a sync.
     pub(crate) min_sync_time: Duration,
+    /// No sync returns.
+    pub(crate) hangs: bool,
     /// The disk fails after so many more names were created, changed or removed, or directories were synced. With zero, all
     /// changes and syncs fail.
     pub(crate) steps_until_failure: Option<u64>,
@@ -150,7 +152,7 @@ pub(crate) fn sync(file: BorrowedFd<'_>) -> io::Result<()> {
         let (lock, never) = (Mutex::new(()), Condvar::new());
         // The disk works while its process waits for the processor.
         let earliest_end = clock::now() + faults.min_sync_time;
-        while clock::now() < earliest_end {
+        while clock::now() < earliest_end || self::faults(trace::process()).hangs {
             never.wait_for(&mut lock.lock(), MAX_SYNC_TIME);
             check_works()?;
         }

@@ -44,6 +44,13 @@ fn no_new_connections() {
     endures("no-new-connections:2000");
 }
 
+/// Two disks leave a quorum of five members, but not of three.
+#[test]
+fn hanging_syncs() {
+    endures("hanging-sync:2");
+    endures("hanging-sync:5");
+}
+
 #[test]
 fn all_together() {
     endures("round-trip:200,sync:400,bandwidth:200,throttle:100");

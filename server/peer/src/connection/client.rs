@@ -116,6 +116,11 @@ impl FrameClient {
         }
     }
 
+    /// Fails the requests that wait for a response, and the append session, with [`CallError::Lost`].
+    pub fn abandon_requests(&self) {
+        self.0.selector.lock().abandon_requests();
+    }
+
     /// Returns whether there is a connection, whichever member has opened it.
     pub(crate) fn is_open(&self) -> bool {
         self.0.selector.lock().preferred().is_some()

@@ -94,6 +94,16 @@ impl ConnectionSelector {
         }
     }
 
+    /// Fails the waiting requests of both connections.
+    pub(super) fn abandon_requests(&self) {
+        if let OutgoingConnection::Connected(opened) = &self.opened {
+            opened.connection.abandon();
+        }
+        if let Some(accepted) = &self.accepted {
+            accepted.connection.abandon();
+        }
+    }
+
     /// Returns the attempt to open a connection. Calls `start` if there is none.
     pub(super) fn connect(&mut self, start: impl FnOnce() -> ConnectFuture) -> ConnectFuture {
         if let OutgoingConnection::Connecting(opening) = &self.opened {

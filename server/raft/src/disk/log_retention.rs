@@ -5,19 +5,21 @@
 //! receives a snapshot (openraft issue 2116), nor entries that the receiver of a snapshot will need. If the disk is
 //! full, entries are purged earlier, but never before they are flushed.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metastore_mvcc::Store;
-use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
+use openraft::{LogIdOptionExt, LogIndexOptionExt};
 
 use crate::apply::flush::StateFlusher;
 use crate::log::store::LogStore;
 use crate::replica::Replica;
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::SnapshotCache;
+use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::types::error_cause::is_corruption;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,6 +30,8 @@ const MAX_UNFLUSHED_AGE: Duration = Duration::from_secs(60);
 const MIN_RETAINED_ENTRIES: u64 = 10_000;
 /// Size of the log that is retained for them if the disk is full.
 const RETAINED_BYTES_WHEN_FULL: u64 = 16 << 20;
+/// How long a follower that acknowledges nothing can postpone a purge. If its sync hangs, it rejects snapshots by then.
+const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 pub(crate) struct LogRetention {
     pub(crate) replica: Arc<Replica>,
@@ -55,8 +59,10 @@ impl LogRetention {
         let mut flushed = self.now();
         // After a downtime the log may exceed its limit.
         let mut purge_due = true;
+        let mut requested = RequestedPurge::default();
         while !self.replica.shared.is_stopped() {
             tick.tick().await;
+            self.release_stalled_followers(&mut requested);
             self.snapshot_cache.expire();
             if self.receiver.may_have_partial() {
                 let receiver = self.receiver.clone();
@@ -74,7 +80,7 @@ impl LogRetention {
                 flushed = now;
             }
             if (purge_due || self.replica.disk_space.is_full()) && !self.receiver.is_busy() {
-                self.purge().await;
+                requested.end = requested.end.max(self.purge().await);
                 purge_due = false;
             }
         }
@@ -126,8 +132,25 @@ impl LogRetention {
         updated.await.is_ok()
     }
 
-    /// Purges the entries that are durable and no longer needed.
-    async fn purge(&self) {
+    /// openraft postpones a purge while a follower has not acknowledged the entries. This ends the wait for a follower that
+    /// is connected, but stores nothing.
+    fn release_stalled_followers(&self, requested: &mut RequestedPurge) {
+        if self.log.purged().next_index() >= requested.end {
+            return;
+        }
+        for id in requested.stalled_followers(follower_progress(&self.replica), Instant::now()) {
+            if let Some(links) = self.replica.links(id) {
+                tracing::warn!(
+                    remote_peer_id = format_args!("{id:x}"),
+                    "a follower acknowledges no entries; purging the log without it"
+                );
+                links.log.abandon_requests();
+            }
+        }
+    }
+
+    /// Requests a purge of the entries that are durable and no longer needed. Returns the index after the last of them.
+    async fn purge(&self) -> u64 {
         let max_bytes = if self.replica.disk_space.is_full() {
             RETAINED_BYTES_WHEN_FULL.min(self.max_log_bytes)
         } else {
@@ -136,7 +159,7 @@ impl LogRetention {
         let durable = self.flusher.durable().last_log_id;
         let retained = RetentionNeeds {
             durable: durable.next_index(),
-            followers: slowest_follower(&self.replica),
+            followers: follower_progress(&self.replica).into_values().min(),
             too_many_bytes: self.log.purge_index_for(max_bytes).map(|index| index + 1),
             transfer: self.snapshot_cache.first_needed_index(),
             full: self.replica.disk_space.is_full(),
@@ -145,6 +168,32 @@ impl LogRetention {
         if end > 0 {
             let _ = self.replica.raft.trigger().purge_log(end - 1).await;
         }
+        end
+    }
+}
+
+/// A purge that openraft may have postponed.
+#[derive(Debug, Default)]
+struct RequestedPurge {
+    /// The index after the last entry to purge.
+    end: u64,
+    /// The progress of each follower that lacks such an entry, and since when it is unchanged.
+    behind: BTreeMap<u64, (u64, Instant)>,
+}
+
+impl RequestedPurge {
+    /// Returns the followers that postpone the purge and have made no progress for [`FOLLOWER_TIMEOUT`].
+    fn stalled_followers(&mut self, mut progress: BTreeMap<u64, u64>, now: Instant) -> Vec<u64> {
+        progress.retain(|_, matched| *matched < self.end);
+        self.behind
+            .retain(|id, (matched, _)| progress.get(id) == Some(matched));
+        for (id, matched) in progress {
+            self.behind.entry(id).or_insert((matched, now));
+        }
+        let stalled = self
+            .behind
+            .extract_if(.., |_, (_, since)| now - *since >= FOLLOWER_TIMEOUT);
+        stalled.map(|(id, _)| id).collect()
     }
 }
 
@@ -176,14 +225,15 @@ impl RetentionNeeds {
     }
 }
 
-/// Returns the index after the last entry that every follower has; none if this member has no followers.
-fn slowest_follower(replica: &Replica) -> Option<u64> {
+/// Returns for each follower of this member the index after the last entry that it has.
+fn follower_progress(replica: &Replica) -> BTreeMap<u64, u64> {
     let metrics = replica.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let local_id = replica.shared.member_id;
-    let replication = metrics.replication.as_ref()?;
-    let followers = replication.iter().filter(|(id, _)| **id != local_id);
-    followers.map(|(_, matched)| matched.next_index()).min()
+    let members = metrics.replication.iter().flatten();
+    let followers = members.filter(|(id, _)| **id != replica.shared.member_id);
+    followers
+        .map(|(id, matched)| (*id, matched.next_index()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -220,6 +270,22 @@ mod tests {
         assert_eq!(retained.purge_end(), 5_000);
         retained.too_many_bytes = Some(60_000);
         assert_eq!(retained.purge_end(), 60_000);
+    }
+
+    #[test]
+    fn only_a_follower_that_is_behind_and_makes_no_progress_has_stalled() {
+        let mut requested = RequestedPurge {
+            end: 100,
+            ..RequestedPurge::default()
+        };
+        let start = Instant::now();
+        let mut stalled = |slow, elapsed| {
+            requested.stalled_followers([(1, 100), (2, slow), (3, 50)].into(), start + elapsed)
+        };
+        assert!(stalled(10, Duration::ZERO).is_empty());
+        assert!(stalled(11, FOLLOWER_TIMEOUT / 2).is_empty());
+        assert_eq!(stalled(11, FOLLOWER_TIMEOUT), [3]);
+        assert!(stalled(12, FOLLOWER_TIMEOUT + POLL_INTERVAL).is_empty());
     }
 
     #[test]

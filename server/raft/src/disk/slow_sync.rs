@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use crate::leadership::Event;
 use crate::replica::Replica;
+use crate::timeouts::SYNC_STALL_TIMEOUT;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration after which the first line is logged. Each further line follows after twice the time.
 const MIN_LOGGED_TIME: Duration = Duration::from_secs(2);
-/// Duration of one sync after which this member can count as stalled.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Another member keeps up if its syncs are shorter. The margin keeps equally slow members from passing leadership around.
 const MAX_PEER_SYNC_TIME: Duration = Duration::from_secs(5);
 
@@ -33,9 +32,9 @@ pub(crate) async fn watch_syncs(replica: Arc<Replica>) {
             logged = running;
             tracing::warn!(took = ?running, "fdatasync has not returned; this member stores no writes until it does");
         }
-        if running >= STALL_TIMEOUT {
+        if running >= SYNC_STALL_TIMEOUT {
             handle_long_sync(&replica).await;
-        } else if (running.is_zero() || metrics.last_sync_time() < STALL_TIMEOUT)
+        } else if (running.is_zero() || metrics.last_sync_time() < SYNC_STALL_TIMEOUT)
             && replica.is_log_stalled.swap(false, Relaxed)
         {
             tracing::info!("fdatasync has returned; the raft log no longer stalls");

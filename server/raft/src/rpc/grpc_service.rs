@@ -18,6 +18,7 @@ use crate::rpc::prober::PeerProber;
 use crate::rpc::query;
 use crate::rpc::request_handler::{MEMBER_REMOVED_MESSAGE, NO_SPACE_MESSAGE};
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
+use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::wire;
 
 /// Maximum time for which a joining member waits until this one has the latest list of members; half of its timeout.
@@ -166,6 +167,12 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::SnapshotProgressRequest>,
     ) -> Result<Response<peerpb::SnapshotProgressResponse>, Status> {
+        // After a response, the leader retains its log until this member has synced the snapshot.
+        if self.replica.log.metrics().running_sync_time() >= SYNC_STALL_TIMEOUT {
+            return Err(Status::unavailable(
+                "fdatasync has not returned on the receiver",
+            ));
+        }
         let chunks = self.receiver.progress(request.into_inner().snapshot_id);
         Ok(Response::new(peerpb::SnapshotProgressResponse { chunks }))
     }

@@ -1,6 +1,8 @@
 //! Conditions that last until the end of a cluster: distance, slow disks, little bandwidth, few processor cycles, no new
 //! connections. They are no faults, so the cluster must keep its leader and execute every request meanwhile.
 
+mod hanging_sync;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +39,8 @@ enum Kind {
     Throttle,
     /// Members cannot open connections, from so many milliseconds after a restart of one of them.
     NoNewConnections,
+    /// For a while, no sync returns on so many members, the leader first. The leader may change.
+    HangingSync,
 }
 
 /// A condition of all members.
@@ -65,7 +69,7 @@ impl Condition {
             })
         };
         parse().with_context(|| {
-            format!("{text:?} is no condition; one is written as round-trip:300, sync:600, bandwidth:100, throttle:300 or no-new-connections:2000")
+            format!("{text:?} is no condition; one is written as round-trip:300, sync:600, bandwidth:100, throttle:300, hanging-sync:1 or no-new-connections:2000")
         })
     }
 
@@ -79,7 +83,7 @@ impl Condition {
                 .set_bandwidth(self.value.saturating_mul(1_000)),
             Kind::Throttle => cluster.world.set_throttle(time),
             // The members have to connect first.
-            Kind::NoNewConnections => {}
+            Kind::NoNewConnections | Kind::HangingSync => {}
             Kind::Sync => {
                 for address in cluster.addresses() {
                     cluster
@@ -95,7 +99,7 @@ impl Condition {
         match self.kind {
             // One value needs half a second.
             Kind::Bandwidth => (self.value as usize * 500).min(1 << 20),
-            Kind::RoundTrip | Kind::Sync | Kind::Throttle | Kind::NoNewConnections => 0,
+            _ => 0,
         }
     }
 }
@@ -107,10 +111,15 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
         condition.begin(&mut cluster);
     }
     cluster.wait_ready(ELECTION_LIMIT)?;
-    let no_connections = plan
-        .conditions
-        .iter()
-        .find(|condition| condition.kind == Kind::NoNewConnections);
+    let find = |kind| {
+        plan.conditions
+            .iter()
+            .find(|condition| condition.kind == kind)
+    };
+    if let Some(condition) = find(Kind::HangingSync) {
+        hanging_sync::check(&mut cluster, condition.value as usize)?;
+    }
+    let no_connections = find(Kind::NoNewConnections);
     if let Some(condition) = no_connections {
         // The links that end with a restart have to be opened again, too.
         let restarted = 1 + (plan.seed / 2) as usize % plan.members;
