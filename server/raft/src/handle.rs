@@ -147,11 +147,7 @@ impl RaftHandle {
     /// Returns whether the state of this member certainly includes everything that a client of any member has seen, so that
     /// a linearizable read does not need [`Self::read_barrier`]. This is true only without other members.
     pub fn has_newest_state(&self) -> bool {
-        let shared = &self.replica.shared;
-        let last_membership = self.replica.log.membership_end();
-        shared
-            .sole_member
-            .has_newest_state(shared.applied(), last_membership)
+        self.replica.has_newest_state()
     }
 
     /// Resolves when this member has applied everything that was committed before the call. Unlike

@@ -6,6 +6,8 @@
 pub(crate) mod error_cause;
 mod membership;
 mod proposal;
+mod runtime;
+mod watch_channel;
 
 use std::io;
 
@@ -27,6 +29,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = PeerNode,
         LeaderId = leader_id_std::LeaderId<Self::Term, Self::NodeId>,
+        AsyncRuntime = runtime::RaftRuntime,
         ErrorSource = ErrorCause,
 );
 

@@ -32,7 +32,16 @@ impl Replica {
     /// Returns whether no other member has a vote, so that none can be elected. Unlike `SharedState::voters`, this does not
     /// lag behind raft.
     pub(crate) fn is_sole_voter(&self) -> bool {
-        self.view().is_sole_voter()
+        // The first check takes no lock.
+        self.has_newest_state() || self.view().is_sole_voter()
+    }
+
+    /// Returns whether there is no other member, and no former one can have a newer state.
+    pub(crate) fn has_newest_state(&self) -> bool {
+        let last_membership = self.log.membership_end();
+        self.shared
+            .sole_member
+            .has_newest_state(self.shared.applied(), last_membership)
     }
 
     /// Returns all other members that take part in raft, including learners.
