@@ -71,7 +71,10 @@ pub(crate) async fn force_new_cluster(
     log.save_vote(&Vote::new(term, member))
         .await
         .map_err(failed)?;
-    log.append_and_wait(entries).await.map_err(failed)
+    let committed = entries.last().map(|entry| entry.log_id);
+    log.append_and_wait(entries).await.map_err(failed)?;
+    // Raft then applies them before it accepts a message. Otherwise a former leader that still runs could replace them.
+    log.save_committed(committed).await.map_err(failed)
 }
 
 #[cfg(test)]
@@ -79,7 +82,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_entries_follow_a_state_that_is_ahead_of_the_log() {
+    async fn the_entries_are_committed_and_follow_a_state_that_is_ahead_of_the_log() {
         for (length, applied, last) in [(5, 2, 6), (5, 4, 6), (5, 5, 7), (5, 9, 11), (0, 9, 11)] {
             let directory = tempfile::tempdir().unwrap();
             let open = || LogStore::open(metastore_wal::Options::new(directory.path().to_owned()));
@@ -94,6 +97,7 @@ mod tests {
             force_new_cluster(&mut log, 1, &[], &Members::default(), applied)
                 .await
                 .unwrap();
+            assert_eq!(log.committed(), log.last());
             drop(log);
             assert_eq!(
                 open().unwrap().last(),
