@@ -69,6 +69,8 @@ pub(crate) enum Action {
         leader: u64,
         term: u64,
     },
+    /// Logs that no quorum responds to the heartbeats of this member any more.
+    ReportQuorumLoss,
     /// `leader`: another member that leads, and whether it has been in contact within the failover timeout.
     CheckConnections {
         leader: Option<(u64, bool)>,
@@ -198,6 +200,10 @@ impl LeadershipMachine {
         self.is_sole_leader = observed.raft.is_sole_leader();
         let leader = self.find_leader(now, observed);
         let term = observed.raft.vote.leader_id.term;
+        let expects_responses = observed.is_leading() && self.next_heartbeat.is_some();
+        if leader == 0 && self.leader() == self.options.member_id && expects_responses {
+            actions.push(Action::ReportQuorumLoss);
+        }
         if self.published.replace((leader, term)) != Some((leader, term)) {
             actions.push(Action::Publish { leader, term });
         }

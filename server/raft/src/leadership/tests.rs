@@ -339,6 +339,7 @@ fn a_leader_counts_its_quorum_from_the_arrival_of_responses() {
         term: TERM + 1,
     };
     assert_eq!(member.times(lost, 5_000), [0, 1_800]);
+    assert_eq!(member.times(Action::ReportQuorumLoss, 5_000), [1_800]);
     member.record_response(TERM + 1, 100);
     assert_eq!(
         member.machine.leader(),
@@ -362,6 +363,16 @@ fn a_transfer_ends_an_election_timeout_after_its_first_request() {
         member.times(Action::AbortTransfer { vote, target: 1 }, 5_000),
         [1_000]
     );
+}
+
+#[test]
+fn a_leader_that_has_stopped_its_heartbeats_reports_no_lost_quorum() {
+    let mut member = Member::leader();
+    member.record_response(TERM + 1, 0);
+    member.run_until(50);
+    member.record(Event::TransferRequested(1));
+    assert!(member.times(Action::ReportQuorumLoss, 5_000).is_empty());
+    assert_eq!(member.machine.leader(), 0);
 }
 
 #[test]

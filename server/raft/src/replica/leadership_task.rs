@@ -83,6 +83,10 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
     let trigger = replica.raft.trigger();
     match action {
         Action::Publish { leader, term } => publish(replica, leader, term, now),
+        Action::ReportQuorumLoss => {
+            let id = replica.shared.member_id;
+            tracing::warn!("{id:x} stepped down to follower since quorum is not active");
+        }
         Action::CheckConnections { leader } => {
             let is_answered = replica.peers.check(leader);
             replica
@@ -115,12 +119,9 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
 
 fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
     let id = replica.shared.member_id;
-    let previous = replica.shared.leadership();
-    if leader == id && previous.leader != id {
+    if leader == id && !replica.is_leader() {
         *replica.elected.lock() = Some(now);
         tracing::info!("{id:x} became leader at term {term}");
-    } else if (previous.leader, previous.term, leader) == (id, term, 0) {
-        tracing::warn!("{id:x} stepped down to follower since quorum is not active");
     }
     replica.shared.set_leadership(leader, term);
 }

@@ -28,8 +28,13 @@ pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
         let votes = replica.other_voters().contains(&target);
         // The leader accepts no writes during a transfer, so none begins that would fail.
         if votes && replica.has_caught_up(target) {
-            let limit = replica.timeouts.max_election_time;
-            let _ = tokio::time::timeout(limit, wait_for_transfer(replica, target)).await;
+            let attempt = async {
+                wait_for_transfer(replica, target).await;
+                let mut leadership = replica.shared.watch_leadership();
+                let _ = leadership.wait_for(|now| now.leader == target).await;
+            };
+            // A failed attempt costs an election. As with etcd, a client's request times out before the next one.
+            let _ = tokio::time::timeout(replica.timeouts.request_timeout, attempt).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

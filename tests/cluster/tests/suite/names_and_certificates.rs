@@ -11,6 +11,7 @@ use metastore_harness::{
     Cluster, Engine, NameServer, NameServerFault, Signal, Spec, TOKEN, Target, eventually,
     in_network_namespace, member_id,
 };
+use metastore_proto::etcdserverpb::MoveLeaderRequest;
 
 const METASTORE: Target = Target::MetaStore(Engine::Memory);
 const HOSTS: [&str; 3] = ["m1.test", "m2.test", "m3.test"];
@@ -199,6 +200,29 @@ fn a_stopped_leader_is_replaced_and_returns_while_names_are_unknown() -> Result<
         named.cluster.member(old).process()?.wait(WAIT).await?;
         // It knows no address, but the others know its.
         named.cluster.member(old).start().await?;
+        write(named.url(old), "key", "value").await
+    })
+}
+
+#[test]
+fn a_transfer_to_a_member_that_knows_no_address_is_not_repeated() -> Result<()> {
+    run(async {
+        let mut named = NamedCluster::start(&Spec::new(METASTORE, 3), Fault::UnknownNames).await?;
+        let old = named.fail_over(Loss::Killed).await?;
+        named.cluster.member(old).start().await?;
+        let target_id = named.cluster.member(old).id();
+        let timed_out = retry("a transfer times out", WAIT, async || {
+            let leader = leader(&named.cluster).await?;
+            let mut client = named.cluster.clients(leader).await?.maintenance;
+            let result = client.move_leader(MoveLeaderRequest { target_id }).await;
+            let status = result.err().context("the transfer has succeeded")?;
+            ensure!(status.message().contains("transfer took too long"), status);
+            Ok(leader)
+        });
+        let leader = timed_out.await?;
+        let mut attempts = named.cluster.member(leader).process()?.lines();
+        attempts.retain(|line| line.contains("leadership transfer starting"));
+        ensure!(attempts.len() == 1, "{attempts:#?}");
         write(named.url(old), "key", "value").await
     })
 }
