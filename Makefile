@@ -45,7 +45,7 @@ help:
 
 ## test: run the targets of this tier
 test:
-	@scripts/phases.sh build-tests unit simulations cluster-unprivileged conformance-rocksdb
+	@scripts/phases.sh build-tests unit "simulations cluster-unprivileged conformance-rocksdb"
 
 ## build-tests: build the binaries of this tier
 build-tests:
@@ -57,7 +57,7 @@ unit:
 
 ## simulations: run clusters with faults in virtual time, with 30 fixed seeds
 simulations:
-	@tests/simulation/run.sh --faults --seeds 1..31
+	@nice -n 19 tests/simulation/run.sh --faults --seeds 1..31
 
 ## cluster-unprivileged: test crashes, failovers and snapshot transfers with real processes
 cluster-unprivileged:
@@ -127,7 +127,7 @@ pages:
 
 ## e2e: start a real Kubernetes cluster, and test the operator's main features on it
 e2e:
-	@tests/kubernetes/run.sh $(E2E_CASES)
+	@E2E_THREADS="$${E2E_THREADS:-5}" tests/kubernetes/run.sh $(E2E_CASES)
 
 ## charts: test what the Helm charts render; a part of e2e
 charts:

@@ -58,7 +58,8 @@ build_go() {
   if ! is_current "$cache/$2"; then
     say "building $2 ($3)"
     rm -f "$stamp"
-    (cd "$1" && CGO_ENABLED=0 "$go" build -trimpath -buildvcs=false ${4:+-ldflags "$4"} -o "$cache/.$2.new" "$3") ||
+    # By default, the compiler spends much of its time on collecting garbage.
+    (cd "$1" && GOGC=400 CGO_ENABLED=0 "$go" build -trimpath -buildvcs=false ${4:+-ldflags "$4"} -o "$cache/.$2.new" "$3") ||
       die "building $2 failed; see Go's output above"
     mv "$cache/.$2.new" "$cache/$2"
     echo "$hash" >"$stamp"

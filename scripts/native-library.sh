@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Compiles a C or C++ library once per machine, and prints the path of its archive in the cache:
 #   scripts/native-library.sh rocksdb|jemalloc
+#   METASTORE_ROCKSDB_CXXFLAGS   further flags for the compiler; each value has its own archive
 # cargo would compile it again for each profile, set of features and target directory. The sources are those of the library's crate.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
@@ -8,7 +9,7 @@ cd "$root"
 
 main() {
   case "${1:-}" in
-    rocksdb) cached librocksdb.a "$(rocksdb_inputs)" compile_rocksdb ;;
+    rocksdb) CXXFLAGS="${CXXFLAGS:-} ${METASTORE_ROCKSDB_CXXFLAGS:-}" cached librocksdb.a "$(rocksdb_inputs)" compile_rocksdb ;;
     jemalloc) cached libjemalloc_pic.a "$(jemalloc_inputs)" compile_jemalloc ;;
     *) die "usage: native-library.sh rocksdb|jemalloc" ;;
   esac
@@ -42,6 +43,7 @@ rocksdb_inputs() {
   locked librocksdb-sys
   grep '^rocksdb = ' Cargo.toml
   grep -v '^#' scripts/rocksdb-compiler.sh
+  printf %s "${METASTORE_ROCKSDB_CXXFLAGS:-}"
   # shellcheck disable=SC2086 # it may have arguments
   ${CXX:-g++} --version
 }

@@ -12,17 +12,28 @@ if [ "$(nproc)" -lt 4 ]; then export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"
 
 main() {
   case "${1:-}" in
-    "")
-      tests/reference/build.sh >/dev/null
-      scripts/cargo.sh test "${server_packages[@]}" "${@:2}"
-      # Otherwise the compiler's messages could fill the pipe while cargo holds the lock of the target directory.
-      scripts/cargo.sh test "${simulation_packages[@]}" --no-run
-      # The operator's tests wait for a minute, and load cannot disturb virtual time. The pipe keeps the two outputs apart.
-      scripts/cargo.sh test "${simulation_packages[@]}" "${@:2}" 2>&1 | { test_operator "${@:2}" </dev/null; cat; }
-      ;;
-    --operator) test_operator ;;
+    "") test_all "${@:2}" ;;
+    --operator) test_operator "${@:2}" ;;
     *) test_crate "$@" ;;
   esac
+}
+
+# Many tests wait, so the three sets run at the same time. The pipes keep their outputs apart.
+test_all() {
+  tests/reference/build.sh >/dev/null
+  # No compiler may compete with a test.
+  scripts/cargo.sh test "${server_packages[@]}" --no-run
+  scripts/cargo.sh test "${simulation_packages[@]}" --no-run
+  scripts/cargo.sh test "${operator_packages[@]}" --no-run
+  # Load cannot disturb virtual time.
+  nice -n 19 scripts/cargo.sh test "${simulation_packages[@]}" "$@" 2>&1 |
+    run_beside test_operator "$@" 2>&1 |
+    run_beside scripts/cargo.sh test "${server_packages[@]}" "$@"
+}
+
+# run_beside COMMAND...: runs the command while it collects its input, which it prints afterwards.
+run_beside() {
+  printf '%s\n' "$(cat)" | { status=0; "$@" </dev/null || status=$?; cat; exit "$status"; }
 }
 
 test_operator() {

@@ -7,9 +7,28 @@
 mod backups;
 mod quotas;
 
+use std::sync::LazyLock;
+
 use expect_test::{Expect, expect};
-use kube_cel::{ValidationError, Validator, apply_defaults};
+use kube_cel::{CompiledSchema, ValidationError, Validator, apply_defaults, compile_schema};
 use serde_json::{Value, json};
+
+/// The kind, the schema and the rules of each definition. Compiling the rules takes far longer than a check.
+static SCHEMAS: LazyLock<Vec<(Value, Value, CompiledSchema)>> = LazyLock::new(|| {
+    let compile = |(_, definition): (_, Value)| {
+        let spec = &definition["spec"];
+        let schema = &spec["versions"][0]["schema"]["openAPIV3Schema"];
+        (
+            spec["names"]["kind"].clone(),
+            schema.clone(),
+            compile_schema(schema),
+        )
+    };
+    metastore_crd::definitions()
+        .into_iter()
+        .map(compile)
+        .collect()
+});
 
 /// Checks an object, or an update if `text` contains two objects separated by `---`.
 fn check(kind: &str, text: &str, expected: Expect) {
@@ -40,13 +59,10 @@ fn yaml(text: &str) -> Value {
 }
 
 fn violations(kind: &str, old: Option<&Value>, new: &Value) -> Vec<ValidationError> {
-    let (_, definition) = metastore_crd::definitions()
-        .into_iter()
-        .find(|(_, definition)| definition["spec"]["names"]["kind"] == kind)
-        .unwrap();
-    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let (_, schema, rules) = SCHEMAS.iter().find(|(name, ..)| name == kind).unwrap();
     let old = old.map(|old| apply_defaults(schema, old));
-    let result = Validator::new().validate(schema, &apply_defaults(schema, new), old.as_ref());
+    let result =
+        Validator::new().validate_compiled(rules, &apply_defaults(schema, new), old.as_ref());
     result.err().map(Vec::from_iter).unwrap_or_default()
 }
 

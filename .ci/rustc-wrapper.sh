@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Compiles a crate of this project in .ci/run. clippy lints it meanwhile, so it needs no pass of its own over all dependencies.
+set -euo pipefail
+
+# These tests take longer to optimise than to run. cargo has only one level for a library and its tests.
+if [[ " $* " == *" --test "* ]]; then
+  case "${CARGO_PKG_NAME#metastore-}/$CARGO_CRATE_NAME" in
+    api/* | data-dir/* | node/* | peer/* | plan/scenarios | proto/* | raft/* | simulation/* | transport/*) set -- "$@" -C opt-level=0 ;;
+  esac
+fi
+exec clippy-driver "$@"
