@@ -34,12 +34,7 @@ pub(super) struct RotatingFile {
 impl RotatingFile {
     /// Opens the file for appending; creates its directory.
     pub(super) fn open(path: &Path, options: RotationOptions) -> io::Result<Self> {
-        if let Some(directory) = path
-            .parent()
-            .filter(|directory| !directory.as_os_str().is_empty())
-        {
-            fs::create_dir_all(directory)?;
-        }
+        create_parent(path)?;
         let file = append_to(path)?;
         let bytes = file.metadata()?.len();
         Ok(Self {
@@ -64,8 +59,8 @@ impl RotatingFile {
 
     fn rotate(&mut self, now: SystemTime) -> io::Result<()> {
         match fs::rename(&self.path, self.free_name(now)) {
-            // The file was deleted from outside.
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            // The file or its directory was deleted from outside.
+            Err(error) if error.kind() == ErrorKind::NotFound => create_parent(&self.path)?,
             renamed => renamed?,
         }
         self.file = append_like(&self.path, &self.file.metadata()?)?;
@@ -163,6 +158,10 @@ impl RotatingFile {
         let dot = if extension.is_empty() { "" } else { "." };
         (part(self.path.file_stem()), format!("{dot}{extension}"))
     }
+}
+
+fn create_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)
 }
 
 /// Replaces a file with its compressed form.
@@ -271,6 +270,17 @@ mod tests {
         fs::remove_file(&path).expect("deleted");
         file.write(b"third\n").expect("written");
         assert_eq!(fs::read_to_string(&path).expect("the file"), "third\n");
+    }
+
+    #[test]
+    fn a_rotation_creates_a_deleted_directory_again() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("a.log");
+        let mut file = RotatingFile::open(&path, SMALL).expect("the file");
+        file.write(b"first\n").expect("written");
+        fs::remove_dir_all(&directory).expect("deleted");
+        file.write(b"second\n").expect("written");
+        assert_eq!(fs::read_to_string(&path).expect("the file"), "second\n");
     }
 
     #[test]
