@@ -56,6 +56,7 @@ pub(crate) async fn send(
     let request = SnapshotProgressRequest {
         snapshot_id: pinned.id,
     };
+    // This is repeated ten times a second while the receiver is down, so its failure is not logged.
     let skip = client.snapshot_progress(request).await?.into_inner().chunks;
     // From the receiver's first response until it has installed the state, the log after the snapshot is retained.
     let _transfer = TransferGuard::begin(pinned.clone());
@@ -68,17 +69,19 @@ pub(crate) async fn send(
         membership: types::encode_stored_membership(&pinned.meta.last_membership).into(),
         engine: pinned.engine.to_owned(),
     };
+    let snapshot_index = pinned.meta.last_log_id.next_index();
+    let remote_peer_id = format!("{target:x}");
     tracing::info!(
-        snapshot_index = pinned.meta.last_log_id.next_index(),
-        remote_peer_id = format_args!("{target:x}"),
+        snapshot_index,
+        remote_peer_id,
         snapshot = format_args!("{:x}", pinned.id),
         skip,
         "sending database snapshot"
     );
     metastore_blocking::spawn_blocking(move || read_chunks(&pinned, header, skip, &sender));
-    let response = client
-        .snapshot(ReceiverStream::new(receiver))
-        .await?
-        .into_inner();
-    Ok(wire::from_vote(response.vote)?)
+    let response = client.snapshot(ReceiverStream::new(receiver)).await;
+    let response = response.inspect_err(|error| {
+        tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
+    })?;
+    Ok(wire::from_vote(response.into_inner().vote)?)
 }

@@ -226,10 +226,7 @@ impl NetSnapshot<C> for PeerNetwork {
                     tracing::info!(snapshot_index, remote_peer_id, "sent database snapshot");
                     Ok(SnapshotResponse::new(vote))
                 }
-                Err(error) => {
-                    tracing::warn!(snapshot_index, remote_peer_id, error = %error, "failed to send database snapshot");
-                    Err(StreamingError::Unreachable(Unreachable::new(&AnyError::error(error))))
-                }
+                Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&AnyError::error(error)))),
             },
         }
     }

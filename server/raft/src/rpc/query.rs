@@ -53,7 +53,7 @@ impl PeerQuery {
     ) -> Vec<(u64, Option<String>)> {
         join_all(self.other_members(members).map(async |member| {
             let version = self.hello(&mut self.client(member)).await;
-            (member.id, version)
+            (member.id, version.ok())
         }))
         .await
     }
@@ -67,8 +67,8 @@ impl PeerQuery {
         join_all(self.other_members(members).map(async |member| {
             let mut client = self.client(member);
             // Hashing takes long, so unreachable members are detected first.
-            if self.hello(&mut client).await.is_none() {
-                return (member.id, Err(HashError::Unknown("no response".to_owned())));
+            if let Err(error) = self.hello(&mut client).await {
+                return (member.id, Err(HashError::Unknown(error)));
             }
             let request = client.hash_kv(HashKvRequest { revision });
             let response = match tokio::time::timeout(self.hash_timeout, request).await {
@@ -80,11 +80,13 @@ impl PeerQuery {
         .await
     }
 
-    /// Returns the version of a member; none if it does not respond.
-    async fn hello(&self, client: &mut Client) -> Option<String> {
+    /// Returns the version of a member, or why it has not responded.
+    async fn hello(&self, client: &mut Client) -> Result<String, String> {
         let request = hello_request(self.cluster_id, self.member_id);
         let response = tokio::time::timeout(self.hello_timeout, client.hello(request)).await;
-        Some(response.ok()?.ok()?.into_inner().version)
+        let response = response.map_err(|_| "no response")?;
+        let response = response.map_err(|status| status.message().to_owned())?;
+        Ok(response.into_inner().version)
     }
 
     fn other_members<'m>(

@@ -252,8 +252,15 @@ fn a_restarted_member_reaches_the_others_while_the_first_name_server_is_silent()
 #[test]
 fn expired_certificates_prevent_new_connections_but_no_failover() -> Result<()> {
     run(async {
-        let mut named = NamedCluster::start(&with_tls(), Fault::ExpiredCertificates).await?;
+        let spec = with_tls().with_flags(["--corrupt-check-time=1s"]);
+        let mut named = NamedCluster::start(&spec, Fault::ExpiredCertificates).await?;
         let old = named.fail_over(Loss::Killed).await?;
+        eventually("the corruption check does not name the cause", async || {
+            let has_cause =
+                |line: &str| line.contains("cannot fetch hash") && line.contains("has expired");
+            Ok(named.cluster.log_tails(100).lines().any(has_cause))
+        })
+        .await?;
         named.cluster.member(old).launch()?;
         named
             .wait_for_line(
