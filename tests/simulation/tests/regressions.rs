@@ -64,13 +64,15 @@ fn a_disk_can_fail_at_any_step_of_a_purge() {
 
 #[test]
 fn a_leader_that_regains_its_quorum_does_not_renew_a_lease_that_it_is_revoking() {
-    simulate(&[
-        "--seed=735",
-        "--members=3",
-        "--seconds=8",
-        "--clients=registers,leases",
-        "--fault-list=suspend:3:0@262..7960,cut:2:1@2458..7903",
-    ]);
+    for seed in 1..=40 {
+        simulate(&[
+            &format!("--seed={seed}"),
+            "--members=3",
+            "--seconds=7",
+            "--clients=leases",
+            "--fault-list=transfer:1:0@0..200,slow-disk:2:2000@500..7000,suspend:3:0@500..7000,cut:2:1@3000..4200",
+        ]);
+    }
 }
 
 #[test]
