@@ -68,7 +68,7 @@ impl AsyncRuntime for RaftRuntime {
 mod tests {
     type Suite = openraft::testing::runtime::Suite<super::RaftRuntime>;
 
-    /// The other cases of this suite test tokio, and some of them limit real time.
+    /// The other cases of this suite test tokio, and some of them limit wall-clock time.
     #[tokio::test(start_paused = true)]
     async fn passes_the_watch_cases_of_openraft() {
         Suite::test_watch_init_value().await;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use openraft::rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -103,7 +103,7 @@ impl<T: Send + Sync> WatchReceiver<WatchChannel, T> for Receiver<T> {
             receiver: self,
             key: None,
         };
-        std::future::poll_fn(move |context| wait.poll(context.waker()))
+        std::future::poll_fn(move |context| wait.poll(context))
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
@@ -125,7 +125,7 @@ struct Wait<'a, T> {
 }
 
 impl<T> Wait<'_, T> {
-    fn poll(&mut self, waker: &Waker) -> Poll<Result<(), RecvError>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RecvError>> {
         let shared = &*self.receiver.shared;
         let mut wakers = shared.wakers.lock();
         // This is read first, so that the last value of a closed channel is not missed.
@@ -136,11 +136,13 @@ impl<T> Wait<'_, T> {
             return Poll::Ready(Ok(()));
         }
         if is_closed {
+            // A loop of openraft ignores this error until another task cancels it, so it must yield.
+            ready!(tokio::task::coop::poll_proceed(context)).made_progress();
             return Poll::Ready(Err(RecvError(())));
         }
         match self.key {
-            Some(key) => wakers[key].clone_from(waker),
-            None => self.key = Some(wakers.insert(waker.clone())),
+            Some(key) => wakers[key].clone_from(context.waker()),
+            None => self.key = Some(wakers.insert(context.waker().clone())),
         }
         Poll::Pending
     }
