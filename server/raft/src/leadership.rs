@@ -99,6 +99,8 @@ pub(crate) struct LeadershipMachine {
     options: Options,
     /// The vote at the last tick.
     vote: Option<Vote>,
+    /// The leader at the last tick; 0 if there was none.
+    leader: u64,
     /// The leader and the term of the last [`Action::Publish`].
     published: Option<(u64, u64)>,
     contacts: Contacts,
@@ -120,6 +122,7 @@ impl LeadershipMachine {
         Self {
             options,
             vote: None,
+            leader: 0,
             published: None,
             contacts: Contacts::default(),
             elections: Elections::new(options),
@@ -136,7 +139,7 @@ impl LeadershipMachine {
     /// Returns whether this member has lost its leader, so that it may vote for another one. If the leader has exited,
     /// clients are notified only after an election timeout, as by etcd, so most of them never notice the change.
     pub(crate) fn is_without_leader(&self) -> bool {
-        let leader = self.leader();
+        let leader = self.leader;
         leader == 0 || (leader != self.options.member_id && self.contacts.has_leader_exited())
     }
 
@@ -172,13 +175,13 @@ impl LeadershipMachine {
                 // A response that has waited for a frozen leader does not prove current contact.
                 let contact = now.min(sent + self.options.timeouts.election_timeout);
                 self.contacts.record_follower(term, id, contact);
-                needs_tick = self.leader() == 0;
+                needs_tick = self.leader == 0;
             }
             Event::HeartbeatAccepted => self.checks.record_heartbeat(now),
             Event::RequestSent => self.checks.record_request(now),
             Event::ConnectionsChecked { is_answered } => {
                 // A member without a leader is not idle, so that it soon notices one.
-                self.checks.record_result(is_answered && self.leader() != 0);
+                self.checks.record_result(is_answered && self.leader != 0);
             }
             Event::Polled { id, asked, answer } => {
                 needs_tick = self.elections.record_answer(now, id, asked, answer);
@@ -198,15 +201,7 @@ impl LeadershipMachine {
         let mut actions = Vec::new();
         self.vote = Some(observed.raft.vote);
         self.is_sole_leader = observed.raft.is_sole_leader();
-        let leader = self.find_leader(now, observed);
-        let term = observed.raft.vote.leader_id.term;
-        let expects_responses = observed.is_leading() && self.next_heartbeat.is_some();
-        if leader == 0 && self.leader() == self.options.member_id && expects_responses {
-            actions.push(Action::ReportQuorumLoss);
-        }
-        if self.published.replace((leader, term)) != Some((leader, term)) {
-            actions.push(Action::Publish { leader, term });
-        }
+        self.tick_leader(now, observed, &mut actions);
         self.tick_transfer(now, observed, &mut actions);
         self.tick_heartbeats(now, observed, &mut actions);
         if self.contacts.has_had_leader() {
@@ -224,8 +219,20 @@ impl LeadershipMachine {
         actions
     }
 
-    fn leader(&self) -> u64 {
-        self.published.map_or(0, |(leader, _)| leader)
+    fn tick_leader(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
+        let has_led = self.leader == self.options.member_id;
+        self.leader = self.find_leader(now, observed);
+        let expects_responses = observed.is_leading() && self.next_heartbeat.is_some();
+        if has_led && self.leader == 0 && expects_responses {
+            actions.push(Action::ReportQuorumLoss);
+        }
+        // A stalled follower applies no more entries. Clients that require a leader should move their watches.
+        let is_hidden = observed.is_log_stalled && self.leader != self.options.member_id;
+        let leader = if is_hidden { 0 } else { self.leader };
+        let term = observed.raft.vote.leader_id.term;
+        if self.published.replace((leader, term)) != Some((leader, term)) {
+            actions.push(Action::Publish { leader, term });
+        }
     }
 
     /// Returns the leader; 0 if there is none. openraft remembers a leader until it votes for another one, even after a

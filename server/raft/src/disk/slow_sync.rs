@@ -1,6 +1,8 @@
 //! Watches for a write to the log that does not return. The log's own thread can report it only afterwards.
 //!
-//! If the other members keep up meanwhile, this member has stalled: it is not ready, and transfers its leadership.
+//! If the other members keep up meanwhile, this member has stalled: it is not ready, transfers its leadership, and
+//! reports no leader.
+//!
 //! Guarantees that nothing changes if the cluster needs this disk, or if the other disks are slow, too.
 
 use std::collections::BTreeSet;
@@ -62,11 +64,13 @@ async fn handle_long_sync(replica: &Replica) {
     }
 }
 
-/// Returns the other voters with quick syncs, if they are a quorum, and entries are committed that this member has not
-/// synced.
+/// Returns the other voters with quick syncs, if they are a quorum, and have continued without this member: it has not synced
+/// committed entries, or its vote for a later term.
 async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
     let synced = replica.raft.watch_log_progress().get();
-    if replica.log.committed() <= synced.and_then(|synced| synced.last_log_id) {
+    let lacks_entries = replica.log.committed() > synced.and_then(|synced| synced.last_log_id);
+    let lacks_vote = replica.log.vote() > Some(replica.vote());
+    if !lacks_entries && !lacks_vote {
         return None;
     }
     let is_quick = |millis| Duration::from_millis(millis) < MAX_PEER_SYNC_TIME;

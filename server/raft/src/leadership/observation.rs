@@ -20,6 +20,8 @@ pub(crate) struct Observation {
     pub(crate) round_trip: Duration,
     /// The duration of the last sync of the log.
     pub(crate) sync_time: Duration,
+    /// Whether a sync of the log hangs while the other members keep up.
+    pub(crate) is_log_stalled: bool,
     /// Whether this member was restored, and has neither voted nor followed a leader since.
     pub(crate) is_newly_restored: bool,
 }

@@ -55,6 +55,7 @@ impl Member {
             leader_unanswered_for: Duration::ZERO,
             round_trip: Duration::ZERO,
             sync_time: Duration::ZERO,
+            is_log_stalled: false,
             is_newly_restored: false,
         };
         let started = Instant::now();
@@ -185,7 +186,7 @@ fn a_leader_that_requests_do_not_reach_is_lost_but_not_its_successor() {
     let successor = Vote::new_committed(TERM + 1, 1);
     member.record(Event::LeaderContact(successor));
     member.vote(successor);
-    assert_eq!(member.machine.leader(), 1);
+    assert_eq!(member.machine.leader, 1);
 }
 
 #[test]
@@ -195,7 +196,7 @@ fn after_an_exit_longer_logs_and_then_smaller_ids_go_first() {
         member.answer(1, false, log);
         member.run_until(10);
         member.record_exit(10);
-        assert_eq!(member.machine.leader(), 3, "clients do not notice");
+        assert_eq!(member.machine.leader, 3, "clients do not notice");
         assert_eq!(member.first_election(), expected, "{log:?}");
     }
 }
@@ -331,9 +332,9 @@ fn a_leader_counts_its_quorum_from_the_arrival_of_responses() {
     assert_eq!(member.times(Action::SendHeartbeats, 250), [0, 100, 200]);
     member.run_until(700);
     member.record_response(TERM, 0);
-    assert_eq!(member.machine.leader(), 0, "a response of an earlier term");
+    assert_eq!(member.machine.leader, 0, "a response of an earlier term");
     member.record_response(TERM + 1, 0);
-    assert_eq!(member.machine.leader(), ID);
+    assert_eq!(member.machine.leader, ID);
     let lost = Action::Publish {
         leader: 0,
         term: TERM + 1,
@@ -341,11 +342,7 @@ fn a_leader_counts_its_quorum_from_the_arrival_of_responses() {
     assert_eq!(member.times(lost, 5_000), [0, 1_800]);
     assert_eq!(member.times(Action::ReportQuorumLoss, 5_000), [1_800]);
     member.record_response(TERM + 1, 100);
-    assert_eq!(
-        member.machine.leader(),
-        0,
-        "a response from before a freeze"
-    );
+    assert_eq!(member.machine.leader, 0, "a response from before a freeze");
     assert_eq!(member.first_election(), None);
 }
 
@@ -372,7 +369,19 @@ fn a_leader_that_has_stopped_its_heartbeats_reports_no_lost_quorum() {
     member.run_until(50);
     member.record(Event::TransferRequested(1));
     assert!(member.times(Action::ReportQuorumLoss, 5_000).is_empty());
-    assert_eq!(member.machine.leader(), 0);
+    assert_eq!(member.machine.leader, 0);
+}
+
+#[test]
+fn a_stalled_follower_hides_its_leader_only_from_clients() {
+    let mut member = Member::follower();
+    member.observed.is_log_stalled = true;
+    member.run_until(500);
+    assert_eq!(member.machine.published, Some((0, TERM)));
+    assert!(!member.machine.is_without_leader());
+    member.observed.is_log_stalled = false;
+    member.run_until(900);
+    assert_eq!(member.machine.published, Some((3, TERM)));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The task that ticks the state machine of `leadership`, and executes its actions.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver;
@@ -74,6 +75,7 @@ fn observe(replica: &Replica) -> Observation {
         leader_unanswered_for: replica.peers.leader_unanswered_for(),
         round_trip: replica.peers.longest_round_trip(),
         sync_time: replica.log.metrics().last_sync_time(),
+        is_log_stalled: replica.is_log_stalled.load(Relaxed),
         is_newly_restored: replica.is_newly_restored(),
     }
 }

@@ -22,8 +22,8 @@ const MAX_LOG_DIFFERENCE: f64 = 500_000.0;
 /// Lets the syncs of `count` members hang, of which the first is the leader. Afterwards all disks work again.
 pub(super) fn check(cluster: &mut Cluster, count: usize) -> Result<()> {
     let mut members = cluster.members();
-    let has_leader = || common_leader(&members).is_some();
-    cluster.run_until("all members know the leader", ELECTION_LIMIT, has_leader)?;
+    let is_known = || common_leader(&members).is_some();
+    cluster.run_until("all members know the leader", ELECTION_LIMIT, is_known)?;
     let leadership = common_leader(&members).context("no leader")?;
     members.sort_by_key(|member| cluster.id(member.address) != Some(leadership.0));
     let (hanging, working) = members.split_at(count.min(members.len()));
@@ -68,7 +68,9 @@ fn check_takeover(cluster: &mut Cluster, hanging: &[Member], working: &[Member])
         .collect();
     let has_taken_over = || {
         common_leader(working).is_some_and(|(leader, _)| ids.contains(&leader))
-            && hanging.iter().all(is_stalled)
+            && hanging
+                .iter()
+                .all(|member| is_stalled(member) && !has_leader(member))
     };
     cluster.run_until(
         "a member with a working disk leads",
@@ -80,13 +82,11 @@ fn check_takeover(cluster: &mut Cluster, hanging: &[Member], working: &[Member])
         // These writes fill a segment.
         cluster.grow_log()?;
         cluster.grow_log()?;
-        cluster.run(PURGE_TIME);
-        let is_purged = || have_similar_logs(working);
-        cluster.run_until(
-            "the leader purges its log as its followers do",
-            REACTION_TIME,
-            is_purged,
-        )?;
+        cluster.run(PURGE_TIME + REACTION_TIME);
+        ensure!(
+            have_similar_logs(working),
+            "the leader purges its log less than its followers"
+        );
     }
     ensure!(
         !working.iter().any(is_stalled),
@@ -115,6 +115,10 @@ fn start_write(cluster: &Cluster, member: &Member) -> Result<()> {
     let world = &cluster.world;
     probe::start(&world.network, world.runtime(CLIENTS)?, member.address);
     Ok(())
+}
+
+fn has_leader(member: &Member) -> bool {
+    member.node().is_some_and(|node| node.status().leader != 0)
 }
 
 fn is_stalled(member: &Member) -> bool {
