@@ -57,7 +57,7 @@ unit:
 
 ## simulations: run clusters with faults in virtual time, with 30 fixed seeds
 simulations:
-	@nice -n 19 tests/simulation/run.sh --faults --seeds 1..31
+	@nice -n 5 tests/simulation/run.sh --faults --seeds 1..31
 
 ## cluster-unprivileged: test crashes, failovers and snapshot transfers with real processes
 cluster-unprivileged:

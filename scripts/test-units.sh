@@ -26,7 +26,7 @@ test_all() {
   scripts/cargo.sh test "${simulation_packages[@]}" --no-run
   scripts/cargo.sh test "${operator_packages[@]}" --no-run
   # Load cannot disturb virtual time.
-  nice -n 19 scripts/cargo.sh test "${simulation_packages[@]}" "$@" 2>&1 |
+  nice -n 5 scripts/cargo.sh test "${simulation_packages[@]}" "$@" 2>&1 |
     run_beside test_operator "$@" 2>&1 |
     run_beside scripts/cargo.sh test "${server_packages[@]}" "$@"
 }
