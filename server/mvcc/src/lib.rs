@@ -4,6 +4,7 @@
 //! locks only for short steps. The engine always contains the state of one call of `set_applied`. Does not depend on:
 //! raft, lease expiry, users, tokio.
 
+mod bump;
 mod compaction;
 mod compaction_hashes;
 mod error;

@@ -148,16 +148,20 @@ impl Writer {
     pub fn store(&self) -> &Store {
         &self.store
     }
-}
 
-impl Drop for Writer {
-    fn drop(&mut self) {
+    pub(crate) fn stop_threads(&mut self) {
         self.shared.stop();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the store panicked");
             }
         }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.stop_threads();
     }
 }
 

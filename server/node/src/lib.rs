@@ -14,6 +14,7 @@ mod downgrade;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod kubernetes;
 mod lease_time;
 mod lessor;
 mod local_lessor;

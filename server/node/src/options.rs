@@ -100,6 +100,8 @@ pub struct Options {
     pub joins: bool,
     /// Whether all other members are permanently lost (etcd: --force-new-cluster).
     pub force_new: bool,
+    /// By how much `force_new` raises the revision. Without a value it only raises that of a store of Kubernetes.
+    pub revision_bump: Option<u64>,
     pub state_directory: PathBuf,
     /// The directory of the raft log.
     pub log_directory: PathBuf,

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use crate::background;
 use crate::command_cost;
 use crate::downgrade::ClusterDowngrade;
+use crate::kubernetes::revision_bump;
 use crate::lessor::Lessor;
 use crate::local_lessor::LocalLessor;
 use crate::membership::Membership;
@@ -335,7 +336,9 @@ fn raft_options(
         member_id: options.member_id,
         initial_members: members.collect(),
         joins: options.joins,
-        force_new: options.force_new,
+        force_new: options
+            .force_new
+            .then(|| revision_bump(options.revision_bump)),
         peer_urls: options.peer_urls.clone(),
         settings: options.raft,
         log_directory: options.log_directory.clone(),

@@ -49,15 +49,9 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
-    /// With `force_new` this member counts as a member even if the table says that it was removed.
-    pub(crate) fn new(
-        options: leadership::Options,
-        applied: u64,
-        members: Arc<Members>,
-        force_new: bool,
-    ) -> Self {
+    pub(crate) fn new(options: leadership::Options, applied: u64, members: Arc<Members>) -> Self {
         let member_id = options.member_id;
-        let removed = members.is_removed(member_id) && !force_new;
+        let removed = members.is_removed(member_id);
         Self {
             member_id,
             waiters: ProposalWaiters::default(),
@@ -259,7 +253,7 @@ mod tests {
 
     #[test]
     fn had_leader_since_includes_a_leader_that_was_lost_later() {
-        let shared = SharedState::new(options(), 0, Arc::default(), false);
+        let shared = SharedState::new(options(), 0, Arc::default());
         let first = Instant::now();
         assert!(!shared.had_leader_since(first));
         shared.set_leadership(2, 1);
@@ -275,6 +269,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "the applied index falls from 5 to 4")]
     fn the_applied_index_only_advances() {
-        SharedState::new(options(), 5, Arc::default(), false).set_applied(4);
+        SharedState::new(options(), 5, Arc::default()).set_applied(4);
     }
 }

@@ -213,6 +213,9 @@ fn cluster(values: &Values, source: Source, addresses: &advertise::Addresses) ->
             _ => ClusterState::New,
         },
         force_new: values.bool("force-new-cluster"),
+        revision_bump: values
+            .is_set("force-new-cluster-bump-amount")
+            .then(|| values.unsigned("force-new-cluster-bump-amount")),
         member_rules: MemberRules {
             strict: values.bool("strict-reconfig-check"),
             learners_max: usize::try_from(values.signed("max-learners")).unwrap_or(0),

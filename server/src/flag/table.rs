@@ -111,6 +111,7 @@ pub const FLAGS: &[Flag] = {
         flag(MetaStore, "prefix-quota-bytes", Kind::List, "", Config, Effective, "Maximum bytes below key prefixes, as prefix=number, separated by commas."),
         flag(MetaStore, "prefix-quota-keys", Kind::List, "", Config, Effective, "Maximum number of keys below key prefixes, as prefix=number, separated by commas."),
         flag(MetaStore, "raft-log-retention-bytes", UINT64, "1073741824", Config, Effective, "Bytes of the log that are retained for members that are behind."),
+        flag(MetaStore, "force-new-cluster-bump-amount", UINT64, "1000000000", Config, Effective, "Number that --force-new-cluster adds to the revision if it removes voters; 0 keeps the revision and the history. If it is not set, it applies only to a store of Kubernetes."),
         flag(MetaStore, "client-cert-allowed-cn", Kind::List, "", ClientSecurity("allowed-cn"), Effective, "Common names, separated by commas, one of which a client's certificate must have. In etcd it exists in the configuration file only."),
         //
         flag(Clustering, "initial-advertise-peer-urls", URLS, "http://localhost:2380", ConfigJson, Effective, "URLs under which other members reach this one."),

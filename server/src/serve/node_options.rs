@@ -36,6 +36,7 @@ pub(super) async fn node_options(
         initial_members: identity.members,
         joins: identity.joins,
         force_new: config.cluster.force_new,
+        revision_bump: config.cluster.revision_bump,
         state_directory: directory.state().to_owned(),
         log_directory: directory.log().to_owned(),
         engine: config.data.location.engine,

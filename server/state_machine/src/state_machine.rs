@@ -94,6 +94,13 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Raises the revision to `revision` and marks it compacted. No entry does this, so the caller must ensure that other
+    /// members get the state by a snapshot.
+    pub fn bump_revision(&mut self, revision: i64) -> Result<(), FatalError> {
+        let (store, writer) = self.writer.bump_revision(revision)?;
+        self.replace_store(store, writer)
+    }
+
     pub fn add_observer(&mut self, observer: Box<dyn Observer>) {
         self.observers.push(observer);
     }

@@ -262,6 +262,7 @@ fn options(
         peer_urls: vec![peer_url(address)],
         joins: config.joins,
         force_new: false,
+        revision_bump: None,
         member_rules: MemberRules {
             strict: true,
             learners_max: 1,

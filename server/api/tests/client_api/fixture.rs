@@ -145,6 +145,7 @@ fn node_options(directory: &std::path::Path) -> metastore_node::Options {
         peer_urls: Vec::new(),
         joins: false,
         force_new: false,
+        revision_bump: None,
         member_rules: MemberRules {
             strict: true,
             learners_max: 1,

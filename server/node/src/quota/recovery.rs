@@ -21,10 +21,9 @@ use tokio::time::Instant;
 use super::growth::{COMPACTOR_KEY, Reserve, growth_of, limited_puts, puts};
 use super::{QuotaMetrics, largest_group};
 use crate::error::Error;
+use crate::kubernetes::is_kubernetes_store;
 use crate::options::QuotaRecovery;
 
-/// kube-apiserver creates this key at its first start, and [`COMPACTOR_KEY`] only five minutes later.
-const SYSTEM_NAMESPACE_KEY: &[u8] = b"/registry/namespaces/kube-system";
 /// The margin is this fraction of the quota. A compaction aims at the quota less one margin.
 const MARGIN_SHARE: u64 = 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -139,10 +138,9 @@ impl Recovery {
     }
 
     pub(super) fn is_active(&self) -> bool {
-        let exists = |key: &[u8]| self.store.count_keys(key, &[]) > 0;
         match self.mode {
             _ if self.limit == 0 => false,
-            QuotaRecovery::Kubernetes => exists(COMPACTOR_KEY) || exists(SYSTEM_NAMESPACE_KEY),
+            QuotaRecovery::Kubernetes => is_kubernetes_store(&self.store),
             QuotaRecovery::Always => true,
             QuotaRecovery::Never => false,
         }

@@ -41,7 +41,7 @@ pub fn apply_log(directory: PathBuf, machine: &mut StateMachine) -> io::Result<u
     Ok(unconfirmed)
 }
 
-fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Result<()> {
+pub(crate) fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Result<()> {
     let position = log_position(entry.log_id);
     if machine
         .applied()

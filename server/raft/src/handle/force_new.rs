@@ -2,108 +2,210 @@
 //! permanently lost (etcd: --force-new-cluster, `NewConfigChangeEntries` of `server/etcdserver/bootstrap.go`).
 //!
 //! Before raft runs, two entries of a new term are appended to the log: the first makes this member the only voter, the
-//! second removes the others from the table of members. The existing log is kept, committed or not. So no acknowledged
-//! write is lost, and an unacknowledged one may be applied, as after any election.
+//! second removes the others from the table of members. The existing log is kept, committed or not. So no write that this
+//! member has acknowledged is lost, and an unacknowledged one may be applied, as after any election.
+//!
+//! The other voters may have assigned revisions that this member has not seen, so the second entry can ask for a higher
+//! revision. Applying the entry does not raise it, because earlier versions would not: this member changes its state and purges
+//! the log, and later members get a snapshot.
+//!
+//! Guarantees: the append is the only decision. A crash before it changes no data, and after it every start completes the
+//! remaining steps before raft runs, with or without the flag. Such a start may raise the revision a second time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
-use metastore_proto::commandpb::{OnlyMember, command::Request};
+use futures::TryStreamExt;
+use metastore_blocking::block_in_place;
+use metastore_proto::commandpb::{OnlyMember, RevisionBump, command::Request};
 use metastore_proto::requests::command;
-use metastore_state_machine::Members;
-use openraft::storage::{RaftLogReader, RaftLogStorage};
+use metastore_state_machine::StateMachine;
+use openraft::EntryPayload;
+use openraft::storage::RaftLogStorage;
 
-use crate::error::StartError;
-use crate::log::store::LogStore;
-use crate::types::{Entry, LogId, Membership, PeerNode, Proposal, Vote, log_id};
+use crate::apply::replay::apply_entry;
+use crate::log::store::{EntryStream, LogStore};
+use crate::types::{self, Entry, LogId, Membership, PeerNode, Proposal, Vote, log_id};
 
-/// Makes `member` the only one. Does nothing if there is no log. `members` and `applied` describe its state.
-pub(crate) async fn force_new_cluster(
-    log: &mut LogStore,
-    member: u64,
-    configured_urls: &[String],
-    members: &Members,
-    applied: Option<LogId>,
-) -> Result<(), StartError> {
-    let failed = |error: std::io::Error| StartError::Other(format!("force a new cluster: {error}"));
-    // A crash can leave the state ahead of the log. Entries at indexes that are applied already would have no effect.
-    if let Some(applied) = applied.filter(|applied| applied.index >= log.length()) {
-        log.purge(applied).await.map_err(failed)?;
+/// No revision is raised beyond this one, so that later writes cannot overflow.
+const MAX_RAISED_REVISION: i64 = 1 << 62;
+
+/// The log and the state of a member whose raft does not run yet.
+pub(super) struct Survivor<'a> {
+    pub(super) id: u64,
+    pub(super) log: &'a mut LogStore,
+    pub(super) machine: &'a mut StateMachine,
+}
+
+impl Survivor<'_> {
+    /// Completes an interrupted attempt. Then, with `force_new`, makes this member the only one, unless it has no log.
+    pub(super) async fn recover(
+        &mut self,
+        force_new: Option<&RevisionBump>,
+        configured_urls: &[String],
+    ) -> io::Result<()> {
+        self.complete().await?;
+        if let Some(bump) = force_new {
+            self.append_entries(bump, configured_urls).await?;
+            self.complete().await?;
+        }
+        Ok(())
     }
-    let Some(last) = log.last() else {
-        return Ok(());
-    };
-    let vote = log.get_log_reader().await.read_vote().await;
-    let voted = vote.map_err(failed)?.map_or(0, |vote| vote.leader_id.term);
-    let term = voted.max(last.committed_leader_id().term) + 1;
-    let current = members.get(member);
-    // A removed member is no longer in the table, and without a URL no other member could join it.
-    let peer_urls = current.map(|member| member.peer_urls.as_slice());
-    let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
-    let node = PeerNode {
-        name: current
-            .map(|member| member.name.as_str().into())
-            .unwrap_or_default(),
-        peer_urls: peer_urls.unwrap_or(configured_urls).into(),
-    };
-    let only_member = OnlyMember {
-        member_id: member,
-        peer_urls: node.peer_urls.to_vec(),
-    };
-    let membership = Membership::new(
-        vec![BTreeSet::from([member])],
-        BTreeMap::from([(member, node)]),
-    );
-    let membership = membership.map_err(|error| StartError::Other(error.to_string()))?;
-    tracing::warn!(
-        local_member_id = format_args!("{member:x}"),
-        last_index = last.index,
-        "forcing restart member: it is the only one of its cluster from now on"
-    );
-    let entry = |offset: u64, payload| Entry {
-        log_id: log_id(term, last.index + offset),
-        payload,
-    };
-    let proposal = Proposal::without_client(command(Request::OnlyMember(only_member)));
-    let entries = vec![
-        entry(1, openraft::EntryPayload::Membership(membership)),
-        entry(2, openraft::EntryPayload::Normal(proposal)),
-    ];
-    log.save_vote(&Vote::new(term, member))
-        .await
-        .map_err(failed)?;
-    let committed = entries.last().map(|entry| entry.log_id);
-    log.append_and_wait(entries).await.map_err(failed)?;
-    // Raft then applies them before it accepts a message. Otherwise a former leader that still runs could replace them.
-    log.save_committed(committed).await.map_err(failed)
+
+    async fn append_entries(&mut self, bump: &RevisionBump, urls: &[String]) -> io::Result<()> {
+        // A crash can leave the state ahead of the log. Entries at indexes that are applied already would have no effect.
+        let applied = self.machine.applied();
+        if let Some(applied) = applied.filter(|applied| applied.index >= self.log.length()) {
+            self.purge(log_id(applied.term, applied.index)).await?;
+        }
+        let Some(last) = self.log.last() else {
+            return Ok(());
+        };
+        let needs_bump = bump.amount > 0 && self.has_other_voters().await?;
+        let revision = self.machine.store().revision();
+        if needs_bump && revision.saturating_add_unsigned(bump.amount) > MAX_RAISED_REVISION {
+            return Err(io::Error::other(format!(
+                "revision {revision} cannot be raised by {}: lower --force-new-cluster-bump-amount",
+                bump.amount
+            )));
+        }
+        let node = self.peer_node(urls);
+        let only_member = OnlyMember {
+            member_id: self.id,
+            peer_urls: node.peer_urls.to_vec(),
+            revision_bump: needs_bump.then(|| bump.clone()),
+        };
+        let voters = vec![BTreeSet::from([self.id])];
+        let membership = Membership::new(voters, BTreeMap::from([(self.id, node)]));
+        let membership = membership.map_err(io::Error::other)?;
+        tracing::warn!(
+            local_member_id = format_args!("{:x}", self.id),
+            last_index = last.index,
+            "forcing restart member: it is the only one of its cluster from now on"
+        );
+        let voted = self.log.vote().map_or(0, |vote| vote.leader_id.term);
+        let term = voted.max(last.committed_leader_id().term) + 1;
+        let entry = |offset: u64, payload| Entry {
+            log_id: log_id(term, last.index + offset),
+            payload,
+        };
+        let proposal = Proposal::without_client(command(Request::OnlyMember(only_member)));
+        let entries = vec![
+            entry(1, EntryPayload::Membership(membership)),
+            entry(2, EntryPayload::Normal(proposal)),
+        ];
+        self.log.save_vote(&Vote::new(term, self.id)).await?;
+        self.log.append_and_wait(entries).await
+    }
+
+    fn peer_node(&self, configured_urls: &[String]) -> PeerNode {
+        let members = self.machine.view().members();
+        let current = members.get(self.id);
+        // A removed member is no longer in the table, and without a URL no other member could join it.
+        let peer_urls = current.map(|member| member.peer_urls.as_slice());
+        let peer_urls = peer_urls.filter(|urls| !urls.is_empty());
+        PeerNode {
+            name: current.map_or("", |member| member.name.as_str()).into(),
+            peer_urls: peer_urls.unwrap_or(configured_urls).into(),
+        }
+    }
+
+    /// Returns whether raft's newest membership, applied or not, has another voter.
+    async fn has_other_voters(&mut self) -> io::Result<bool> {
+        let stored = types::stored_membership_of(self.machine.raft_membership())?;
+        let mut newest = stored.membership().clone();
+        let mut entries = self.unapplied_entries();
+        while let Some(entry) = entries.try_next().await? {
+            if let EntryPayload::Membership(membership) = entry.payload {
+                newest = membership;
+            }
+        }
+        Ok(newest.voter_ids().any(|voter| voter != self.id))
+    }
+
+    fn unapplied_entries(&self) -> EntryStream {
+        let next = self.machine.applied().map_or(0, |last| last.index + 1);
+        self.log.entries(next..self.log.length())
+    }
+
+    /// Executes the steps after the append, if the log ends with it.
+    async fn complete(&mut self) -> io::Result<()> {
+        let Some((last, request)) = self.pending_request().await? else {
+            return Ok(());
+        };
+        self.apply_log().await?;
+        let Some(bump) = request.revision_bump else {
+            return Ok(());
+        };
+        let exists = |key: &String| self.machine.store().count_keys(key.as_bytes(), &[]) > 0;
+        if !bump.if_any_key.is_empty() && !bump.if_any_key.iter().any(exists) {
+            tracing::warn!(
+                "the revision is not raised, so revisions of lost writes are used again; restart clients that watch or cache keys"
+            );
+            return Ok(());
+        }
+        // From here on no member can build the state from the log, even if an earlier version continues after a crash.
+        let term = last.committed_leader_id().term;
+        self.purge(log_id(term, last.index - 1)).await?;
+        self.bump_revision(bump.amount)?;
+        self.purge(last).await
+    }
+
+    /// Returns the last entry if this member has forced it, and raft has not run since.
+    async fn pending_request(&mut self) -> io::Result<Option<(LogId, OnlyMember)>> {
+        // A leader's vote is granted before it appends, so a usual start reads no entry.
+        let is_forced = |last: &LogId| {
+            let vote = Vote::new(last.committed_leader_id().term, self.id);
+            self.log.vote() == Some(vote) && self.log.purged() < Some(last.index)
+        };
+        let Some(last) = self.log.last().filter(is_forced) else {
+            return Ok(None);
+        };
+        let mut entries = self.log.entries(last.index..last.index + 1);
+        let payload = entries.try_next().await?.map(|entry| entry.payload);
+        let Some(EntryPayload::Normal(proposal)) = payload else {
+            return Ok(None);
+        };
+        let mut batch = proposal.take_entry().map_err(io::Error::other)?;
+        match batch.commands.pop().and_then(|command| command.request) {
+            Some(Request::OnlyMember(request)) => Ok(Some((last, request))),
+            _ => Ok(None),
+        }
+    }
+
+    /// Commits and applies all entries, and flushes the state. So no former leader can replace them, and no later start finds
+    /// a removal of this member that they have undone.
+    async fn apply_log(&mut self) -> io::Result<()> {
+        let last = self.log.last();
+        self.log.save_committed(last).await?;
+        self.log.wait_until_durable().await?;
+        let mut entries = self.unapplied_entries();
+        while let Some(entry) = entries.try_next().await? {
+            block_in_place(|| apply_entry(self.machine, &entry))?;
+        }
+        self.machine.publish_events();
+        block_in_place(|| self.machine.store().flush()).map_err(io::Error::other)?;
+        Ok(())
+    }
+
+    fn bump_revision(&mut self, amount: u64) -> io::Result<()> {
+        let previous_revision = self.machine.store().revision();
+        let raised = previous_revision.saturating_add_unsigned(amount);
+        let revision = raised.min(MAX_RAISED_REVISION).max(previous_revision + 1);
+        block_in_place(|| self.machine.bump_revision(revision)).map_err(io::Error::other)?;
+        tracing::warn!(
+            previous_revision,
+            revision,
+            "raised the revision and marked it compacted; clients must read their keys again"
+        );
+        Ok(())
+    }
+
+    async fn purge(&mut self, last: LogId) -> io::Result<()> {
+        self.log.purge(last).await?;
+        self.log.wait_until_durable().await
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_entries_are_committed_and_follow_a_state_that_is_ahead_of_the_log() {
-        for (length, applied, last) in [(5, 2, 6), (5, 4, 6), (5, 5, 7), (5, 9, 11), (0, 9, 11)] {
-            let directory = tempfile::tempdir().unwrap();
-            let open = || LogStore::open(metastore_wal::Options::new(directory.path().to_owned()));
-            let mut log = open().unwrap();
-            for index in 0..length {
-                let (log_id, payload) = (log_id(1, index), openraft::EntryPayload::Blank);
-                log.append_and_wait(vec![Entry { log_id, payload }])
-                    .await
-                    .unwrap();
-            }
-            let applied = Some(log_id(1, applied));
-            force_new_cluster(&mut log, 1, &[], &Members::default(), applied)
-                .await
-                .unwrap();
-            assert_eq!(log.committed(), log.last());
-            drop(log);
-            assert_eq!(
-                open().unwrap().last(),
-                Some(log_id(2, last)),
-                "{length}, {applied:?}"
-            );
-        }
-    }
-}
+mod tests;

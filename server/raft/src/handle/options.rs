@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_peer::Connect;
+use metastore_proto::commandpb::RevisionBump;
 
 use crate::apply::adapter::IsSlowCommand;
 use crate::lease_requests::PrimaryLessor;
@@ -45,8 +46,8 @@ pub struct Options {
     pub initial_members: BTreeMap<u64, PeerNode>,
     /// Whether an empty member joins an existing cluster, and waits for its log instead of bootstrapping.
     pub joins: bool,
-    /// Whether all other members are permanently lost (etcd: --force-new-cluster).
-    pub force_new: bool,
+    /// Set if all other members are permanently lost (etcd: --force-new-cluster). The bump applies if one of them votes.
+    pub force_new: Option<RevisionBump>,
     /// The peer URLs in the flags. With `force_new` they are used if the cluster has forgotten this member.
     pub peer_urls: Vec<String>,
     pub log_directory: PathBuf,

@@ -21,7 +21,7 @@ use crate::disk::slow_sync;
 use crate::error::{Failure, StartError};
 use crate::feature_level::LevelTracker;
 use crate::handle::bootstrap;
-use crate::handle::force_new;
+use crate::handle::force_new::Survivor;
 use crate::leadership;
 use crate::log::store::LogStore;
 use crate::membership::sync;
@@ -40,7 +40,7 @@ use crate::shared_state::SharedState;
 use crate::snapshot::SnapshotCache;
 use crate::state_directory::StateDirectory;
 use crate::timeouts::Timeouts;
-use crate::types::log_id;
+use crate::types::error_cause::is_corruption;
 
 impl RaftHandle {
     /// Opens the log, replays it and joins the group. All tasks of raft run on `runtime`.
@@ -62,13 +62,13 @@ impl RaftHandle {
 
     async fn start_replica(
         options: Options,
-        machine: StateMachine,
+        mut machine: StateMachine,
         store: Store,
         directory: Arc<StateDirectory>,
         runtime: Handle,
     ) -> Result<Self, StartError> {
         let disk_space = DiskSpace::new(options.needs_space);
-        let log = open_log(&options, &machine, &disk_space).await?;
+        let log = open_log(&options, &mut machine, &disk_space).await?;
         disk_space.follow_store_health(&store);
         let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
         let purged_log = log.clone();
@@ -161,12 +161,7 @@ fn shared_state(
         early_election: options.settings.early_election,
         seed: rand::random(),
     };
-    Arc::new(SharedState::new(
-        leadership,
-        applied,
-        members,
-        options.force_new,
-    ))
+    Arc::new(SharedState::new(leadership, applied, members))
 }
 
 fn peers(options: &Options, timeouts: Timeouts, runtime: &Handle) -> Peers {
@@ -176,10 +171,10 @@ fn peers(options: &Options, timeouts: Timeouts, runtime: &Handle) -> Peers {
     Peers::new(cluster, member, connect, times, runtime.clone())
 }
 
-/// Opens the log that belongs to the state of `machine`.
+/// Opens the log that belongs to the state of `machine`, and forces a new cluster if that was requested.
 async fn open_log(
     options: &Options,
-    machine: &StateMachine,
+    machine: &mut StateMachine,
     disk_space: &Arc<DiskSpace>,
 ) -> Result<LogStore, StartError> {
     let directory = &options.log_directory;
@@ -193,12 +188,18 @@ async fn open_log(
     if log.purged() > machine.applied().map(|position| position.index) {
         return Err(StartError::StateMissing);
     }
-    if options.force_new {
-        let members = machine.view().members();
-        let applied = machine.applied().map(|last| log_id(last.term, last.index));
-        let (member, urls) = (options.member_id, &options.peer_urls);
-        force_new::force_new_cluster(&mut log, member, urls, &members, applied).await?;
-    }
+    let mut survivor = Survivor {
+        id: options.member_id,
+        log: &mut log,
+        machine,
+    };
+    let recovery = survivor.recover(options.force_new.as_ref(), &options.peer_urls);
+    recovery.await.map_err(|error| {
+        StartError::Storage(Failure {
+            reason: format!("force a new cluster: {error}"),
+            is_corruption: is_corruption(&error),
+        })
+    })?;
     Ok(log)
 }
 

@@ -232,7 +232,7 @@ fn options(id: u64, ids: &[u64], directory: &Path, connect: Connect) -> Options 
         member_id: id,
         initial_members: ids.iter().map(node).collect(),
         joins: false,
-        force_new: false,
+        force_new: None,
         peer_urls: vec![url(id)],
         settings: metastore_raft::Settings {
             heartbeat: Duration::from_millis(50),

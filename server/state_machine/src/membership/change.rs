@@ -166,7 +166,7 @@ mod tests {
         members.remove(3).expect("removed");
         members.retain_only(&OnlyMember {
             member_id: 3,
-            peer_urls: Vec::new(),
+            ..OnlyMember::default()
         });
         let remaining: Vec<_> = members
             .iter()

@@ -30,6 +30,7 @@ mod one_way;
 mod privileged;
 mod quota_recovery;
 mod resources;
+mod revision_bump;
 mod runbooks;
 mod slow;
 mod snapshot;
