@@ -16,6 +16,7 @@ pub mod faults;
 pub mod filter;
 pub mod load;
 pub mod memory_limit;
+pub mod mistakes;
 pub mod power;
 pub mod proxy;
 pub mod revision_watcher;

@@ -119,7 +119,7 @@ impl Process {
             // A process that has exited in the meantime does not run either.
             let stat = std::fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
             let state = stat.rsplit(')').next().unwrap_or_default().trim_start();
-            if !state.is_empty() && !state.starts_with('T') {
+            if !state.is_empty() && !state.starts_with(['T', 'Z']) {
                 return Ok(false);
             }
         }

@@ -24,6 +24,7 @@ mod maintenance;
 mod members;
 mod memory;
 mod memory_demand;
+mod mistakes;
 mod names_and_certificates;
 mod offline;
 mod one_way;

@@ -1,0 +1,231 @@
+//! Snapshots, change archives and restores.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use metastore_harness::{Engine, Signal, TOKEN};
+use metastore_proto::etcdserverpb::SnapshotRequest;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::timeout;
+
+use super::clients::RESPONSE_TIMEOUT;
+use super::processes::path_flag;
+use super::{Sequence, TIMEOUT};
+use crate::mistakes::files;
+use crate::mistakes::step::{Changes, Node};
+use crate::mistakes::verdict::{Violation, require};
+use crate::mistakes::writes::{View, Writes};
+
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    file: PathBuf,
+    revision: i64,
+    writes: Writes,
+}
+
+#[derive(Clone)]
+pub(super) struct Archive {
+    directory: PathBuf,
+    /// What the cluster had at `gap`, all of which the archiver has reported as archived.
+    view: View,
+    /// The time before the last start of the archiver.
+    gap: OffsetDateTime,
+}
+
+impl Snapshot {
+    fn archive_directory(&self) -> PathBuf {
+        self.file.with_extension("archive")
+    }
+}
+
+impl Sequence {
+    pub(super) async fn save(&mut self, node: Node) -> Result<()> {
+        if self.read_all().await?.contains_key(&node) && self.checker.takes_writes(node) {
+            self.download_snapshot(node, self.checker.must_serve(node))
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn download_snapshot(&mut self, node: Node, must_succeed: bool) -> Result<()> {
+        let download = async {
+            let mut stream = self
+                .clients(node)?
+                .maintenance
+                .snapshot(SnapshotRequest {})
+                .await?;
+            let mut content = Vec::new();
+            while let Some(part) = stream.get_mut().message().await? {
+                content.extend_from_slice(&part.blob);
+            }
+            anyhow::Ok(content)
+        };
+        match timeout(TIMEOUT, download)
+            .await
+            .context("a snapshot hangs")?
+        {
+            Ok(content) => {
+                let file = self.new_snapshot_path();
+                fs::write(&file, content)?;
+                self.keep_snapshot(node, file).await
+            }
+            Err(error) => {
+                self.note(node, format!("gives no snapshot: {error}"));
+                Ok(require(!must_succeed, Violation::FalseAlarm(node))?)
+            }
+        }
+    }
+
+    pub(super) async fn save_offline(&mut self, node: Node) -> Result<()> {
+        self.end(&[node], Signal::KILL).await?;
+        let file = self.new_snapshot_path();
+        let arguments = [
+            path_flag("data-dir", &self.data_dir(node)),
+            file.display().to_string(),
+        ];
+        if self
+            .run_command(
+                node,
+                "snapshot save",
+                &arguments,
+                self.checker.has_intact_store(node),
+            )
+            .await?
+        {
+            self.keep_snapshot(node, file).await?;
+        }
+        Ok(())
+    }
+
+    fn new_snapshot_path(&self) -> PathBuf {
+        self.path(&format!("snapshot-{}.db", self.trace.len()))
+    }
+
+    async fn keep_snapshot(&mut self, node: Node, file: PathBuf) -> Result<()> {
+        let writes = self.workload.find_in(&file);
+        let mut status = self.spawn_command("snapshot status", &[file.display().to_string()])?;
+        status.wait(TIMEOUT).await?;
+        let line = status.tail(1);
+        self.note(node, format!("is saved with {writes:?}: {line}"));
+        let revision = line.split(", ").nth(1).and_then(|field| field.parse().ok());
+        self.checker
+            .check_snapshot(node, revision.map_or(&Writes::new(), |_| &writes))?;
+        self.snapshot = revision.map(|revision| Snapshot {
+            file,
+            revision,
+            writes,
+        });
+        Ok(())
+    }
+
+    pub(super) async fn archive_changes(&mut self) -> Result<()> {
+        let source = self.read_all().await?.pop_first();
+        let Some(((node, view), snapshot)) = source.zip(self.snapshot.clone()) else {
+            return Ok(());
+        };
+        let (directory, gap) = (snapshot.archive_directory(), OffsetDateTime::now_utc());
+        let arguments = [
+            format!("--from={}", self.cluster.member(node).client_url()),
+            format!("--after={}", snapshot.revision),
+            path_flag("into", &directory),
+            "--every=1".to_owned(),
+        ];
+        let must_succeed = self.checker.has_one_history() && self.checker.must_serve(node);
+        let limit = if must_succeed {
+            TIMEOUT
+        } else {
+            RESPONSE_TIMEOUT * 2
+        };
+        let mut archiver = self.spawn_command("archive-changes", &arguments)?;
+        let is_complete = |line: &str| {
+            line.parse()
+                .is_ok_and(|revision: i64| revision >= view.revision)
+        };
+        let has_caught_up = archiver.wait_for_line(is_complete, limit).await.is_ok();
+        self.note(node, format!("is archived: {}", archiver.tail(1)));
+        require(has_caught_up || !must_succeed, Violation::FalseAlarm(node))?;
+        if has_caught_up {
+            archiver.signal(Signal::TERM)?;
+            archiver.wait(TIMEOUT).await?;
+            self.archive = Some(Archive {
+                directory,
+                view,
+                gap,
+            });
+        }
+        Ok(())
+    }
+
+    /// Restores beside the data directories, and replaces them if that succeeds.
+    pub(super) async fn restore(&mut self, nodes: &[Node], changes: Changes) -> Result<()> {
+        let Some(snapshot) = self.snapshot.clone() else {
+            return Ok(());
+        };
+        let engine = match self.setup.engine {
+            Engine::RocksDb => "rocksdb",
+            Engine::Memory => "memory",
+        };
+        let mut common = vec![
+            snapshot.file.display().to_string(),
+            self.initial_cluster_flag(),
+            format!("--initial-cluster-token={TOKEN}"),
+            format!("--storage-engine={engine}"),
+        ];
+        let (mut writes, mut must_succeed) = (snapshot.writes.clone(), true);
+        if let Some(archive) = self.archive.as_ref().filter(|_| changes != Changes::None) {
+            common.extend(self.prepare_changes(archive, changes)?);
+            writes.extend(archive.view.writes_after(snapshot.revision));
+            must_succeed = changes == Changes::All
+                && archive.directory == snapshot.archive_directory()
+                && self.checker.has_one_history();
+        }
+        for &node in nodes {
+            let member = &self.cluster.members()[node];
+            let mut arguments = common.clone();
+            arguments.extend([
+                path_flag("data-dir", &member.data_dir().with_extension("restored")),
+                format!("--name={}", member.name()),
+                format!("--initial-advertise-peer-urls={}", member.peer_url()),
+            ]);
+            if !self
+                .run_command(node, "snapshot restore", &arguments, must_succeed)
+                .await?
+            {
+                return Ok(());
+            }
+            must_succeed = true;
+        }
+        self.end(nodes, Signal::KILL).await?;
+        for directory in nodes.iter().map(|node| self.data_dir(*node)) {
+            files::remove(&directory)?;
+            fs::rename(directory.with_extension("restored"), directory)?;
+        }
+        self.checker.record_restore(nodes, &writes);
+        Ok(())
+    }
+
+    /// Concatenates the files of an archive, and returns the flags that restore them.
+    fn prepare_changes(&self, archive: &Archive, changes: Changes) -> Result<Vec<String>> {
+        let mut content = Vec::new();
+        for file in files::list(&archive.directory) {
+            if files::has_extension(&file, "changes") {
+                content.extend(fs::read(file)?);
+            }
+        }
+        let mut flags = vec![path_flag("changes", &self.path("changes"))];
+        match changes {
+            Changes::Damaged(position) if !content.is_empty() => {
+                let offset = content.len() * position / 1000;
+                content[offset] ^= 1;
+            }
+            Changes::UntilGap => {
+                flags.push(format!("--until-time={}", archive.gap.format(&Rfc3339)?))
+            }
+            _ => {}
+        }
+        fs::write(self.path("changes"), content)?;
+        Ok(flags)
+    }
+}

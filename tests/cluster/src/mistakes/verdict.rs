@@ -1,0 +1,83 @@
+//! What the checker rejects, and the few losses that it accepts.
+
+use std::fmt;
+
+use super::step::Node;
+use super::writes::{WriteId, Writes};
+
+/// A loss that no member can know about. `limitations.md` has the same list. A further one needs two runs that the
+/// member cannot tell apart, in one of which it must serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exception {
+    RolledBack,
+    EmptiedMajority,
+    Founder,
+    OlderBinary,
+}
+
+/// Why a read may lack an acknowledged write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Excuse {
+    /// An administrator has asked for the loss, with a restore or `import revert`.
+    Requested,
+    Exception(Exception),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Violation {
+    LostWrites(Node, Writes),
+    /// A key or value that no client has written.
+    WrongData(Node),
+    /// The write has another revision or predecessor than in an earlier response.
+    MixedHistories(Node, WriteId),
+    RevisionUsedAgain(Node, i64),
+    LastCopyDestroyed(Node, Writes),
+    IncompleteSnapshot(Node, Writes),
+    FounderServesAfterContact(Node),
+    AcknowledgesWithoutDirectory(Node),
+    IntactQuorumDoesNotServe(Node),
+    /// A member or a command has refused intact data.
+    FalseAlarm(Node),
+    /// A panic, a signal, an unknown exit code, or an exit without a message.
+    NoReason(Node),
+}
+
+pub(crate) type Verdict = Result<(), Violation>;
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?}")
+    }
+}
+
+impl std::error::Error for Violation {}
+
+pub(crate) fn require(condition: bool, violation: Violation) -> Verdict {
+    if condition { Ok(()) } else { Err(violation) }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_manual_lists_the_same_exceptions() {
+        let source = include_str!("verdict.rs").lines();
+        let body = source
+            .skip_while(|line| !line.contains("enum Exception"))
+            .skip(1);
+        let variants = body.take_while(|line| *line != "}");
+        let variants: Vec<_> = variants.map(|line| line.trim_matches([' ', ','])).collect();
+        assert_eq!(variants.len(), 4);
+        for page in [
+            include_str!("../../../../docs/en/limitations.md"),
+            include_str!("../../../../docs/zh/limitations.md"),
+        ] {
+            let section = page
+                .split("\n## ")
+                .find(|text| text.contains("<!-- exception: "));
+            let items = section.unwrap().split("\n- ").skip(1);
+            let marks = items.map(|item| item.split_once("<!-- exception: ").unwrap().1);
+            let names: Vec<_> = marks.map(|mark| mark.split_once(' ').unwrap().0).collect();
+            assert_eq!(names, variants);
+        }
+    }
+}
