@@ -43,6 +43,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_client(services)
         .build_server(services)
         .bytes(".")
+        .boxed(".peerpb.AppendRequest.history")
+        .boxed(".peerpb.HelloRequest.history")
+        .boxed(".peerpb.HelloResponse.history")
+        .boxed(".peerpb.SnapshotHeader.history")
+        .boxed(".peerpb.VoteRequest.history")
         .compile_fds(described)?;
     Ok(())
 }

@@ -49,6 +49,10 @@ pub(crate) fn run(shared: &StoreInner) {
             let applied = checkpoint.applied.as_ref().filter(|_| is_end);
             if let Some(applied) = applied {
                 append(&mut batch, &checkpoint.system);
+                let running = &checkpoint.running_row;
+                if !running.name.is_empty() {
+                    batch.put(Keyspace::System, running.name, &running.value);
+                }
                 batch.put(Keyspace::System, APPLIED_KEY, applied);
             }
             let write = || match applied {

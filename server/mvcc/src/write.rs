@@ -22,7 +22,7 @@ use crate::read::scan::{Scan, ScanControl};
 use crate::recent_events::RecentEvents;
 use crate::record::KeyValue;
 use crate::shared::StoreInner;
-use crate::shared::checkpoints::{ChangeBytes, pending_cost};
+use crate::shared::checkpoints::{ChangeBytes, RunningRow, pending_cost};
 use crate::{Error, PrevKv, Query, RangeResult, Revision, Store, system_rows};
 
 /// Number of changes for which the next transaction keeps memory allocated.
@@ -69,6 +69,7 @@ pub struct Writer {
     shared: Arc<StoreInner>,
     /// System rows since the last checkpoint.
     system: Batch,
+    running_row: RunningRow,
     uncheckpointed: UncheckpointedChanges,
     scratch: Vec<u8>,
     threads: Vec<JoinHandle>,
@@ -80,6 +81,7 @@ impl Writer {
             store,
             shared,
             system: Batch::new(),
+            running_row: RunningRow::default(),
             uncheckpointed: UncheckpointedChanges::default(),
             scratch: Vec::new(),
             threads,
@@ -107,6 +109,12 @@ impl Writer {
         persister.mark_part(self.uncheckpointed.end, bytes, options);
     }
 
+    /// Sets the one row of `System` that changes with each checkpoint. Unlike with [`Txn::put_system`], the engine receives
+    /// only the last value of each batch.
+    pub fn set_running_row(&mut self, name: &'static [u8], value: &[u8]) {
+        self.running_row.set(name, value);
+    }
+
     /// Adds a checkpoint: all transactions so far belong to `applied`, an opaque log position, and are written to the
     /// engine atomically with it. Transactions are not written before this call. Waits while more than
     /// `Options::pending_bytes` are pending.
@@ -114,7 +122,7 @@ impl Writer {
         self.shared.persister.add_checkpoint(
             self.uncheckpointed.end,
             std::mem::take(&mut self.uncheckpointed.bytes),
-            &mut self.system,
+            (&mut self.system, &self.running_row),
             applied,
             self.shared.options.pending_bytes,
         );

@@ -160,7 +160,11 @@ impl Node {
     /// Waits until clients can be served: there is a leader, everything that was committed before is applied on this
     /// member, and the cluster knows this member's client URLs.
     pub async fn wait_ready(&self, name: &str, client_urls: &[String]) {
-        while !self.is_stopped() && self.read_barrier().await.is_err() {}
+        while !self.is_stopped() {
+            if self.read_barrier().await.is_ok() && self.inner.raft.confirm_history().await {
+                break;
+            }
+        }
         self.simple_tokens().caught_up();
         // Determine soon which members are reachable, so that members can be added as early as in etcd.
         let raft = self.inner.raft.clone();

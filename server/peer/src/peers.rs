@@ -214,7 +214,7 @@ impl Peers {
         for url in urls {
             let mut client =
                 client_without_identity(self.connect.clone(), url.clone(), self.idle_timeout);
-            match client.hello(request).await {
+            match client.hello(request.clone()).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => last = status,
             }

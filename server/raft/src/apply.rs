@@ -2,5 +2,6 @@
 
 pub(crate) mod adapter;
 pub(crate) mod flush;
+pub(crate) mod history_recorder;
 pub(crate) mod replay;
 pub(crate) mod visible_state;

@@ -136,14 +136,14 @@ fn requests() -> Vec<u8> {
         entries: entries.into(),
         leader_commit: Some(peerpb::LogId { term: 1, index: 2 }),
         origin: Some(7),
-        is_question: false,
+        ..Default::default()
     };
     let propose = ProposeRequest {
         entry: proposal().encoded(),
         term: 1,
     };
     let vote = VoteRequest::<TypeConfig>::new(Vote::new(1, 7), Some(types::log_id(1, 2)));
-    let vote = wire::vote_request(&vote, 7);
+    let vote = wire::vote_request(&vote, peerpb::HistoryReport::default());
     join_parts(&[
         append.encode_to_vec(),
         propose.encode_to_vec(),
@@ -173,6 +173,7 @@ fn responses() -> Vec<Vec<u8>> {
 fn snapshot() -> Vec<u8> {
     let stored = StoredMembership::new(None, membership());
     let header = SnapshotHeader {
+        history: None,
         format: 1,
         membership: types::encode_stored_membership(&stored).into(),
         engine: "memory".to_owned(),

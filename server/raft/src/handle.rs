@@ -144,6 +144,18 @@ impl RaftHandle {
             .await
     }
 
+    /// Returns whether a member that has caught up may serve clients: it has applied its leader's entries, not others with
+    /// the same numbers. They are also durable, so a member that has served and has no log has lost data.
+    pub async fn confirm_history(&self) -> bool {
+        let replica = &self.replica;
+        let is_new = !replica
+            .shared
+            .members()
+            .has_published(replica.shared.member_id);
+        replica.has_history_of_cluster()
+            && (!is_new || replica.log.wait_until_durable().await.is_ok())
+    }
+
     /// Returns whether the state of this member certainly includes everything that a client of any member has seen, so that
     /// a linearizable read does not need [`Self::read_barrier`]. This is true only without other members.
     pub fn has_newest_state(&self) -> bool {
@@ -293,7 +305,7 @@ impl RaftHandle {
         tokio::select! {
             failure = self.core_failed() => failure,
             failure = self.replica.disk_space.wait_failed() => failure,
-            failure = self.replica.origin_check.wait_failed() => failure,
+            failure = self.replica.history.wait_failed() => failure,
         }
     }
 

@@ -15,6 +15,7 @@ mod feature_level;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod handle;
+mod history;
 mod leadership;
 mod lease_requests;
 mod log;

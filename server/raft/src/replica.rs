@@ -1,11 +1,12 @@
 //! This member's replica of the raft group: openraft's instance, the log, the peers, and what they report.
 
 pub(crate) mod disk_space;
+pub(crate) mod history_check;
 pub(crate) mod leadership_task;
 mod lost_leader;
 mod membership;
-pub(crate) mod origin;
 pub(crate) mod progress;
+mod restore_check;
 pub(crate) mod transfer;
 
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use std::time::Instant;
 
 use futures::future::join_all;
 use metastore_peer::{PeerLinks, Peers, hello_request};
-use metastore_proto::peerpb::HelloResponse;
+use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -25,7 +26,7 @@ use crate::apply::visible_state::VisibleState;
 use crate::leadership::{Event, RaftView};
 use crate::log::store::LogStore;
 use crate::replica::disk_space::DiskSpace;
-use crate::replica::origin::OriginCheck;
+use crate::replica::history_check::HistoryCheck;
 use crate::shared_state::SharedState;
 use crate::timeouts::Timeouts;
 use crate::types::{LogId, TypeConfig, Vote};
@@ -36,7 +37,7 @@ pub(crate) type OpenRaft = openraft::Raft<TypeConfig, StateMachineAdapter>;
 pub(crate) struct Replica {
     pub(crate) raft: OpenRaft,
     pub(crate) log: LogStore,
-    pub(crate) origin_check: OriginCheck,
+    pub(crate) history: HistoryCheck,
     pub(crate) peers: Arc<Peers>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) visible: Arc<VisibleState>,
@@ -55,7 +56,7 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) fn new(
         (raft, log): (OpenRaft, LogStore),
-        origin_check: OriginCheck,
+        history: HistoryCheck,
         peers: Arc<Peers>,
         (shared, visible): (Arc<SharedState>, Arc<VisibleState>),
         disk_space: Arc<DiskSpace>,
@@ -64,7 +65,7 @@ impl Replica {
         Self {
             raft,
             log,
-            origin_check,
+            history,
             peers,
             shared,
             visible,
@@ -114,13 +115,21 @@ impl Replica {
         self.raft.data_metrics().borrow_watched().last_log
     }
 
-    /// Sends a Hello request to another member. Returns none if it does not respond in time.
+    pub(crate) fn hello_request(&self) -> HelloRequest {
+        HelloRequest {
+            history: Some(self.history.recorder.report().into()),
+            ..hello_request(self.peers.cluster_id(), self.shared.member_id)
+        }
+    }
+
+    /// Sends a Hello request to another member. Returns none if it does not respond in time, or has another history. A
+    /// member that has removed this one by `--force-new-cluster` is still heard.
     pub(crate) async fn call_hello(&self, id: u64) -> Option<HelloResponse> {
         let mut links = self.links(id)?;
-        let request = hello_request(self.peers.cluster_id(), self.shared.member_id);
+        let request = self.hello_request();
         let call = tokio::time::timeout(self.timeouts.call_timeout, links.calls.hello(request));
         let response = call.await.ok()?.ok()?.into_inner();
-        self.check_restore(id, &response).then_some(response)
+        (self.check_hello(id, &response).is_ok() || response.asker_removed).then_some(response)
     }
 
     /// Returns the other voters whose response to a Hello request passes `filter`.

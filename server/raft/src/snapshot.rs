@@ -10,7 +10,7 @@ mod chunks;
 use std::sync::Arc;
 
 use metastore_peer::Client;
-use metastore_proto::peerpb::{SnapshotHeader, SnapshotProgressRequest};
+use metastore_proto::peerpb::{HistoryReport, SnapshotHeader, SnapshotProgressRequest};
 use openraft::LogIdOptionExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -46,6 +46,7 @@ pub(crate) async fn send(
     mut client: Client,
     target: u64,
     vote: Vote,
+    history: HistoryReport,
     snapshot: SnapshotOf,
 ) -> Result<Vote, Status> {
     let SnapshotData::Pinned(pinned) = snapshot.snapshot else {
@@ -68,6 +69,7 @@ pub(crate) async fn send(
         last: pinned.meta.last_log_id.map(wire::log_id),
         membership: types::encode_stored_membership(&pinned.meta.last_membership).into(),
         engine: pinned.engine.to_owned(),
+        history: Some(history.into()),
     };
     let snapshot_index = pinned.meta.last_log_id.next_index();
     let remote_peer_id = format!("{target:x}");

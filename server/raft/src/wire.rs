@@ -40,6 +40,7 @@ pub(crate) fn from_vote(vote: Option<peerpb::Vote>) -> Result<Vote, Malformed> {
 pub(crate) fn append_request(
     request: &AppendEntriesRequest<TypeConfig>,
     origin: u64,
+    history: Option<Box<peerpb::HistoryReport>>,
 ) -> peerpb::AppendRequest {
     peerpb::AppendRequest {
         vote: Some(vote(&request.vote)),
@@ -55,6 +56,8 @@ pub(crate) fn append_request(
         leader_commit: request.leader_commit.map(log_id),
         origin: Some(origin),
         is_question: false,
+        omits_history: history.is_none(),
+        history,
     }
 }
 
@@ -132,13 +135,17 @@ pub(crate) fn from_append_response(
     })
 }
 
-pub(crate) fn vote_request(request: &VoteRequest<TypeConfig>, origin: u64) -> peerpb::VoteRequest {
+pub(crate) fn vote_request(
+    request: &VoteRequest<TypeConfig>,
+    history: peerpb::HistoryReport,
+) -> peerpb::VoteRequest {
     peerpb::VoteRequest {
         vote: Some(vote(&request.vote)),
         last: request.last_log_id.map(log_id),
         leadership_transfer: request.leadership_transfer_from.is_some(),
         pre_vote: false,
-        origin: Some(origin),
+        origin: history.origin.or(Some(0)),
+        history: Some(history.into()),
     }
 }
 

@@ -153,6 +153,11 @@ pub fn put_alarm(batch: &mut Batch, alarm: &AlarmMember) {
     batch.put(Keyspace::System, &name, &[]);
 }
 
+/// Adds the first [history](crate::StateMachine::raft_history) of a state to a batch.
+pub fn put_raft_history(batch: &mut Batch, history: &[u8]) {
+    batch.put(Keyspace::System, system_rows::RAFT_HISTORY, history);
+}
+
 /// Adds the [origin](crate::Members::origin) of a restored state to a batch.
 pub fn put_origin(batch: &mut Batch, origin: u64) {
     batch.put(Keyspace::System, system_rows::ORIGIN, &origin.to_be_bytes());

@@ -130,6 +130,25 @@ impl StateMachine {
         self.raft_membership.as_deref()
     }
 
+    /// Reads the values of [`StateMachine::set_raft_history`] from the engine.
+    pub fn raft_history(&self) -> Result<[Option<Vec<u8>>; 2], FatalError> {
+        Ok([
+            self.store.read_system(system_rows::RAFT_HISTORY)?,
+            self.store.read_system(system_rows::RAFT_HISTORY_CURRENT)?,
+        ])
+    }
+
+    /// Stores two values for raft with the next entry. `current` changes with each entry, and `earlier` rarely.
+    pub fn set_raft_history(&mut self, earlier: Option<&[u8]>, current: &[u8]) {
+        if let Some(earlier) = earlier {
+            let mut txn = self.writer.begin();
+            txn.put_system(system_rows::RAFT_HISTORY, earlier);
+            txn.commit();
+        }
+        self.writer
+            .set_running_row(system_rows::RAFT_HISTORY_CURRENT, current);
+    }
+
     /// Applies a log entry without commands. Does nothing after a [`FatalError`].
     pub fn apply_empty_entry(&mut self, position: LogPosition) {
         if self.fatal_error.is_none() && !self.is_applied(position) {

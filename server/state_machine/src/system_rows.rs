@@ -10,7 +10,7 @@
 //! | `origin` | u64 BE, the checksum of restored data | permanent, from a restore on |
 //! | `cluster_version` | string, `major.minor.patch` | overwritten |
 //! | `downgrade` | string, the target version in the same format | while a downgrade is enabled |
-//! | `raft_membership` | defined by the `raft` crate | overwritten |
+//! | `raft_membership`, `raft_history`, `raft_history/current` | defined by the `raft` crate | overwritten |
 //! | `auth/enabled` | empty | while authentication is enabled |
 //! | `auth/revision` | u64 BE | overwritten; 1 if missing |
 //! | `auth/user/` name | encoded `authpb.User`, as in etcd | while the user exists |
@@ -38,6 +38,8 @@ pub(crate) const ORIGIN: &[u8] = b"origin";
 pub(crate) const CLUSTER_VERSION: &[u8] = b"cluster_version";
 pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
 pub(crate) const RAFT_MEMBERSHIP: &[u8] = b"raft_membership";
+pub(crate) const RAFT_HISTORY: &[u8] = b"raft_history";
+pub(crate) const RAFT_HISTORY_CURRENT: &[u8] = b"raft_history/current";
 pub(crate) const AUTH_ENABLED: &[u8] = b"auth/enabled";
 pub(crate) const AUTH_REVISION: &[u8] = b"auth/revision";
 pub(crate) const AUTH_USER: &[u8] = b"auth/user/";

@@ -18,7 +18,9 @@ use metastore_raft::save_feature_level;
 use metastore_raft::types::PeerNode;
 use metastore_snapshot::{EtcdCluster, Integrity, SnapshotFile, import};
 use metastore_state_machine::LogPosition;
-use metastore_state_machine::exported_state::{InitialCluster, put_initial_cluster};
+use metastore_state_machine::exported_state::{
+    InitialCluster, put_initial_cluster, put_raft_history,
+};
 use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
@@ -321,5 +323,6 @@ fn cluster_rows(
     };
     let mut batch = Batch::new();
     put_initial_cluster(&mut batch, &initial_cluster, applied);
+    put_raft_history(&mut batch, &initial_log::encode_imported_history());
     Ok(batch)
 }

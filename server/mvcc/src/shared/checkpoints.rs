@@ -27,11 +27,27 @@ pub(crate) struct Checkpoint {
     /// It includes all changes below this sequence number of `recent`.
     pub(crate) end: u64,
     pub(crate) system: Batch,
+    /// The row of `Writer::set_running_row`. A merge keeps only its newest value.
+    pub(crate) running_row: RunningRow,
     /// `None` for a part.
     pub(crate) applied: Option<Vec<u8>>,
     bytes: usize,
     /// Size of the rows of runs, which is not a part of `bytes`.
     pub(crate) run_rows: usize,
+}
+
+/// A row of `System` that changes with each checkpoint. The name is empty if there is none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RunningRow {
+    pub(crate) name: &'static [u8],
+    pub(crate) value: Vec<u8>,
+}
+
+impl RunningRow {
+    pub(crate) fn set(&mut self, name: &'static [u8], value: &[u8]) {
+        self.name = name;
+        value.clone_into(&mut self.value);
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -107,7 +123,7 @@ impl Persister {
         &self,
         end: u64,
         changes: ChangeBytes,
-        system: &mut Batch,
+        (system, running_row): (&mut Batch, &RunningRow),
         applied: &[u8],
         bound: usize,
     ) {
@@ -121,18 +137,13 @@ impl Persister {
             let rows = last.run_rows + changes.run_rows;
             last.applied.is_some() && last.bytes + bytes + rows <= BATCH_BYTES
         });
-        match state.checkpoints.back_mut() {
-            Some(last) if fits => {
-                last.merge(number, end, bytes, system, applied);
-                last.run_rows += changes.run_rows;
-            }
-            _ => {
-                let mut checkpoint = Checkpoint::default();
-                checkpoint.merge(number, end, bytes, system, applied);
-                checkpoint.run_rows = changes.run_rows;
-                state.checkpoints.push_back(checkpoint);
-            }
+        if !fits {
+            state.checkpoints.push_back(Checkpoint::default());
         }
+        let last = state.checkpoints.back_mut().expect("there is a checkpoint");
+        last.merge(number, end, bytes, system, applied);
+        last.running_row.set(running_row.name, &running_row.value);
+        last.run_rows += changes.run_rows;
         if state.idle || state.pending_bytes >= IMMEDIATE_WRITE_BYTES || state.is_awaited() {
             state.idle = false;
             self.wakeup.notify_one();

@@ -96,7 +96,7 @@ impl Reconnector {
         }
         let identity = PeerHeaders::new(self.hello.cluster_id, self.hello.member_id, self.peer_id);
         let mut client = PeerClient::with_interceptor(channel.clone(), identity);
-        let response = client.hello(self.hello).await;
+        let response = client.hello(self.hello.clone()).await;
         response
             .map(drop)
             .map_err(|status| status.message().to_owned())

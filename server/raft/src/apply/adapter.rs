@@ -19,6 +19,7 @@ use openraft::{EntryPayload, LogIdOptionExt, OptionalSend};
 use prost::Message;
 
 use crate::apply::flush::StateFlusher;
+use crate::apply::history_recorder::HistoryRecorder;
 use crate::apply::visible_state::{VisibleState, changes_only_keys};
 use crate::error::ProposeError;
 use crate::log::store::{EntryStream, LogStore};
@@ -48,6 +49,7 @@ pub(crate) struct StateMachineAdapter {
     pub(crate) store: Store,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) visible: Arc<VisibleState>,
+    pub(crate) history: Arc<HistoryRecorder>,
     pub(crate) directory: Arc<StateDirectory>,
     /// An entry that takes longer to apply is logged.
     pub(crate) slow_apply: Duration,
@@ -73,6 +75,13 @@ impl StateMachineAdapter {
         pending_outcomes: &mut PendingOutcomes,
     ) -> io::Result<()> {
         let position = log_position(entry.log_id);
+        let proposal = match (&entry.payload, batch) {
+            (EntryPayload::Normal(proposal), Some(batch)) if batch.origin != 0 => {
+                Some(&proposal.tagged_bytes()[..])
+            }
+            _ => None,
+        };
+        self.history.record(&mut self.machine, position, proposal);
         match (&entry.payload, batch) {
             (EntryPayload::Membership(membership), _) => {
                 apply_membership(&mut self.machine, entry.log_id, membership);
@@ -322,6 +331,9 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 .map_err(io::Error::other)?;
             self.machine
                 .replace_store(store, writer)
+                .map_err(io::Error::other)?;
+            self.history
+                .reload(&self.machine)
                 .map_err(io::Error::other)?;
             self.directory.remove_unused()
         })?;

@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use super::{Options, RaftHandle};
 use crate::apply::adapter::StateMachineAdapter;
 use crate::apply::flush::StateFlusher;
+use crate::apply::history_recorder::HistoryRecorder;
 use crate::apply::visible_state::VisibleState;
 use crate::disk::full_disk_transfer;
 use crate::disk::log_retention::LogRetention;
@@ -22,6 +23,7 @@ use crate::error::{Failure, StartError};
 use crate::feature_level::LevelTracker;
 use crate::handle::bootstrap;
 use crate::handle::force_new::Survivor;
+use crate::history::marker;
 use crate::leadership;
 use crate::log::store::LogStore;
 use crate::membership::sync;
@@ -29,7 +31,7 @@ use crate::proposal::proposer::Proposer;
 use crate::proposal::queue::Queue;
 use crate::read::batcher::ReadIndexBatcher;
 use crate::replica::disk_space::DiskSpace;
-use crate::replica::origin::OriginCheck;
+use crate::replica::history_check::HistoryCheck;
 use crate::replica::{OpenRaft, Replica, leadership_task};
 use crate::rpc::grpc_service::PeerService;
 use crate::rpc::network::NetworkFactory;
@@ -62,50 +64,20 @@ impl RaftHandle {
 
     async fn start_replica(
         options: Options,
-        mut machine: StateMachine,
+        machine: StateMachine,
         store: Store,
         directory: Arc<StateDirectory>,
         runtime: Handle,
     ) -> Result<Self, StartError> {
-        let disk_space = DiskSpace::new(options.needs_space);
-        let log = open_log(&options, &mut machine, &disk_space).await?;
-        disk_space.follow_store_health(&store);
-        let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
-        let purged_log = log.clone();
-        let snapshot_cache = Arc::new(SnapshotCache::new(move || purged_log.purged()));
-        let applied = machine.applied().map_or(0, |position| position.index + 1);
-        let view = machine.view();
-        let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
-        let shared = shared_state(&options, times, applied, view.members());
-        let visible = Arc::new(VisibleState::new(store.clone(), applied));
-        let peers = Arc::new(peers(&options, times, &runtime));
-        let adapter = StateMachineAdapter {
-            machine,
-            view,
-            log: log.clone(),
-            store: store.clone(),
-            shared: shared.clone(),
-            visible: visible.clone(),
-            directory: directory.clone(),
-            slow_apply: options.settings.slow_apply,
-            is_slow_command: options.is_slow_command,
-            flusher: flusher.clone(),
-            snapshot_cache: snapshot_cache.clone(),
-        };
-        let network = NetworkFactory::new(peers.clone(), shared.clone(), times);
-        let origin_check = OriginCheck::new(&log, options.identity.has_published(shared.member_id));
-        let raft = start_raft(&options, times, network, &log, adapter).await?;
-        let (raft, states) = ((raft, log.clone()), (shared.clone(), visible));
-        let replica = Replica::new(raft, origin_check, peers, states, disk_space.clone(), times);
-        let replica = Arc::new(replica);
-        runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
+        let (replica, flusher, snapshot_cache) =
+            open_replica(&options, machine, &store, &directory, &runtime).await?;
         let queue = spawn_proposer(&runtime, &replica, options.settings.max_queued_bytes);
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
         let receiver = Arc::new(SnapshotReceiver::new(directory));
         let retention = LogRetention {
             replica: replica.clone(),
-            log,
+            log: replica.log.clone(),
             store: store.clone(),
             flusher,
             receiver: receiver.clone(),
@@ -136,6 +108,62 @@ impl RaftHandle {
         leadership_task::start(this.replica.clone()).await;
         Ok(this)
     }
+}
+
+/// Opens the log and starts openraft. Also returns the parts that the retention of the log shares with it.
+async fn open_replica(
+    options: &Options,
+    mut machine: StateMachine,
+    store: &Store,
+    directory: &Arc<StateDirectory>,
+    runtime: &Handle,
+) -> Result<(Arc<Replica>, Arc<StateFlusher>, Arc<SnapshotCache>), StartError> {
+    let disk_space = DiskSpace::new(options.needs_space);
+    let log = open_log(options, &mut machine, &disk_space).await?;
+    if let Some(failure) =
+        marker::check(directory.path(), log.length(), options.force_new.is_some()).map_err(other)?
+    {
+        return Err(StartError::Storage(failure));
+    }
+    disk_space.follow_store_health(store);
+    let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
+    let purged_log = log.clone();
+    let snapshot_cache = Arc::new(SnapshotCache::new(move || purged_log.purged()));
+    let applied = machine.applied().map_or(0, |position| position.index + 1);
+    let view = machine.view();
+    let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
+    let shared = shared_state(options, times, applied, view.members());
+    let visible = Arc::new(VisibleState::new(store.clone(), applied));
+    let peers = Arc::new(peers(options, times, runtime));
+    let history = HistoryRecorder::load(&machine, &log, &shared).map_err(|error| {
+        StartError::Storage(Failure {
+            reason: error.to_string(),
+            is_corruption: error.is_corruption(),
+        })
+    })?;
+    let adapter = StateMachineAdapter {
+        machine,
+        view,
+        log: log.clone(),
+        store: store.clone(),
+        shared: shared.clone(),
+        visible: visible.clone(),
+        history: history.clone(),
+        directory: directory.clone(),
+        slow_apply: options.settings.slow_apply,
+        is_slow_command: options.is_slow_command,
+        flusher: flusher.clone(),
+        snapshot_cache: snapshot_cache.clone(),
+    };
+    let network = NetworkFactory::new(peers.clone(), shared.clone(), history.clone(), times);
+    let has_published = options.identity.has_published(shared.member_id);
+    let history = HistoryCheck::new(history, &log, has_published, directory.path(), times);
+    let raft = start_raft(options, times, network, &log, adapter).await?;
+    let (raft, states) = ((raft, log), (shared.clone(), visible));
+    let replica = Replica::new(raft, history, peers, states, disk_space.clone(), times);
+    let replica = Arc::new(replica);
+    runtime.spawn(disk_space.monitor_disk(directory.path().to_owned(), shared));
+    Ok((replica, flusher, snapshot_cache))
 }
 
 fn other(error: impl std::fmt::Display) -> StartError {

@@ -130,6 +130,17 @@ impl LogStore {
         committed.map(log_id)
     }
 
+    /// Returns the last entry of each term, from index `first` on.
+    pub(crate) fn last_ids_per_term(&self, first: u64) -> Vec<LogId> {
+        self.wal.with_summary(|log| {
+            let positions = log.last_position_per_term();
+            positions
+                .filter(|last| last.index >= first)
+                .map(log_id)
+                .collect()
+        })
+    }
+
     fn contains(&self, id: LogId) -> bool {
         self.wal.with_summary(|log| log.term_at(id.index)) == Some(position(id).term)
     }

@@ -98,6 +98,10 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
         Action::SendHeartbeats => drop(trigger.heartbeat().await),
         Action::Poll(id) => drop(tokio::spawn(poll(replica.clone(), id, now))),
         Action::Elect => {
+            if let Err(reason) = replica.check_own_candidacy() {
+                tracing::warn!(reason, "this member does not campaign");
+                return;
+            }
             let term = replica.shared.leadership().term;
             tracing::info!(
                 "{:x} is starting a new election at term {term}",
@@ -133,7 +137,6 @@ async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
     // never too high: two members rather wait for each other than campaign at the same time.
     let own_last = replica.log.last();
     let response = replica.call_hello(id).await;
-    let response = response.filter(|response| replica.has_same_origin(response.origin));
     let answer = response.map(|response| Answer {
         knows_leader: response.knows_leader,
         log: response.last.map(wire::from_log_id).cmp(&own_last),

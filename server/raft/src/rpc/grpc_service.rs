@@ -13,10 +13,12 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::membership::progress::confirmed_progress;
 use crate::read::read_index::run_read_index;
 use crate::replica::Replica;
-use crate::replica::origin::OTHER_HISTORY_MESSAGE;
+use crate::replica::history_check::Evidence;
 use crate::rpc::prober::PeerProber;
 use crate::rpc::query;
-use crate::rpc::request_handler::{MEMBER_REMOVED_MESSAGE, NO_SPACE_MESSAGE};
+use crate::rpc::request_handler::{
+    JUST_RESTORED_MESSAGE, MEMBER_REMOVED_MESSAGE, NO_SPACE_MESSAGE,
+};
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::timeouts::SYNC_STALL_TIMEOUT;
 use crate::wire;
@@ -51,6 +53,11 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let peer_id = request.member_id;
         self.prober.peer_contacted(&request);
+        if let Some(report) = request.history {
+            // The response lets the caller find the same difference.
+            let _ = self.replica.check_report(peer_id, None, *report);
+        }
+        let history = self.replica.history.recorder.report();
         // openraft is not asked, because it waits while a vote is synced.
         let last = self.replica.log.last();
         let syncs = self.replica.log.metrics();
@@ -68,7 +75,8 @@ impl Peer for PeerService {
             asker_removed: self.replica.shared.members().is_removed(peer_id),
             asker_votes: self.replica.may_vote(peer_id),
             last: last.map(wire::log_id),
-            origin: self.replica.origin(),
+            origin: history.origin,
+            history: Some(history.into()),
             sync_millis: u64::try_from(sync_time.as_millis()).unwrap_or(u64::MAX),
             ..peerpb::HelloResponse::with_levels(self.prober.levels.refresh())
         }))
@@ -78,8 +86,9 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::VoteRequest>,
     ) -> Result<Response<peerpb::VoteResponse>, Status> {
-        let request = request.into_inner();
-        let (replica, pre_vote, origin) = (&self.replica, request.pre_vote, request.origin);
+        let mut request = request.into_inner();
+        let (replica, pre_vote) = (&self.replica, request.pre_vote);
+        let evidence = Evidence::new(request.history.take(), request.origin);
         let is_transfer = request.leadership_transfer;
         let mut request = wire::from_vote_request(request)?;
         let candidate = request.vote.leader_id.voted_for;
@@ -87,9 +96,12 @@ impl Peer for PeerService {
         if replica.is_removed(candidate) {
             return Err(Status::failed_precondition(MEMBER_REMOVED_MESSAGE));
         }
-        if !replica.clear(candidate).await || !replica.has_same_origin(origin) {
-            return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
+        if !replica.clear(candidate).await {
+            return Err(Status::failed_precondition(JUST_RESTORED_MESSAGE));
         }
+        replica
+            .check_candidate(candidate, evidence)
+            .map_err(Status::failed_precondition)?;
         let is_free = is_transfer || replica.is_without_leader();
         // Only earlier versions send a pre-vote.
         let response = if pre_vote || !is_free {
@@ -111,6 +123,12 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
         let response = query::hash_kv_response(self.store.clone(), revision).await?;
+        // This member is about to stop, and an alarm would stop the writes of the others.
+        if !self.replica.has_history_of_cluster() {
+            return Err(Status::failed_precondition(
+                "the member has another history",
+            ));
+        }
         Ok(Response::new(response))
     }
 
@@ -145,7 +163,7 @@ impl Peer for PeerService {
         if let Some(sender) = sender
             && !self.replica.clear(sender).await
         {
-            return Err(Status::failed_precondition(OTHER_HISTORY_MESSAGE));
+            return Err(Status::failed_precondition(JUST_RESTORED_MESSAGE));
         }
         let peer_metrics = sender.and_then(|id| self.replica.peers.metrics(id));
         let transfer = peer_metrics

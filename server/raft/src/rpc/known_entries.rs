@@ -37,6 +37,7 @@ async fn shorten(request: &mut AppendRequest, control: &FrameClient) {
         prev: entries[count - 1].id,
         entries: Vec::new(),
         is_question: true,
+        history: request.history.clone(),
         ..*request
     };
     let response: Result<AppendResponse, _> = control.call(Kind::Heartbeat, &probe).await;

@@ -23,6 +23,7 @@ use openraft::raft::{
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{LogIdOptionExt, OptionalSend, RaftNetworkFactory};
 
+use crate::apply::history_recorder::HistoryRecorder;
 use crate::leadership::Event;
 use crate::rpc::heartbeat::HeartbeatSender;
 use crate::rpc::known_entries::omit_known;
@@ -41,14 +42,21 @@ const BACKOFF: Duration = Duration::from_millis(100);
 pub(crate) struct NetworkFactory {
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
+    history: Arc<HistoryRecorder>,
     timeouts: Timeouts,
 }
 
 impl NetworkFactory {
-    pub(crate) fn new(peers: Arc<Peers>, shared: Arc<SharedState>, timeouts: Timeouts) -> Self {
+    pub(crate) fn new(
+        peers: Arc<Peers>,
+        shared: Arc<SharedState>,
+        history: Arc<HistoryRecorder>,
+        timeouts: Timeouts,
+    ) -> Self {
         Self {
             peers,
             shared,
+            history,
             timeouts,
         }
     }
@@ -60,7 +68,9 @@ impl NetworkFactory {
             links,
             peers: self.peers.clone(),
             shared: self.shared.clone(),
+            history: self.history.clone(),
             heartbeats: None,
+            has_accepted_history: false,
         }
     }
 }
@@ -86,9 +96,12 @@ pub(crate) struct PeerNetwork {
     target: u64,
     /// Set only on the network that sends heartbeats.
     heartbeats: Option<HeartbeatSender>,
+    /// Whether the last heartbeat has succeeded.
+    has_accepted_history: bool,
     links: PeerLinks,
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
+    history: Arc<HistoryRecorder>,
 }
 
 impl PeerNetwork {
@@ -127,8 +140,10 @@ impl PeerNetwork {
         let (Some(heartbeats), Some(request)) = (&mut self.heartbeats, input.next().await) else {
             return Ok(futures::stream::empty().boxed());
         };
-        let request = wire::append_request(&request, self.shared.origin());
+        let history = (!self.has_accepted_history).then(|| self.history.report().into());
+        let request = wire::append_request(&request, self.shared.origin(), history);
         let response = heartbeats.send(request).await;
+        self.has_accepted_history = response.is_ok();
         let response = self.append_result(response);
         Ok(futures::stream::iter([response]).boxed())
     }
@@ -167,9 +182,11 @@ impl NetStreamAppend<C> for PeerNetwork {
         Box::pin(async move {
             let shared = self.shared.clone();
             let origin = shared.origin();
+            let mut unsent = Some(self.history.clone());
             let requests = input.map(move |request| {
                 shared.record(Event::RequestSent);
-                wire::append_request(&request, origin)
+                let history = unsent.take().map(|history| history.report().into());
+                wire::append_request(&request, origin, history)
             });
             let requests = omit_known(requests, self.links.control.clone());
             let session = self.links.log.session(requests).await;
@@ -186,7 +203,7 @@ impl NetVote<C> for PeerNetwork {
         rpc: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        let request = wire::vote_request(&rpc, self.shared.origin());
+        let request = wire::vote_request(&rpc, self.history.report());
         match tokio::time::timeout(option.hard_ttl(), self.links.calls.vote(request)).await {
             Ok(Ok(response)) => {
                 wire::from_vote_response(response.into_inner()).map_err(|error| malformed(&error))
@@ -214,7 +231,8 @@ impl NetSnapshot<C> for PeerNetwork {
         let since = Instant::now();
         let remote_peer_id = format!("{:x}", self.target);
         let snapshot_index = snapshot.meta.last_log_id.next_index();
-        let sending = snapshot::send(self.links.bulk.clone(), self.target, vote, snapshot);
+        let (client, history) = (self.links.bulk.clone(), self.history.report());
+        let sending = snapshot::send(client, self.target, vote, history, snapshot);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => match sent {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use metastore_peer::hello_request;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -103,10 +102,7 @@ impl PeerProber {
         let Some(peer_metrics) = self.replica.peers.metrics(id) else {
             return;
         };
-        let request = hello_request(
-            self.replica.peers.cluster_id(),
-            self.replica.shared.member_id,
-        );
+        let request = self.replica.hello_request();
         let since = Instant::now();
         let deadline = tokio::time::Instant::now() + self.replica.timeouts.call_timeout;
         let result = timeout_at(deadline, links.calls.hello(request)).await;
@@ -119,7 +115,6 @@ impl PeerProber {
                 if response.asker_removed {
                     self.replica.shared.set_removed();
                 }
-                self.replica.check_restore(id, &response);
                 self.check_compatibility(id, &response);
                 self.levels.record_response(id, &response);
             }
@@ -163,6 +158,7 @@ impl PeerProber {
 
     /// Logs why a member that responds cannot take part in this cluster, if there is a reason.
     fn check_compatibility(&self, id: u64, response: &HelloResponse) {
+        let history = self.replica.check_hello(id, response);
         let (local_engine, peer_engine) = (self.identity.engine(), &response.engine);
         if peer_engine != local_engine {
             let reason = format!(
@@ -170,9 +166,11 @@ impl PeerProber {
                  up to date with a snapshot"
             );
             self.log_once(id, reason);
-        } else if !self.replica.has_same_origin(response.origin) {
-            let reason = "its data differs from this member's: restore all members from the same snapshot with the same tool";
-            self.log_once(id, reason.to_owned());
+        } else if let Err(reason) = history {
+            // The reason has the current revisions, so it differs each time.
+            if !self.replica.history.has_failed() && !self.logged_errors.lock().contains_key(&id) {
+                self.log_once(id, reason);
+            }
         } else {
             self.logged_errors.lock().remove(&id);
         }

@@ -15,7 +15,7 @@ use crate::lease_requests::{Leases, PrimaryLessor};
 use crate::proposal::append::{AppendOutcome, append};
 use crate::read::read_index::read_index;
 use crate::replica::Replica;
-use crate::replica::origin::OTHER_HISTORY_MESSAGE;
+use crate::replica::history_check::Evidence;
 use crate::rpc::heartbeat;
 use crate::types::{Entry, Proposal, TypeConfig};
 use crate::wire;
@@ -39,6 +39,16 @@ impl PeerRequestHandler {
                 let reply = self.append_entries(body, true).await?;
                 reply.response.encode_to_vec()
             }
+            Kind::Ping => Vec::new(),
+            // The sender has followed this founder before it lost its data.
+            Kind::Propose | Kind::ReadIndex | Kind::LeaseRenew | Kind::LeaseRemaining
+                if self.replica.has_always_been_alone() =>
+            {
+                return Err(rejection(
+                    Reason::Unavailable,
+                    "the member has no followers",
+                ));
+            }
             Kind::Propose => self.propose(decode_request(body)?).await?.encode_to_vec(),
             Kind::ReadIndex => self.read_index(decode_request(body)?).await.encode_to_vec(),
             Kind::LeaseRenew => self
@@ -49,7 +59,6 @@ impl PeerRequestHandler {
                 .lease_remaining(decode_request(body)?)
                 .await
                 .encode_to_vec(),
-            Kind::Ping => Vec::new(),
             Kind::Append | Kind::Response | Kind::Error => {
                 return Err(rejection(Reason::Malformed, "this frame is not a request"));
             }
@@ -66,8 +75,13 @@ impl PeerRequestHandler {
     ) -> impl Future<Output = Result<AppendReply, Refusal>> + Send + use<> {
         let replica = self.replica.clone();
         async move {
-            let request: peerpb::AppendRequest = decode_request(body)?;
-            let (origin, is_question) = (request.origin, request.is_question);
+            let mut request: peerpb::AppendRequest = decode_request(body)?;
+            let is_question = request.is_question;
+            let evidence = if request.omits_history {
+                Evidence::Omitted
+            } else {
+                Evidence::new(request.history.take(), request.origin)
+            };
             let request = wire::from_append_request(request).map_err(|error| {
                 tracing::warn!(error = %error, "rejected a malformed append request");
                 rejection(Reason::Malformed, error)
@@ -81,20 +95,14 @@ impl PeerRequestHandler {
             if replica.needs_hello(leader) {
                 // The request has lost its place in the order meanwhile, so the leader must send it again.
                 Box::pin(replica.call_hello(leader)).await;
-                return Err(rejection(
-                    Reason::Unavailable,
-                    "the member was just restored",
-                ));
+                return Err(rejection(Reason::Unavailable, JUST_RESTORED_MESSAGE));
             }
-            if !replica.has_same_origin(origin) {
-                Box::pin(replica.reject_leader(leader)).await;
-                return Err(rejection(Reason::Unavailable, OTHER_HISTORY_MESSAGE));
-            }
-            if is_heartbeat && !is_question && !replica.check_acknowledged(&request) {
-                return Err(rejection(
-                    Reason::Unavailable,
-                    "the member has lost entries",
-                ));
+            let unavailable = |reason| rejection(Reason::Unavailable, reason);
+            replica
+                .check_leader(request.vote, evidence)
+                .map_err(unavailable)?;
+            if is_heartbeat && !is_question {
+                replica.check_acknowledged(&request).map_err(unavailable)?;
             }
             replica.shared.record(Event::LeaderContact(request.vote));
             if must_reject_for_space(&replica, &request) {
@@ -106,7 +114,7 @@ impl PeerRequestHandler {
                 let result = replica.raft.append_entries(request).await;
                 result.map_err(|fatal| fatal.to_string())
             };
-            let result = result.map_err(|reason| rejection(Reason::Unavailable, reason))?;
+            let result = result.map_err(unavailable)?;
             Ok(AppendReply {
                 continues: result.is_ok(),
                 response: wire::append_response(result),
@@ -204,6 +212,7 @@ impl RequestHandler for PeerRequestHandler {
     }
 }
 
+pub(crate) const JUST_RESTORED_MESSAGE: &str = "the member was just restored";
 /// Why proposals that need disk space are rejected.
 pub(crate) const NO_SPACE_MESSAGE: &str = "no space left on device";
 /// etcd's response to a removed member (`ErrMemberRemoved` of `server/etcdserver/api/rafthttp/util.go`).

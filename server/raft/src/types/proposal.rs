@@ -86,7 +86,7 @@ impl Proposal {
         }))
     }
 
-    pub(super) fn tagged_bytes(&self) -> &Bytes {
+    pub(crate) fn tagged_bytes(&self) -> &Bytes {
         &self.0.tagged
     }
 

@@ -54,6 +54,7 @@ fn rows() -> Vec<u8> {
 /// Returns a transfer with one chunk. Unless that is the last chunk, the transfer does not end.
 fn chunks(snapshot_id: u64, last: bool) -> impl Stream<Item = SnapshotChunk> {
     let header = SnapshotHeader {
+        history: None,
         format: 1,
         vote: Some(VOTE),
         snapshot_id,

@@ -264,6 +264,14 @@ async fn a_follower_that_is_replaced_by_an_older_copy_ends_as_in_etcd() -> Resul
         follower.launch()?;
         expect_refusal(follower, reason).await?;
         expect_value(cluster.member(leader), Some("acknowledged")).await?;
+        if target == METASTORE {
+            // The member remembers the loss without that leader.
+            cluster.member(leader).kill()?;
+            let follower = cluster.member(index);
+            follower.launch()?;
+            expect_refusal(follower, reason).await?;
+            ensure!(follower.process()?.wait(WAIT).await? == Exit::Code(65));
+        }
     }
     Ok(())
 }

@@ -1,0 +1,96 @@
+//! Chains the checksums of the applied entries. A new chain begins with each term, so members that have begun to record at
+//! different entries have comparable chains after the next election.
+
+use metastore_proto::peerpb::{Checkpoint, History, HistoryRun};
+use metastore_state_machine::LogPosition;
+use prost::Message;
+
+/// Maximum number of runs. The first one is always kept, because it tells how the history began.
+pub(super) const MAX_RUNS: usize = 100;
+/// Number of entries between the newest checkpoints. The distance grows with the age.
+const CHECKPOINT_INTERVAL: u64 = 16;
+
+/// What the chain includes of an entry.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Link<'a> {
+    pub(crate) position: LogPosition,
+    /// The revision of the store before the entry.
+    pub(crate) revision: i64,
+    /// The encoded batch, if a running member has proposed it. It contains a random sequence number. Each member encodes
+    /// the other entries itself.
+    pub(crate) proposal: Option<&'a [u8]>,
+}
+
+/// Returns the history of a state from its two rows. An earlier version may have applied entries without updating them.
+pub(crate) fn decode(rows: [Option<Vec<u8>>; 2], applied: Option<LogPosition>) -> History {
+    let [earlier, current] = rows;
+    let earlier = earlier.and_then(|row| History::decode(&row[..]).ok());
+    let mut history = earlier.unwrap_or_default();
+    let current = current.and_then(|row| HistoryRun::decode(&row[..]).ok());
+    history.runs.extend(current);
+    let end = applied.map_or(0, |applied| applied.index + 1);
+    history.runs.retain(|run| run.end <= end);
+    if let Some(applied) = applied
+        && history.runs.last().is_none_or(|run| run.end < end)
+    {
+        begin_run(&mut history, applied.term, end);
+    }
+    history
+}
+
+/// Encodes the row with everything but the current run.
+pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
+    let earlier = history.runs.split_last().map(|(_, earlier)| earlier);
+    let row = History {
+        runs: earlier.unwrap_or_default().to_vec(),
+        checkpoints: Vec::new(),
+        is_imported: history.is_imported,
+    };
+    row.encode_to_vec()
+}
+
+/// Adds the next entry, and returns its run.
+pub(crate) fn extend(history: &mut History, link: Link<'_>) -> HistoryRun {
+    let LogPosition { term, index } = link.position;
+    let continues = |run: &HistoryRun| (run.term, run.end) == (term, index);
+    if !history.runs.last().is_some_and(continues) {
+        begin_run(history, term, index);
+    }
+    let run = history.runs.last_mut().expect("a run has begun");
+    run.end += 1;
+    run.checksum = crc32c::crc32c_append(run.checksum, &link.revision.to_le_bytes());
+    if let Some(proposal) = link.proposal {
+        run.checksum = crc32c::crc32c_append(run.checksum, proposal);
+        run.first_proposal = run.first_proposal.or(Some(end_of(run)));
+    }
+    if run.end.is_multiple_of(CHECKPOINT_INTERVAL) {
+        // A multiple of 2^n stays for 4 * 2^n entries, so a member that lags has some of the same checkpoints.
+        let is_recent = |old: &Checkpoint| {
+            let age = run.end.saturating_sub(old.end);
+            age.unbounded_shr(old.end.trailing_zeros()) < 4
+        };
+        history.checkpoints.retain(is_recent);
+        history.checkpoints.push(end_of(run));
+    }
+    *run
+}
+
+pub(super) fn end_of(run: &HistoryRun) -> Checkpoint {
+    Checkpoint {
+        end: run.end,
+        checksum: run.checksum,
+    }
+}
+
+fn begin_run(history: &mut History, term: u64, start: u64) {
+    if history.runs.len() >= MAX_RUNS {
+        history.runs.remove(1);
+    }
+    history.checkpoints.clear();
+    history.runs.push(HistoryRun {
+        term,
+        start,
+        end: start,
+        ..HistoryRun::default()
+    });
+}

@@ -1,0 +1,103 @@
+//! Finds proof that two members have different histories.
+
+use metastore_proto::peerpb::{Checkpoint, History, HistoryReport, HistoryRun, LogId};
+
+use super::chain::end_of;
+
+/// The messages count indexes from 1, as the API does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Difference {
+    #[error("they were not restored together")]
+    Origin,
+    #[error("one has imported the data of etcd, and the other began with an empty store")]
+    Import,
+    /// The entries below this index are not all equal.
+    #[error("they have committed different entries at or before index {0}")]
+    Entries(u64),
+    #[error("they have had different leaders in term {0}")]
+    Leaders(u64),
+    #[error("only one of them knows the other as a member")]
+    Members,
+}
+
+/// Returns how the applied entries of two members differ; none if they are equal as far as both have recorded them.
+pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Difference> {
+    if !is_same_origin(one.origin, other.origin) {
+        return Some(Difference::Origin);
+    }
+    let (one, other) = (one.applied.as_ref()?, other.applied.as_ref()?);
+    let both_ways = [(one, other), (other, one)].into_iter();
+    let began_empty = |history: &History| history.runs.first().is_some_and(|run| run.start == 0);
+    if (both_ways.clone()).any(|(one, other)| one.is_imported && began_empty(other)) {
+        return Some(Difference::Import);
+    }
+    let ends = both_ways.filter_map(|(one, other)| {
+        one.runs.iter().find_map(|run| {
+            find_other_checksum(run, one, other).or_else(|| find_later_term(run, other))
+        })
+    });
+    ends.min().map(Difference::Entries)
+}
+
+/// A member without a state has no origin yet, and the first release reports none.
+pub(crate) fn is_same_origin(one: Option<u64>, other: Option<u64>) -> bool {
+    one.zip(other).is_none_or(|(one, other)| one == other)
+}
+
+/// Returns the last entry that a member has applied.
+pub(crate) fn last_applied(report: &HistoryReport) -> Option<LogId> {
+    let run = report.applied.as_ref()?.runs.last()?;
+    Some(LogId {
+        term: run.term,
+        index: run.end.checked_sub(1)?,
+    })
+}
+
+/// Returns whether neither the state nor the log of a member has this entry.
+pub(crate) fn lacks(report: &HistoryReport, entry: LogId) -> bool {
+    let Some(history) = &report.applied else {
+        return false;
+    };
+    match history.runs.iter().find(|run| entry.index < run.end) {
+        Some(run) => first_index(run) <= entry.index && run.term != entry.term,
+        None => {
+            let mut terms = report.unapplied_terms.iter();
+            let last = terms.find(|last| entry.index <= last.index);
+            last.is_none_or(|last| last.term != entry.term)
+        }
+    }
+}
+
+/// Returns the first index that is known to have the term of a run.
+fn first_index(run: &HistoryRun) -> u64 {
+    run.start.min(run.end.saturating_sub(1))
+}
+
+/// Finds an entry of a later term before the end of `run`. The terms of one history never fall.
+fn find_later_term(run: &HistoryRun, other: &History) -> Option<u64> {
+    let later = other.runs.partition_point(|other| other.term <= run.term);
+    let index = first_index(other.runs.get(later)?);
+    (index < run.end).then(|| index + 1)
+}
+
+/// Compares a run of `history` with the run of `other` that begins at the same entry.
+fn find_other_checksum(run: &HistoryRun, history: &History, other: &History) -> Option<u64> {
+    let key = |run: &HistoryRun| (run.term, run.start);
+    let twin = &other.runs[other.runs.binary_search_by_key(&key(run), key).ok()?];
+    if let Some(first) = run.first_proposal
+        && first.end <= twin.end
+        && twin.first_proposal != Some(first)
+    {
+        return Some(first.end);
+    }
+    let differs = |own: &Checkpoint| {
+        checkpoints(twin, other).any(|other| other.end == own.end && other != *own)
+    };
+    checkpoints(run, history).find(differs).map(|own| own.end)
+}
+
+fn checkpoints(run: &HistoryRun, history: &History) -> impl Iterator<Item = Checkpoint> {
+    let is_current = history.runs.last() == Some(run);
+    let inner = is_current.then_some(&history.checkpoints);
+    inner.into_iter().flatten().copied().chain([end_of(run)])
+}

@@ -1,0 +1,67 @@
+//! The file that keeps a member from starting after another one has shown that it has lost data. Without it, the member
+//! would run again whenever that one is down.
+
+use std::path::Path;
+use std::{fs, io};
+
+use metastore_engine::replace_file;
+
+use crate::error::Failure;
+
+const FILE: &str = "OUTDATED";
+
+/// Saves the reason. `lost_index` is an acknowledged entry that the log lacks; none if the member has entries of its own.
+pub(crate) fn save(directory: &Path, lost_index: Option<u64>, reason: &str) -> io::Result<()> {
+    let index = lost_index.map_or_else(String::new, |index| index.to_string());
+    let (file, content) = (directory.join(FILE), format!("{index}\n{reason}\n"));
+    replace_file(&file, &file.with_extension("new"), content.as_bytes())
+}
+
+/// Returns why the member must not start. Deletes the file if the lost entries are back, or if `is_forced`.
+pub(crate) fn check(
+    directory: &Path,
+    log_length: u64,
+    is_forced: bool,
+) -> io::Result<Option<Failure>> {
+    let file = directory.join(FILE);
+    let content = match fs::read(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        content => String::from_utf8_lossy(&content?).into_owned(),
+    };
+    let (index, reason) = content.split_once('\n').unwrap_or_default();
+    let lost_index = index.parse::<u64>().ok();
+    if is_forced || lost_index.is_some_and(|index| index < log_length) {
+        fs::remove_file(file)?;
+        fs::File::open(directory)?.sync_all()?;
+        return Ok(None);
+    }
+    Ok(Some(Failure {
+        reason: format!(
+            "{} records that this member must be replaced: {}",
+            file.display(),
+            reason.trim_end()
+        ),
+        is_corruption: lost_index.is_some(),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finding_stays_until_the_entries_are_back_or_a_cluster_is_forced() {
+        let directory = tempfile::tempdir().unwrap();
+        let is_replaceable = |length, is_forced| {
+            let failure = check(directory.path(), length, is_forced).unwrap();
+            failure.map(|failure| failure.is_corruption)
+        };
+        save(directory.path(), Some(7), "rolled back").unwrap();
+        assert_eq!(is_replaceable(7, false), Some(true));
+        assert_eq!(is_replaceable(8, false), None);
+        save(directory.path(), None, "founded again").unwrap();
+        assert_eq!(is_replaceable(u64::MAX, false), Some(false));
+        assert_eq!(is_replaceable(0, true), None);
+        assert_eq!(is_replaceable(0, false), None);
+    }
+}

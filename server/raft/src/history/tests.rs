@@ -1,0 +1,287 @@
+use std::time::{Duration, Instant};
+
+use metastore_proto::peerpb::{History, HistoryReport, LogId};
+use metastore_state_machine::LogPosition;
+use prost::Message;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+use super::chain::{self, Link, MAX_RUNS};
+use super::difference::{Difference, find, lacks, last_applied};
+use super::verdict::{Local, PeerReports, Verdict};
+use crate::types::Vote;
+
+const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+
+/// Returns the entries of a log. `|` is the first entry of the next term, and a letter a proposal.
+fn links(log: &str) -> impl Iterator<Item = Link<'_>> {
+    let entries = log.as_bytes().chunks(1).zip(0..);
+    entries.scan(0, |term, (entry, index)| {
+        *term += u64::from(entry == b"|");
+        Some(Link {
+            position: LogPosition { term: *term, index },
+            revision: 1,
+            proposal: Some(entry).filter(|entry| entry[0].is_ascii_alphabetic()),
+        })
+    })
+}
+
+fn report_of(history: History) -> HistoryReport {
+    HistoryReport {
+        applied: Some(history),
+        origin: Some(0),
+        members: vec![1, 2, 3],
+        started_members: vec![1, 2, 3],
+        voters: 3,
+        ..HistoryReport::default()
+    }
+}
+
+/// Returns the report of a member that has applied a log. An earlier version has applied the first `skipped` entries.
+fn upgraded(log: &str, skipped: usize) -> HistoryReport {
+    let applied = links(log).take(skipped).last().map(|link| link.position);
+    let mut history = chain::decode([None, None], applied);
+    for link in links(log).skip(skipped) {
+        chain::extend(&mut history, link);
+    }
+    report_of(history)
+}
+
+fn applied(log: &str) -> HistoryReport {
+    upgraded(log, 0)
+}
+
+fn leading(log: &str) -> HistoryReport {
+    HistoryReport {
+        is_leader: true,
+        ..applied(log)
+    }
+}
+
+/// Returns member 1 of three, without a leader.
+fn member(log: &str) -> Local {
+    Local {
+        id: 1,
+        report: applied(log),
+        committed: last_applied(&applied(log)),
+        voters: vec![1, 2, 3],
+        has_replayed: true,
+        ..Local::default()
+    }
+}
+
+fn founder(log: &str) -> Local {
+    let mut local = member(log);
+    (local.voters, local.has_leader) = (vec![1], true);
+    (local.report.members, local.report.voters) = (vec![1], 1);
+    local
+}
+
+/// Returns the verdicts at the first contact with member 2, and when that has lasted.
+fn verdicts(local: &Local, vote: Option<Vote>, report: &HistoryReport) -> [Verdict; 2] {
+    let (mut reports, start) = (PeerReports::new(CONFIRMATION_TIME), Instant::now());
+    [start, start + CONFIRMATION_TIME]
+        .map(|now| reports.judge(now, local, (2, vote), report.clone()))
+}
+
+#[test]
+fn different_entries_are_found_although_the_numbers_are_equal() {
+    let long = |middle, length| format!("|{}{middle}{}", "a".repeat(100), "a".repeat(length));
+    for (one, other, index) in [
+        (applied("|abc"), applied("|a|bcd"), 3),
+        (applied("|a|b"), applied("|a|cde|f"), 4),
+        (applied("|.a"), applied("|abc"), 2),
+        (applied("|abc"), applied("|abd"), 4),
+        (applied(&long('x', 1000)), applied(&long('y', 1500)), 512),
+        (upgraded("|abcde", 6), upgraded("|a|b", 4), 4),
+    ] {
+        assert_eq!(find(&one, &other), Some(Difference::Entries(index)));
+        assert_eq!(find(&other, &one), Some(Difference::Entries(index)));
+    }
+}
+
+#[test]
+fn the_same_entries_on_different_stores_are_a_difference() {
+    let mut history = History::default();
+    for link in links("|a") {
+        chain::extend(
+            &mut history,
+            Link {
+                revision: 2,
+                ..link
+            },
+        );
+    }
+    assert!(find(&report_of(history), &applied("|abc")).is_some());
+}
+
+#[test]
+fn an_import_differs_only_from_a_history_that_is_known_to_have_begun_empty() {
+    let log = "|a".repeat(MAX_RUNS * 2);
+    let mut imported = upgraded(&log, log.len());
+    imported.applied.as_mut().unwrap().is_imported = true;
+    assert_eq!(find(&imported, &applied(&log)), Some(Difference::Import));
+    assert_eq!(find(&imported, &upgraded(&log, 1)), None);
+}
+
+#[test]
+fn restarts_and_rollbacks_cause_no_difference() {
+    let mut random = SmallRng::seed_from_u64(1);
+    for _ in 0..100 {
+        let term_length = random.random_range(3..200);
+        let entry = |_| char::from(b"|.ab"[random.random_range(0..term_length).min(3)]);
+        let log: String = (0..600).map(entry).collect();
+        let [one, other] = [(); 2].map(|()| {
+            let (mut history, mut rows, mut records) = (History::default(), [None, None], true);
+            for link in links(&log).take(random.random_range(1..600)) {
+                if records {
+                    let run = chain::extend(&mut history, link);
+                    if run.start == link.position.index {
+                        rows[0] = Some(chain::encode_earlier_runs(&history));
+                    }
+                    rows[1] = Some(run.encode_to_vec());
+                }
+                if random.random_ratio(1, 30) {
+                    history = chain::decode(rows.clone(), Some(link.position));
+                    records = random.random();
+                }
+            }
+            assert!(history.runs.len() <= MAX_RUNS);
+            report_of(history)
+        });
+        assert_eq!(find(&one, &other), None, "{one:?}\n{other:?}");
+        let (own, others) = (last_applied(&one).unwrap(), last_applied(&other).unwrap());
+        assert_eq!(lacks(&one, others), own.index < others.index);
+    }
+}
+
+#[test]
+fn only_a_member_without_a_leader_stops_and_only_for_a_lasting_quorum() {
+    let found = Difference::Entries(3);
+    let (rejected, mut local) = (Verdict::Reject(found), member("|abc"));
+    assert_eq!(
+        verdicts(&local, None, &leading("|a|d")),
+        [rejected, Verdict::Diverged(found)]
+    );
+    assert_eq!(verdicts(&local, None, &applied("|a|d")), [rejected; 2]);
+    let alone = HistoryReport {
+        voters: 1,
+        ..leading("|a|d")
+    };
+    assert_eq!(verdicts(&local, None, &alone), [rejected; 2]);
+    local.has_leader = true;
+    assert_eq!(verdicts(&local, None, &leading("|a|d")), [rejected; 2]);
+}
+
+#[test]
+fn a_difference_is_remembered_until_a_state_is_replaced() {
+    let (mut reports, vote) = (
+        PeerReports::new(CONFIRMATION_TIME),
+        Vote::new_committed(1, 2),
+    );
+    assert!(!reports.has_accepted(vote));
+    let repaired = HistoryReport {
+        state_id: 1,
+        ..applied("|abc")
+    };
+    for (report, is_accepted) in [
+        (applied("|ax"), false),
+        (applied("|axc"), false),
+        (repaired, true),
+    ] {
+        reports.judge(Instant::now(), &member("|ab"), (2, Some(vote)), report);
+        assert_eq!(reports.has_accepted(vote), is_accepted);
+    }
+    reports.compare_again(&applied("|abd"));
+    assert!(!reports.has_accepted(vote));
+}
+
+#[test]
+fn a_leader_that_raft_could_not_have_elected_is_rejected_before_it_has_applied_anything() {
+    let local = Local {
+        vote: Some(Vote::new_committed(2, 3)),
+        ..member("|abc")
+    };
+    for (term, end_of_term_1, expected) in [
+        (3, 3, Verdict::Accept),
+        (3, 2, Verdict::Reject(Difference::Entries(4))),
+        (2, 3, Verdict::Reject(Difference::Leaders(2))),
+        // openraft tells a former leader about the later term.
+        (1, 2, Verdict::Accept),
+    ] {
+        let terms = [(1, end_of_term_1), (term, 9)].map(|(term, index)| LogId { term, index });
+        let report = HistoryReport {
+            unapplied_terms: terms.into(),
+            ..applied("|a")
+        };
+        assert_eq!(
+            verdicts(&local, Some(Vote::new_committed(term, 2)), &report)[0],
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_blank_member_stops_if_it_has_run_before() {
+    let local = Local {
+        is_blank: true,
+        ..member("")
+    };
+    assert_eq!(verdicts(&local, None, &applied("|a"))[0], Verdict::Emptied);
+    let late = HistoryReport {
+        started_members: vec![2, 3],
+        ..leading("|a")
+    };
+    assert_eq!(verdicts(&local, None, &late), [Verdict::Accept; 2]);
+}
+
+#[test]
+fn a_sole_voter_stops_for_its_grown_cluster_unless_an_administrator_has_separated_them() {
+    let stops =
+        |local: &Local, report| matches!(verdicts(local, None, &report), [Verdict::Outdated(_), _]);
+    assert!(stops(&founder("|x"), applied("|abc")));
+    assert!(stops(&founder("|x"), upgraded("|abc", 4)));
+    assert!(stops(
+        &founder("|x"),
+        HistoryReport {
+            origin: Some(7),
+            ..applied("|abc")
+        }
+    ));
+    let forced = Local {
+        removed: vec![3],
+        ..founder("|a|")
+    };
+    assert!(!stops(&forced, applied("|abc")));
+    let mut restored = founder("|x");
+    restored.report.origin = Some(7);
+    assert!(!stops(&restored, applied("|abc")));
+    // The entry that adds the sender is still in the log.
+    let starting = Local {
+        has_replayed: false,
+        ..founder("|a")
+    };
+    assert!(!stops(&starting, applied("|abc")));
+    let mut with_learner = founder("|a|");
+    with_learner.report.members.push(2);
+    assert!(!stops(
+        &with_learner,
+        HistoryReport {
+            voters: 1,
+            ..applied("|abc")
+        }
+    ));
+}
+
+#[test]
+fn a_candidate_needs_what_any_member_of_this_history_has_applied() {
+    let (mut reports, local) = (PeerReports::new(CONFIRMATION_TIME), member("|a"));
+    reports.judge(Instant::now(), &local, (2, None), applied("|abc"));
+    assert_eq!(reports.find_witness(&local, &applied("|ab")), Some(2));
+    let complete = HistoryReport {
+        unapplied_terms: vec![LogId { term: 1, index: 3 }],
+        ..applied("|a")
+    };
+    assert_eq!(reports.find_witness(&local, &complete), None);
+    assert_eq!(reports.find_witness(&member("|a|"), &applied("|a|")), None);
+}

@@ -1,0 +1,178 @@
+//! Decides from the reports of other members whether this one works with them, and whether it must stop.
+//!
+//! Guarantees: a member that has a leader and other voters never stops. A candidate gets no vote if it lacks an entry that
+//! another member is known to have applied; unless a member has lost data, such a candidate cannot win anyway.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use metastore_proto::peerpb::{HistoryReport, LogId};
+
+use super::difference::{self, Difference, lacks, last_applied};
+use crate::types::Vote;
+
+/// Above this number, the reports of senders that are not members are dropped.
+const MAX_REPORTS: usize = 64;
+
+/// This member, at the arrival of a report.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Local {
+    pub(crate) id: u64,
+    pub(crate) report: HistoryReport,
+    pub(crate) vote: Option<Vote>,
+    pub(crate) committed: Option<LogId>,
+    /// Whether the member has nothing from any leader.
+    pub(crate) is_blank: bool,
+    pub(crate) has_leader: bool,
+    pub(crate) voters: Vec<u64>,
+    pub(crate) removed: Vec<u64>,
+    /// Whether the member has applied the whole log that it had at its start.
+    pub(crate) has_replayed: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Accept,
+    /// This member neither follows the sender nor votes for it.
+    Reject(Difference),
+    /// This member stops: it has no data, but has run before.
+    Emptied,
+    /// This member stops: it is the only voter in its own data, but the cluster has grown since.
+    Outdated(Difference),
+    /// This member stops: the sender leads a quorum with another history.
+    Diverged(Difference),
+}
+
+/// The last report of each other member.
+#[derive(Debug)]
+pub(crate) struct PeerReports {
+    peers: BTreeMap<u64, Peer>,
+    /// How long a leader with another history must keep its quorum. One that has lost it does not know at once.
+    confirmation_time: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    report: HistoryReport,
+    /// The `state_id` of this member when the report arrived.
+    local_state_id: u64,
+    /// The last vote with which the sender was checked as a leader.
+    vote: Option<Vote>,
+    difference: Option<Difference>,
+    /// Since when the sender leads a quorum with another history, while this member has no leader.
+    leads_since: Option<Instant>,
+}
+
+impl PeerReports {
+    pub(crate) fn new(confirmation_time: Duration) -> Self {
+        Self {
+            peers: BTreeMap::new(),
+            confirmation_time,
+        }
+    }
+
+    /// Judges the report of member `id`. `vote` is set if it has come with a request of a leader.
+    pub(crate) fn judge(
+        &mut self,
+        now: Instant,
+        local: &Local,
+        (id, vote): (u64, Option<Vote>),
+        report: HistoryReport,
+    ) -> Verdict {
+        if local.is_blank && report.started_members.contains(&local.id) {
+            return Verdict::Emptied;
+        }
+        if self.peers.len() >= MAX_REPORTS {
+            self.peers.retain(|id, _| local.report.members.contains(id));
+        }
+        let peer = self.peers.entry(id).or_default();
+        if (peer.local_state_id, peer.report.state_id) != (local.report.state_id, report.state_id) {
+            *peer = Peer::default();
+        }
+        // The checkpoint that has proved a difference expires, but the difference stays as long as both states do.
+        let known = peer.difference.filter(|_| report.applied.is_some());
+        let found = difference::find(&local.report, &report)
+            .or(known)
+            .or_else(|| check_leader(local, vote?, &report))
+            .or_else(|| is_stranger(local, id, &report).then_some(Difference::Members));
+        let leads = found.is_some() && !local.has_leader && leads_this_cluster(local, &report);
+        *peer = Peer {
+            report,
+            local_state_id: local.report.state_id,
+            vote: vote.or(peer.vote),
+            difference: found,
+            leads_since: leads.then(|| peer.leads_since.unwrap_or(now)),
+        };
+        let is_confirmed = |since| now - since >= self.confirmation_time;
+        match found {
+            None => Verdict::Accept,
+            Some(found) if is_outdated(local, id, &peer.report) => Verdict::Outdated(found),
+            Some(found) if peer.leads_since.is_some_and(is_confirmed) => Verdict::Diverged(found),
+            Some(found) => Verdict::Reject(found),
+        }
+    }
+
+    /// Compares the last reports with the entries that this member has applied since.
+    pub(crate) fn compare_again(&mut self, own: &HistoryReport) {
+        for peer in self.peers.values_mut() {
+            peer.difference = (peer.difference).or_else(|| difference::find(own, &peer.report));
+        }
+    }
+
+    /// Returns whether the leader with this vote has sent a report, and no difference is known.
+    pub(crate) fn has_accepted(&self, vote: Vote) -> bool {
+        let peer = self.peers.get(&vote.leader_id.voted_for);
+        peer.is_some_and(|peer| peer.vote == Some(vote) && peer.difference.is_none())
+    }
+
+    pub(crate) fn differs_from(&self, id: u64) -> bool {
+        let peer = self.peers.get(&id);
+        peer.is_some_and(|peer| peer.difference.is_some())
+    }
+
+    /// Returns a member of this history that has applied an entry which the candidate lacks.
+    pub(crate) fn find_witness(&self, local: &Local, candidate: &HistoryReport) -> Option<u64> {
+        let others = self.peers.iter().filter(|(id, peer)| {
+            local.report.members.contains(id)
+                && peer.difference.is_none()
+                && difference::find(&local.report, &peer.report).is_none()
+        });
+        let others = others.map(|(id, peer)| (*id, last_applied(&peer.report)));
+        let mut all = others.chain([(local.id, local.committed)]);
+        all.find_map(|(id, entry)| lacks(candidate, entry?).then_some(id))
+    }
+}
+
+/// Checks raft's own guarantees, which openraft takes for granted: a term has one leader, and that has all entries that
+/// were committed before. A new leader has not applied anything yet that could show a difference.
+fn check_leader(local: &Local, vote: Vote, report: &HistoryReport) -> Option<Difference> {
+    let term = vote.leader_id.term;
+    let own = local.vote.filter(|own| own.leader_id.term <= term)?;
+    if own.committed && own.leader_id.term == term && own != vote {
+        return Some(Difference::Leaders(term));
+    }
+    let committed = local.committed.filter(|entry| entry.term < term)?;
+    lacks(report, committed).then_some(Difference::Entries(committed.index + 1))
+}
+
+/// Returns whether the sender has data of this cluster, although its only voter has never added it.
+fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
+    let is_known = local.report.members.contains(&id) || local.removed.contains(&id);
+    local.voters == [local.id] && local.has_replayed && !is_known && report.origin.is_some()
+}
+
+/// Returns whether a sender with another history proves that this member is not the only voter that it takes itself for.
+/// It does not if an administrator has separated them, by a restore or by removing members.
+fn is_outdated(local: &Local, id: u64, report: &HistoryReport) -> bool {
+    let own_origin = local.report.origin.filter(|origin| *origin != 0);
+    let is_separated = !difference::is_same_origin(own_origin, report.origin)
+        || (report.members.iter().chain([&id])).any(|id| local.removed.contains(id));
+    let has_grown = report.voters > 1 || is_stranger(local, id, report);
+    local.voters == [local.id] && report.members.contains(&local.id) && has_grown && !is_separated
+}
+
+/// A founder that has lost its data leads, too, but only itself.
+fn leads_this_cluster(local: &Local, report: &HistoryReport) -> bool {
+    let is_quorum = report.voters > 1 || !local.voters.contains(&local.id);
+    report.is_leader && is_quorum && report.members.contains(&local.id)
+}
