@@ -7339,6 +7339,14 @@ spec:
                     default: false
                     description: Only report what would be done and lost.
                     type: boolean
+                  revisionBump:
+                    description: |-
+                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
+                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                    format: int64
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
                   survivor:
                     description: Ordinal of the member whose data is used from now
                       on.
@@ -7851,6 +7859,14 @@ spec:
                     default: false
                     description: Only report what would be done and lost.
                     type: boolean
+                  revisionBump:
+                    description: |-
+                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
+                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                    format: int64
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
                   survivor:
                     description: Ordinal of the member whose data is used from now
                       on.

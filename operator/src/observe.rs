@@ -151,7 +151,7 @@ pub(crate) async fn observe(
     } else {
         remaining_logs(reader, object, &cluster, ordinals).await?
     };
-    let states = pod_states(&cluster, &pods, &terminating);
+    let states = pod_states(&cluster, &pods, &terminating, &responses.statuses);
     let observed = ObservedCluster {
         selected_backup: restore::selected_backup(&cluster, &restore_jobs, &tasks),
         restore_jobs,

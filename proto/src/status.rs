@@ -26,6 +26,20 @@ impl StatusResponse {
         self.db_size_in_use.saturating_sub(self.history_size)
     }
 
+    /// Returns whether the member cannot read a part of its files. It still votes.
+    pub fn has_damaged_files(&self) -> bool {
+        self.has_error("metastore: data files are damaged")
+    }
+
+    /// Returns whether the member's directory was deleted or replaced. It no longer votes.
+    pub fn has_lost_files(&self) -> bool {
+        self.has_error("metastore: data files are gone")
+    }
+
+    fn has_error(&self, prefix: &str) -> bool {
+        self.errors.iter().any(|error| error.starts_with(prefix))
+    }
+
     /// A member with an empty log also sends 0. Its store is empty too, so its `raftIndex` is at most 1.
     fn has_log_indexes(&self) -> bool {
         self.committed_log_index > 0

@@ -104,6 +104,14 @@ spec:
                     default: false
                     description: Only report what would be done and lost.
                     type: boolean
+                  revisionBump:
+                    description: |-
+                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
+                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                    format: int64
+                    maximum: 1000000000000.0
+                    minimum: 0.0
+                    type: integer
                   survivor:
                     description: Ordinal of the member whose data is used from now on.
                     format: int32
@@ -566,6 +574,14 @@ spec:
                     default: false
                     description: Only report what would be done and lost.
                     type: boolean
+                  revisionBump:
+                    description: |-
+                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
+                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                    format: int64
+                    maximum: 1000000000000.0
+                    minimum: 0.0
+                    type: integer
                   survivor:
                     description: Ordinal of the member whose data is used from now on.
                     format: int32

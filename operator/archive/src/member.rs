@@ -82,10 +82,15 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
 }
 
 /// Returns the order of preference, the lowest first.
-fn rank(status: &StatusResponse, newest: u64) -> (bool, bool, bool) {
+fn rank(status: &StatusResponse, newest: u64) -> (bool, bool, bool, bool) {
     let id = status.header.as_ref().map(|header| header.member_id);
     let is_behind = status.applied_position() + MAX_FOLLOWER_LAG < newest;
-    (status.is_learner, is_behind, id == Some(status.leader))
+    (
+        status.has_damaged_files(),
+        status.is_learner,
+        is_behind,
+        id == Some(status.leader),
+    )
 }
 
 impl Member {

@@ -136,6 +136,11 @@ pub struct RecoverQuorum {
     /// Ordinal of the member whose data is used from now on.
     #[schemars(range(min = 0, max = 8))]
     pub survivor: i32,
+    /// Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
+    /// history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_000_000_000_000_i64))]
+    pub revision_bump: Option<i64>,
     /// Only report what would be done and lost.
     #[serde(default)]
     pub dry_run: bool,

@@ -60,6 +60,9 @@ pub(crate) enum TaskCommand {
         cluster_args: ClusterArgs,
         /// The member to recover from, by name or number.
         survivor: String,
+        /// Number to add to the revision; 0 keeps it. By default only that of a store of Kubernetes is raised.
+        #[arg(long, value_name = "NUMBER")]
+        revision_bump: Option<i64>,
         /// Recover from this member. Writes that it has not received are lost.
         #[arg(long)]
         yes: bool,
@@ -149,9 +152,15 @@ impl TaskCommand {
                 let (ordinal, fenced) = (ordinal(cluster, member)?, *fenced);
                 spec.replace_member = Some(ReplaceMember { ordinal, fenced });
             }
-            Self::Recover { survivor, yes, .. } => {
+            Self::Recover {
+                survivor,
+                revision_bump,
+                yes,
+                ..
+            } => {
                 spec.recover_quorum = Some(RecoverQuorum {
                     survivor: ordinal(cluster, survivor)?,
+                    revision_bump: *revision_bump,
                     dry_run: !yes,
                     confirm,
                 });
@@ -397,10 +406,15 @@ mod tests {
     #[test]
     fn recover_is_a_dry_run_without_confirmation() {
         check(
-            &["recover orders orders-2", "recover orders 2 --yes"],
+            &[
+                "recover orders orders-2",
+                "recover orders 2 --yes",
+                "recover orders 2 --revision-bump=0",
+            ],
             expect![[r#"
                 {"recoverQuorum":{"confirm":"6f1c","dryRun":true,"survivor":2}}
-                {"recoverQuorum":{"confirm":"6f1c","dryRun":false,"survivor":2}}"#]],
+                {"recoverQuorum":{"confirm":"6f1c","dryRun":false,"survivor":2}}
+                {"recoverQuorum":{"confirm":"6f1c","dryRun":true,"revisionBump":0,"survivor":2}}"#]],
         );
         let mut recovery = RecoveryStatus {
             survivor: "orders-2".into(),

@@ -40,6 +40,13 @@ impl PodProblem {
                     "the container {container} of {pod} was killed for lack of memory: raise `resources.limits.memory`"
                 ),
             ),
+            Self::Diverged(text) => (
+                Reason::HistoryDiverged,
+                format!(
+                    "{pod} may have writes that the other members lack, so it is not replaced ({text}): see `kubectl logs {pod}`, \
+                     save its data, and replace it by a MetaStoreTask with `replaceMember`"
+                ),
+            ),
             Self::Crashing(text) => (
                 Reason::MemberCrashing,
                 format!(

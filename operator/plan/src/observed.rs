@@ -19,7 +19,7 @@ pub(crate) use issuer::{has_no_serving_member, starts_with_new_certificates};
 pub use job::{BackupJob, ContainerResult, JobInputs};
 pub(crate) use maintenance::is_stable_member;
 pub use maintenance::{Alarm, AlarmKind, DataHash, DatabaseSize, MaintenanceState, RevisionAt};
-pub use pod::{Claim, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
+pub use pod::{Claim, Damage, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
 pub(crate) use restore::is_data_being_replaced;
 pub use restore::{
     BackupFile, BackupSearch, InPlaceRestore, MigrationPod, MigrationReport, RestoreProgress,
@@ -200,8 +200,10 @@ impl LastLogId {
 /// Health of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It did not respond.
+    /// It did not respond, or takes no part in the cluster because its files are gone.
     Unreachable,
+    /// It votes, but cannot read all of its data.
+    Damaged,
     /// It is far behind the leader.
     Lagging,
     /// It is up to date.

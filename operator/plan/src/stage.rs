@@ -71,6 +71,7 @@ pub const STAGES: &[Stage] = &[
     stop_copy::explain_copied_volumes,
     rolling_update::explain_held_rollout,
     halt::explain_halt,
+    replace::explain_damage,
     replace::explain_terminating_volumes,
     replace_volumes::explain_replacement,
     expand_volumes::explain_expansion,

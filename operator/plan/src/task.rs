@@ -174,7 +174,7 @@ fn task_state(observed: &ObservedCluster, task: &Task) -> State {
 
 fn state_by_kind(observed: &ObservedCluster, task: &Task) -> State {
     match task.kind() {
-        TaskKind::RecoverQuorum(request) => recover_quorum::state(observed, request),
+        TaskKind::RecoverQuorum(request) => recover_quorum::state(observed, task, request),
         TaskKind::Restore(request) => restore::state(observed, task, request),
         TaskKind::DetachCopy(_) => detach_copy::state(observed, task),
         TaskKind::Defragment(request) => defragment::state(observed, task, request),

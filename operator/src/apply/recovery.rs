@@ -25,7 +25,9 @@ pub(super) async fn record_survivor(
 /// Creates the pod in which the survivor becomes the only member.
 pub(super) async fn create_isolation_pod(pass: &Pass<'_>, survivor: Ordinal) -> kube::Result<()> {
     let template = last_stable_template(pass.client(), pass.observed()).await?;
-    let pod = isolation_pod(pass.cluster(), survivor, template);
+    let task = pass.observed().task.as_ref();
+    let bump = task.and_then(|task| task.spec.recover_quorum.as_ref()?.revision_bump);
+    let pod = isolation_pod(pass.cluster(), survivor, template, bump);
     apply(pass.client(), &pod).await
 }
 

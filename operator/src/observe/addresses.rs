@@ -80,7 +80,12 @@ mod tests {
     #[test]
     fn only_volumes_with_the_data_of_foreign_members_are_copied() {
         let pods = (0..2).map(|ordinal| (ordinal, k8s_openapi::api::core::v1::Pod::default()));
-        let mut pods = pod_states(&default_cluster(), &pods.collect(), &BTreeSet::new());
+        let mut pods = pod_states(
+            &default_cluster(),
+            &pods.collect(),
+            &BTreeSet::new(),
+            &BTreeMap::new(),
+        );
         for (pod, id) in pods.values_mut().zip([0, 7]) {
             pod.volume = VolumeContent::Member(id);
         }

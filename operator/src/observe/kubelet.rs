@@ -29,6 +29,13 @@ const CRASH_LOOP_BACK_OFF: &str = "CrashLoopBackOff";
 const VOLUME_CONTAINERS: [&str; 3] = ["volume", "identity", "metastore"];
 /// Their exit code if the data is corrupt: `server/src/serve/corruption.rs`.
 const EXIT_DATA_CORRUPT: i32 = 65;
+/// Part of the error of a member that has lost all its data. Its exit code is that of etcd.
+const EMPTIED_ERROR: &str = "has already been bootstrapped";
+/// Parts of the errors of a member with another history: `server/raft/src/replica/history_check.rs`.
+const DIVERGED_ERRORS: [&str; 2] = [
+    "this member differs from a quorum",
+    "this member takes itself for the only voter",
+];
 
 pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
@@ -106,6 +113,13 @@ fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodP
     {
         return Some(PodProblem::OutOfMemory(container.name.clone()));
     }
+    let error = last
+        .filter(|last| is_recent(last, now))
+        .map(exit_error)
+        .unwrap_or_default();
+    if let Some(start) = DIVERGED_ERRORS.iter().find_map(|text| error.find(text)) {
+        return Some(PodProblem::Diverged(shorten(&error[start..])));
+    }
     let reason = waits_for(container);
     let missing =
         || missing_dependency(container, DEPENDENCY_GRACE_SECONDS).map(|text| shorten(&text));
@@ -141,14 +155,17 @@ fn is_recent(exit: &ContainerStateTerminated, now: Timestamp) -> bool {
     end.is_some_and(|end| now.as_second() - end.0.as_second() < CRASH_MEMORY_SECONDS)
 }
 
-/// Returns whether a pod crashes repeatedly because the data on its volume is corrupt.
+/// Returns whether a pod crashes repeatedly because the data on its volume is corrupt, rolled back or deleted.
 pub(crate) fn has_corrupt_data(pod: &Pod) -> bool {
     containers(pod).any(|container| {
         let last = container.last_state.as_ref();
         let last = last.and_then(|last| last.terminated.as_ref());
         VOLUME_CONTAINERS.contains(&container.name.as_str())
             && waits_for(container) == CRASH_LOOP_BACK_OFF
-            && last.is_some_and(|last| last.exit_code == EXIT_DATA_CORRUPT)
+            && last.is_some_and(|last| {
+                last.exit_code == EXIT_DATA_CORRUPT
+                    || last.exit_code == 1 && exit_error(last).contains(EMPTIED_ERROR)
+            })
     })
 }
 
@@ -165,7 +182,7 @@ fn crash_message(container: &ContainerStatus, now: Timestamp) -> Option<String> 
     let last = container.last_state.as_ref()?.terminated.as_ref()?;
     // After the first crash the kubelet restarts a container immediately.
     let is_crashing = waits_for(container) == CRASH_LOOP_BACK_OFF || container.restart_count > 1;
-    let message = last_error(last.message.as_deref().unwrap_or_default());
+    let message = exit_error(last);
     (is_recent(last, now) && is_crashing).then(|| {
         let summary = format!("{} crashes, exit code {}", container.name, last.exit_code);
         if message.is_empty() {
@@ -174,6 +191,10 @@ fn crash_message(container: &ContainerStatus, now: Timestamp) -> Option<String> 
             format!("{summary}: {message}")
         }
     })
+}
+
+fn exit_error(exit: &ContainerStateTerminated) -> String {
+    last_error(exit.message.as_deref().unwrap_or_default())
 }
 
 /// Returns the error at the end of a container's output: without the usage that follows a wrong flag, and without the other
@@ -288,6 +309,23 @@ mod tests {
         assert!(!is_corrupt("metastore", json!({ "running": {} }), 65));
         // A container that a user added.
         assert!(!is_corrupt("proxy", waiting(), 65));
+    }
+
+    #[test]
+    fn distinguishes_an_emptied_member_from_one_with_another_history() {
+        let exits_with = |error: &str| {
+            let mut container =
+                container(json!({ "waiting": { "reason": "CrashLoopBackOff" } }), 1);
+            let line = json!({ "msg": "discovery failed", "error": error });
+            container["lastState"]["terminated"]["message"] = json!(line.to_string());
+            let (pod, now) = pod("False", container);
+            (has_corrupt_data(&pod), problem(&pod, now))
+        };
+        assert!(exits_with("member fa has already been bootstrapped").0);
+        for error in DIVERGED_ERRORS {
+            let expected = (false, Some(PodProblem::Diverged(error.into())));
+            assert_eq!(exits_with(&format!("raft failed: {error}")), expected);
+        }
     }
 
     #[test]

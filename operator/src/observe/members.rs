@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use metastore_plan::build::client_url;
-use metastore_plan::{ClusterObject, Health, Member, Ordinal, PeerScheme, RecordedState};
+use metastore_plan::{ClusterObject, Damage, Health, Member, Ordinal, PeerScheme, RecordedState};
 use metastore_proto::etcdserverpb::{self as pb, StatusResponse};
 
 use super::addresses::{ForeignHosts, foreign_hosts};
@@ -118,13 +118,15 @@ fn member_state(
     let (scheme, host) = member.peer_urls.first()?.split_once("://")?;
     let ordinal = ordinal(host.split('.').next()?, &cluster.name)?;
     let reported = statuses.get(&ordinal).filter(|status| {
-        status
-            .header
-            .as_ref()
-            .is_some_and(|header| header.member_id == member.id)
+        !status.has_lost_files()
+            && status
+                .header
+                .as_ref()
+                .is_some_and(|header| header.member_id == member.id)
     });
     let health = match reported {
         None => Health::Unreachable,
+        Some(status) if status.has_damaged_files() => Health::Damaged,
         Some(status) if lag(status, statuses) > MAX_FOLLOWER_LAG => Health::Lagging,
         Some(_) => Health::Healthy,
     };
@@ -139,6 +141,11 @@ fn member_state(
         },
         health,
     })
+}
+
+pub(super) fn damage(status: &StatusResponse) -> Option<Damage> {
+    let gone = status.has_lost_files().then_some(Damage::Gone);
+    gone.or(status.has_damaged_files().then_some(Damage::Unreadable))
 }
 
 /// Returns the number of log entries that some member knows to be committed, and that this one has not applied.

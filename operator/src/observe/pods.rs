@@ -11,21 +11,25 @@ use metastore_plan::build::{
 };
 use metastore_plan::names::ZONE_LABEL;
 use metastore_plan::{ClusterObject, IsolationPod, Ordinal, VolumeContent};
+use metastore_proto::etcdserverpb::StatusResponse;
 
 use super::cluster::{created, incarnation, ordinal};
 use super::kubelet::{self, is_ready};
+use super::members::damage;
 
 /// Returns the state of the pods; `terminating` has the ordinals of those that terminate.
 pub(super) fn pod_states(
     cluster: &ClusterObject,
     pods: &BTreeMap<Ordinal, Pod>,
     terminating: &BTreeSet<Ordinal>,
+    statuses: &BTreeMap<Ordinal, StatusResponse>,
 ) -> BTreeMap<Ordinal, metastore_plan::Pod> {
     let least = cluster.spec.rollout.progress_deadline_seconds;
     let deadline = kubelet::deadline(pods.values(), least);
     let state = |(ordinal, pod): (&Ordinal, &Pod)| {
         let mut state = pod_state(pod, &cluster.name, deadline);
         state.is_terminating = terminating.contains(ordinal);
+        state.damage = statuses.get(ordinal).and_then(damage);
         (*ordinal, state)
     };
     pods.iter().map(state).collect()
@@ -56,6 +60,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         failure: kubelet::failure_reason(pod, deadline, now),
         problem: kubelet::problem(pod, now),
         has_corrupt_data: kubelet::has_corrupt_data(pod),
+        damage: None,
         unreachable_node: kubelet::unreachable_node(pod, now),
         zone: pod.labels().get(ZONE_LABEL).cloned(),
         version: pod.labels().get(VERSION_LABEL).cloned().unwrap_or_default(),

@@ -62,6 +62,7 @@ pub(crate) fn task_state(task: &MetaStoreTask) -> Task {
         member: member.and_then(|id| u64::from_str_radix(id, 16).ok()),
         fenced: status.fenced_pod,
         revision: status.revision,
+        survivor_revision: status.recovery.and_then(|recovery| recovery.revision),
     }
 }
 

@@ -14,7 +14,12 @@ pub fn isolation_pod_name(cluster: &ClusterObject) -> String {
 
 /// Returns that pod for the member with this ordinal. `last` is the template that all members ran last; without it the
 /// template follows from the spec, which may never have run.
-pub fn isolation_pod(cluster: &ClusterObject, survivor: Ordinal, last: Option<Value>) -> Value {
+pub fn isolation_pod(
+    cluster: &ClusterObject,
+    survivor: Ordinal,
+    last: Option<Value>,
+    revision_bump: Option<i64>,
+) -> Value {
     let member = cluster.name_of(survivor);
     let mut template = last.unwrap_or_else(|| pod::template(cluster));
     let mut spec = template["spec"].take();
@@ -28,6 +33,14 @@ pub fn isolation_pod(cluster: &ClusterObject, survivor: Ordinal, last: Option<Va
     let container = &mut spec["containers"][0];
     container["env"][0] = json!({ "name": "POD_NAME", "value": member });
     push(&mut container["args"], json!("--force-new-cluster"));
+    if let Some(amount) = revision_bump {
+        // Earlier versions ignore an unknown variable, but exit at an unknown flag.
+        let name = "ETCD_FORCE_NEW_CLUSTER_BUMP_AMOUNT";
+        push(
+            &mut container["env"],
+            json!({ "name": name, "value": amount.to_string() }),
+        );
+    }
     // The pod has no clients that need time to disconnect.
     container["lifecycle"] = json!({});
     let claim = json!({ "claimName": format!("data-{member}") });

@@ -2,7 +2,9 @@
 
 use crate::members::quorum::quorum_size;
 use crate::members::recovery::lost_members;
-use crate::{Alarm, AlarmKind, DataHash, DatabaseSize, Health, Member, ObservedCluster, Step};
+use crate::{
+    Alarm, AlarmKind, DataHash, DatabaseSize, Health, Member, ObservedCluster, PodProblem, Step,
+};
 
 /// How to resolve inconsistent data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +31,16 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
     let Some(expected) = quorum_hash(observed).filter(|_| observed.voters().count() > 1) else {
         return CorruptionVerdict::Undecided;
     };
-    let members = || observed.known_members();
+    // A member with another history serves no client, and may have the only copy of a write.
+    let has_diverged = |member: &Member| {
+        let pod = observed.pods.get(&member.ordinal);
+        pod.is_some_and(|pod| matches!(pod.problem, Some(PodProblem::Diverged(_))))
+    };
+    let members = || {
+        observed
+            .known_members()
+            .filter(|member| !has_diverged(member))
+    };
     let differs = |member: &&Member| {
         let hash = observed.maintenance.hashes.get(&member.id);
         hash.is_some_and(|actual| {

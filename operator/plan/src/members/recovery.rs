@@ -7,7 +7,7 @@ use crate::members::unreachable_node::append_unreachable_node;
 use crate::observed::has_no_serving_member;
 use crate::{Claim, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
-/// Returns members whose data is lost: their pods found an unassigned empty volume, or corrupt data.
+/// Returns members whose data is lost: their pods found an unassigned empty volume, or unusable data.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let is_lost = move |ordinal: &Ordinal| {
         let recorded = observed.record.volumes.get(ordinal);
@@ -15,7 +15,7 @@ pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal>
             .pods
             .get(ordinal)
             .is_some_and(|pod| match &pod.volume {
-                _ if pod.has_corrupt_data => true,
+                _ if pod.has_unusable_data() => true,
                 VolumeContent::Blank(volume) => {
                     !pod.has_data() && recorded.is_none_or(|identity| identity.volume != *volume)
                 }
@@ -40,7 +40,7 @@ pub(crate) fn members_with_unknown_volume(
             let is_node_unreachable = pod.unreachable_node.is_some() && pod.has_data();
             let is_unmounted =
                 pod.volume == VolumeContent::Unknown && !waits_for_other_cause(observed, pod);
-            !pod.has_corrupt_data && (is_unmounted || is_node_unreachable)
+            !pod.has_unusable_data() && (is_unmounted || is_node_unreachable)
         })
     };
     observed.record.members.iter().copied().filter(is_unknown)
@@ -81,7 +81,8 @@ pub(crate) fn most_up_to_date(
 fn possibly_with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let may_have_data = move |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);
-        let has_no_data = pod.is_some_and(|pod| pod.has_corrupt_data || is_blank(pod));
+        let has_no_data =
+            pod.is_some_and(|pod| pod.has_corrupt_data || pod.damage.is_some() || is_blank(pod));
         !has_no_data
     };
     observed
@@ -139,6 +140,14 @@ pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option
         let message = "enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and \
             pod first, so that the next pod gets an empty one";
         Some(append_unreachable_node(observed, message.into()))
+    } else if observed
+        .pods
+        .get(&survivor)
+        .is_some_and(|pod| pod.damage.is_some())
+    {
+        Some(format!(
+            "the files of {name} are damaged or gone, so no member could join it"
+        ))
     } else if !has_data {
         Some(format!("{name} has no data of the cluster"))
     } else if observed.is_volume_terminating(survivor) {

@@ -46,8 +46,10 @@ pub struct Pod {
     pub failure: Option<String>,
     /// What prevents it from running now. Unlike a failure, this reverts no change: it may resolve by itself.
     pub problem: Option<PodProblem>,
-    /// Whether it crashes repeatedly because the data on its volume is corrupt.
+    /// Whether it crashes repeatedly because the data on its volume is corrupt or was rolled back.
     pub has_corrupt_data: bool,
+    /// What its running member reports about its files.
+    pub damage: Option<Damage>,
     /// Name of its unreachable node, if the pod should have terminated already.
     pub unreachable_node: Option<String>,
     /// The zone of its node, if Kubernetes reports it.
@@ -75,8 +77,22 @@ impl Pod {
 
     /// Returns whether the volume contains data from which a member can run.
     pub(crate) fn has_readable_data(&self) -> bool {
-        self.has_data() && !self.has_corrupt_data
+        self.has_data() && !self.has_corrupt_data && self.damage.is_none()
     }
+
+    /// Returns whether its member will never vote again because of its files.
+    pub(crate) fn has_unusable_data(&self) -> bool {
+        self.has_corrupt_data || self.damage == Some(Damage::Gone)
+    }
+}
+
+/// Damage with which a member keeps running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// A part of a file is corrupt. The member still votes.
+    Unreadable,
+    /// Its directory was deleted or replaced. It does not vote, but provides a snapshot until it exits.
+    Gone,
 }
 
 /// The pod in which a survivor becomes the only member.
@@ -153,6 +169,8 @@ pub enum PodProblem {
     OutOfMemory(String),
     /// A container exits repeatedly.
     Crashing(String),
+    /// Its member exits because its history differs from that of a quorum.
+    Diverged(String),
 }
 
 impl PodProblem {

@@ -20,6 +20,8 @@ pub struct Task {
     pub fenced: Option<String>,
     /// Revision that it compacts to.
     pub revision: Option<i64>,
+    /// Revision that the survivor of a recovery has reported before it.
+    pub survivor_revision: Option<i64>,
 }
 
 impl Task {
@@ -32,6 +34,7 @@ impl Task {
             member: None,
             fenced: None,
             revision: None,
+            survivor_revision: None,
         }
     }
 

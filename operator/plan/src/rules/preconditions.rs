@@ -3,7 +3,7 @@
 use crate::build::patch_error;
 use crate::certificates::{issuer_change, tls_rollout};
 use crate::members::alarm::removal_keeps_consistent_majority;
-use crate::members::halted_member;
+use crate::members::{damage, halted_member};
 use crate::rollout::blockers::{
     missing_key, quota_below_data_size, quota_exceeded, unsupported_version_step,
 };
@@ -77,6 +77,11 @@ const PRECONDITIONS: &[Rule] = &[
         name: "a removal keeps a majority with consistent data",
         reason: Reason::Corrupt,
         allows: removal_keeps_consistent_majority,
+    },
+    Rule {
+        name: "beside damaged members, data is given up only if another voter is intact",
+        reason: Reason::DataUnreadable,
+        allows: damage::keeps_intact_copy,
     },
     Rule {
         name: "a member is halted only if the others have a quorum without it",

@@ -6,6 +6,7 @@
 //!
 //! A volume whose claim is terminating counts as lost. Its member is replaced while its pod still runs.
 
+use crate::members::damage::{can_replace_damaged, has_damaged_member};
 use crate::proposals::{delete_volume, remove};
 use crate::{
     Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step, VolumeContent,
@@ -32,7 +33,10 @@ pub(super) fn replace_lost_members(observed: &ObservedCluster) -> Vec<Plan> {
 
 fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> Vec<Plan> {
     let member = observed.member(ordinal);
-    if let Some(member) = member.filter(|member| has_lost_its_data(observed, member, pod)) {
+    let needs_replacement = |member: &&Member| {
+        has_lost_its_data(observed, member, pod) || can_replace_damaged(observed, member)
+    };
+    if let Some(member) = member.filter(needs_replacement) {
         return remove(observed, member, Reason::DataUnreadable);
     }
     match &pod.volume {
@@ -90,6 +94,13 @@ fn delete_terminating_volume(observed: &ObservedCluster, ordinal: Ordinal) -> Ve
 fn has_all_voters(observed: &ObservedCluster) -> bool {
     let voters = i32::try_from(observed.voters().count());
     voters.is_ok_and(|voters| voters > 1 && voters >= observed.desired_members())
+}
+
+/// Reports damaged members that cannot be replaced yet.
+pub(super) fn explain_damage(observed: &ObservedCluster) -> Vec<Plan> {
+    let is_waiting = observed.members.is_some() && has_damaged_member(observed);
+    let wait = is_waiting.then(|| Plan::wait(Reason::DataUnreadable));
+    wait.into_iter().collect()
 }
 
 /// Reports members on terminating volumes. A single member cannot leave its volume.

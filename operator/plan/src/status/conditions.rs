@@ -5,6 +5,7 @@ mod maintenance;
 use metastore_crd::ConditionType;
 
 use crate::cause::append_cause;
+use crate::members::damage::damage_message;
 use crate::members::quorum::quorum_size;
 use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
@@ -134,6 +135,9 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     let is_unreachable = observed.members.is_none() && observed.record.is_bootstrapped();
     let lost =
         is_unreachable && !observed.cluster.spec.hibernated && !is_first_start(observed, plan);
+    if let Some(message) = damage_message(observed).filter(|_| !lost) {
+        return degraded_condition(true, Reason::DataUnreadable, message);
+    }
     let terminating_volumes = reason_details(observed, Reason::VolumeLeaving).filter(|_| !lost);
     if let Some(message) = terminating_volumes {
         return degraded_condition(true, Reason::VolumeLeaving, message);
@@ -157,8 +161,16 @@ fn members_with_corrupt_data(observed: &ObservedCluster) -> impl Iterator<Item =
     pods.map(move |(ordinal, _)| observed.name_of(*ordinal))
 }
 
+fn append_damage(observed: &ObservedCluster, message: String) -> String {
+    match damage_message(observed) {
+        Some(damage) => format!("{}; {damage}", message.trim_end_matches('.')),
+        None => message,
+    }
+}
+
 /// Adds to a message which members have corrupt data.
 fn append_corrupt_members(observed: &ObservedCluster, message: String) -> String {
+    let message = append_damage(observed, message);
     let names: Vec<_> = members_with_corrupt_data(observed).collect();
     if names.is_empty() {
         return message;
@@ -208,7 +220,11 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
         "the volumes of {} {state}: the cluster rejects writes, and no member is replaced; {solution}",
         lost_names.join(", ")
     );
-    quorum_condition(Some(true), Reason::VolumeLost, message)
+    quorum_condition(
+        Some(true),
+        Reason::VolumeLost,
+        append_damage(observed, message),
+    )
 }
 
 /// The operator cannot know whether a volume will return. Deleting a claim deletes its data, so the message must not

@@ -6,6 +6,7 @@ use crate::build::backup_jobs::restore_name;
 use crate::build::patch_error;
 use crate::cause::first_cause;
 use crate::certificates::tls_rollout;
+use crate::members::damage::damage_message;
 use crate::members::halted_member;
 use crate::members::unreachable_node::unreachable_node_message;
 use crate::restore::{blocked_message, migration, retry_message, skipped_files_note};
@@ -30,6 +31,7 @@ pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Op
     let input @ PlanInput { observed, .. } = input.into();
     match reason {
         Reason::AlarmRaised => quota_exceeded(observed),
+        Reason::DataUnreadable => damage_message(observed),
         Reason::PodTemplateInvalid => patch_error(&observed.cluster),
         Reason::VersionSkipped => unsupported_version_step(observed),
         Reason::QuotaTooSmall => quota_below_data_size(observed),

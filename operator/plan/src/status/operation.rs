@@ -83,6 +83,7 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::PodNotStarted
         | Reason::OutOfMemory
         | Reason::MemberCrashing => observed.record.had_operation && resolves_itself(),
+        Reason::DataUnreadable => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.
         Reason::VolumeLeaving => observed.desired_members() > 1 && resolves_itself(),
         // If an operation is in progress, its last step stopped the members. Otherwise they are unavailable for another

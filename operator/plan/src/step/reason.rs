@@ -85,6 +85,8 @@ reasons! {
         "A copy of another cluster gets an identity of its own.";
     DataUnreadable => "DataUnreadable",
         "The data of a member is corrupt.";
+    HistoryDiverged => "HistoryDiverged",
+        "A member has another history than the others, and is kept until a user replaces it.";
     CatchingUp => "CatchingUp",
         "A new member receives the log.";
     ScalingOut => "ScalingOut",

@@ -9,6 +9,9 @@ use crate::members::recovery::{
 };
 use crate::{ClusterObject, ObservedCluster, Ordinal, Reason, Task};
 
+/// The members' default for a store of Kubernetes.
+const DEFAULT_REVISION_BUMP: i64 = 1_000_000_000;
+
 /// Returns the survivor that a task requests; `None` if the task is a dry run, is meant for another cluster, or has not
 /// started.
 pub fn requested_survivor(cluster: &ClusterObject, task: &Task) -> Option<Ordinal> {
@@ -45,7 +48,7 @@ pub fn recovery_status(
     }
 }
 
-pub(super) fn state(observed: &ObservedCluster, request: &RecoverQuorum) -> State {
+pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQuorum) -> State {
     let cluster = &observed.cluster.name;
     let survivor = observed.name_of(request.survivor);
     let recovering = |message: String| State::in_progress(Reason::Recovering, message, Vec::new());
@@ -55,7 +58,8 @@ pub(super) fn state(observed: &ObservedCluster, request: &RecoverQuorum) -> Stat
     if !request.dry_run && observed.record.survivor == Some(request.survivor) {
         return match observed.members {
             Some(_) => State::succeeded(format!(
-                "{cluster} is recovered from {survivor}; the others join as new members"
+                "{cluster} is recovered from {survivor}; the others join as new members{}",
+                revision_note(observed, task, request)
             )),
             None => recovering(format!("{survivor} becomes the only member")),
         };
@@ -71,5 +75,17 @@ pub(super) fn state(observed: &ObservedCluster, request: &RecoverQuorum) -> Stat
             State::finished(true, Reason::DryRun, message)
         }
         None => recovering(format!("{cluster} will be recovered from {survivor}")),
+    }
+}
+
+/// Returns a warning if the revision of a recovered cluster shows that it was not raised. Only the member knows whether it
+/// stores Kubernetes, and an earlier version ignores the request.
+fn revision_note(observed: &ObservedCluster, task: &Task, request: &RecoverQuorum) -> &'static str {
+    let amount = request.revision_bump.unwrap_or(DEFAULT_REVISION_BUMP);
+    let raised = task.survivor_revision.unwrap_or(0).saturating_add(amount);
+    if amount == 0 || (1..raised).contains(&observed.maintenance.revision) {
+        "; the revision was not raised, so restart clients that have a cache, such as kube-apiserver"
+    } else {
+        ""
     }
 }

@@ -18,6 +18,7 @@ mod checks;
 mod common;
 mod copied_volumes;
 mod corrupt_member;
+mod damaged_member;
 mod defragment;
 mod encryption;
 mod extra_metadata;

@@ -197,7 +197,7 @@ fn an_object_belongs_to_its_cluster_by_its_label_or_its_owner() {
     assert!(is_owned_by(&own_cluster, &orphan));
     assert!(!is_owned_by(&own_cluster, &ObjectMeta::default()));
     // No service selects this pod, so it does not have the label.
-    let metadata = isolation_pod(&own_cluster, 0, None)["metadata"].take();
+    let metadata = isolation_pod(&own_cluster, 0, None, None)["metadata"].take();
     assert!(is_owned_by(
         &own_cluster,
         &serde_json::from_value(metadata).unwrap()

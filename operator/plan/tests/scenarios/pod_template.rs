@@ -29,7 +29,10 @@ fn all_containers_have_the_resources_of_the_spec() {
             "{{version: 1.0.0, resources: {resources}, tls: {{client: {{passwordPort: true}}}}}}"
         ));
         cluster.has_enabled_auth = true;
-        for pod in [template(&cluster), isolation_pod(&cluster, 0, None)] {
+        for pod in [
+            template(&cluster),
+            isolation_pod(&cluster, 0, None, Some(5)),
+        ] {
             let lists = ["initContainers", "containers"].map(|list| pod["spec"][list].as_array());
             for container in lists.into_iter().flatten().flatten() {
                 assert_eq!(container["resources"], resources, "{}", container["name"]);
@@ -97,7 +100,7 @@ fn the_pod_of_a_recovery_keeps_the_containers_of_the_patch() {
     let mut cluster = with_patch(PATCH);
     cluster.spec.tls.client.password_port = true;
     cluster.has_enabled_auth = true;
-    let spec = &isolation_pod(&cluster, 1, None)["spec"];
+    let spec = &isolation_pod(&cluster, 1, None, None)["spec"];
     assert_eq!(names(&spec["initContainers"]), ["prepare"]);
     assert_eq!(names(&spec["containers"]), ["metastore", "exporter"]);
     assert_eq!(spec["containers"][0]["env"][0]["value"], "orders-1");

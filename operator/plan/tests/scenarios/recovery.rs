@@ -4,6 +4,7 @@ use expect_test::{Expect, expect};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use metastore_crd::{ConditionType, RecoveryStatus};
 use metastore_plan::LastLogId;
+use metastore_plan::build::isolation_pod;
 use metastore_plan::task::recover_quorum::{recovery_status, requested_survivor};
 
 use crate::checks::{check, check_observed, check_steps, find_condition, summary};
@@ -326,4 +327,36 @@ fn a_dry_run_or_a_wrong_confirmation_changes_nothing() {
     assert_eq!(survivor(&format!("{request}}}")), Some(2));
     assert_eq!(survivor(&format!("{request}, dryRun: true}}")), None);
     assert_eq!(survivor(&format!("{request}0}}")), None);
+}
+
+#[test]
+fn the_revision_bump_adds_no_flag_that_an_earlier_version_rejects() {
+    let cluster = observed("replicas 3").cluster;
+    let container = |bump| isolation_pod(&cluster, 2, None, bump)["spec"]["containers"][0].take();
+    let mut with_bump = container(Some(0));
+    let variable = with_bump["env"].as_array_mut().unwrap().pop().unwrap();
+    assert_eq!(variable["name"], "ETCD_FORCE_NEW_CLUSTER_BUMP_AMOUNT");
+    assert_eq!(variable["value"], "0");
+    assert_eq!(with_bump, container(None));
+}
+
+#[test]
+fn the_task_warns_if_the_revision_was_not_raised() {
+    let mut observed =
+        observed("replicas 3 bootstrapped survivor=2; 0 empty; 1 empty; 2 voter leader");
+    for (bump, revision, warns) in [
+        ("null", 900, true),
+        ("null", 1_000_000_900, false),
+        ("500", 903, true),
+        ("500", 1_400, false),
+        ("0", 903, true),
+    ] {
+        let mut task = new_task(&format!(
+            "recoverQuorum: {{survivor: 2, confirm: 6f1c, revisionBump: {bump}}}"
+        ));
+        task.survivor_revision = Some(900);
+        observed.maintenance.revision = revision;
+        let message = describe_condition(&observed, &task);
+        assert_eq!(message.contains("not raised"), warns, "{bump}: {message}");
+    }
 }

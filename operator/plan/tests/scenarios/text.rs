@@ -19,6 +19,7 @@
 //!                              node is unreachable, `corrupt` if it crashes on corrupt data, and `halted` if it does not start its
 //!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node. The annotation of a
 //!                              claim names its own host, unless it is `unmarked` or a `copied-claim`; a pod reports `copied-data`.
+//!                              A member reports that its files are `damaged` or `gone`, or exits because it has `diverged`.
 //! ```
 
 use std::collections::BTreeSet;
@@ -26,8 +27,8 @@ use std::collections::BTreeSet;
 use metastore_crd::{FailedTemplate, Metadata};
 use metastore_plan::names::member_host;
 use metastore_plan::{
-    Claim, ClusterObject, Health, IsolationPod, Member, ObservedCluster, Ordinal, PeerScheme, Pod,
-    PodProblem, RestoreProgress, StatefulSetState, VolumeContent, VolumeIdentity,
+    Claim, ClusterObject, Damage, Health, IsolationPod, Member, ObservedCluster, Ordinal,
+    PeerScheme, Pod, PodProblem, RestoreProgress, StatefulSetState, VolumeContent, VolumeIdentity,
 };
 
 use crate::common::{archive, cluster, new_cluster};
@@ -145,7 +146,8 @@ fn set_rollout_record(observed: &mut ObservedCluster, flags: &[&str]) {
 
 fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str], desired: i32) {
     let has = |word: &str| words.contains(&word);
-    let health = match (has("unreachable"), has("lagging")) {
+    let health = match (has("unreachable") || has("gone"), has("lagging")) {
+        _ if has("damaged") => Health::Damaged,
         (true, _) => Health::Unreachable,
         (_, true) => Health::Lagging,
         _ => Health::Healthy,
@@ -233,8 +235,12 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
         is_available: !has("recent"),
         failure: has("failing").then(|| "no such flag".into()),
         problem: has("unschedulable")
-            .then(|| PodProblem::Unschedulable("0/3 nodes are available".into())),
+            .then(|| PodProblem::Unschedulable("0/3 nodes are available".into()))
+            .or(has("diverged").then(|| PodProblem::Diverged("entry 7 differs".into()))),
         has_corrupt_data: has("corrupt"),
+        damage: has("gone")
+            .then_some(Damage::Gone)
+            .or(has("damaged").then_some(Damage::Unreadable)),
         unreachable_node: has("overdue").then(|| format!("worker-{ordinal}")),
         zone: value("zone=").map(str::to_owned),
         version: "1.0.0".into(),

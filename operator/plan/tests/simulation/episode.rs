@@ -406,6 +406,7 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
         problem: (disk.is_some() && mounted.is_none())
             .then(|| PodProblem::Unschedulable(String::new())),
         has_corrupt_data: !running.up && !running.is_halted && is_corrupt,
+        damage: None,
         unreachable_node: running.is_off.then(|| "worker".into()),
         zone: None,
         version: "1.0.0".into(),

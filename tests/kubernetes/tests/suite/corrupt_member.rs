@@ -46,19 +46,28 @@ fn is_event_reported(cluster: &Cluster, action: &str, reason: &str) -> Result<bo
 #[test]
 fn a_member_that_cannot_read_its_data_is_replaced() -> Result<()> {
     let cluster = Cluster::start("damaged", json!({}))?;
+    expect_replacement(&cluster, 1, || corrupt_data(&cluster.member(1)))
+}
+
+/// Checks that only this member is replaced after `damage`, and that no write is lost meanwhile.
+pub(crate) fn expect_replacement(
+    cluster: &Cluster,
+    ordinal: u32,
+    damage: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let mut expected = cluster.members()?;
     let writer = cluster.write()?;
-    let name = cluster.member(1);
-    corrupt_data(&name)?;
+    let name = cluster.member(ordinal);
+    damage()?;
 
-    let id = successor(&cluster, &name, &expected[&name])?;
+    let id = successor(cluster, &name, &expected[&name])?;
     cluster.wait_until_settled(3, TIMEOUT)?;
     writer.finish()?;
     expected.insert(name, id);
     let members = cluster.members()?;
     ensure!(members == expected, "{members:?} instead of {expected:?}");
     ensure!(
-        is_event_reported(&cluster, "RemoveMember", "DataUnreadable")?,
+        is_event_reported(cluster, "RemoveMember", "DataUnreadable")?,
         "no event reports why the member was replaced"
     );
     Ok(())

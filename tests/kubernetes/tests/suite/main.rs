@@ -10,6 +10,7 @@ mod copied_volumes;
 mod corrupt_member;
 mod crd_validation;
 mod customization;
+mod damaged_member;
 mod evictions;
 mod gitops;
 mod halted_member;

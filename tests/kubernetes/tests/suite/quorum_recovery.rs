@@ -9,6 +9,7 @@ use crate::TIMEOUT;
 
 const SURVIVOR: u32 = 2;
 const LOST: [u32; 2] = [0, 1];
+const BUMP: i64 = 5_000_000;
 
 #[test]
 fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
@@ -32,7 +33,7 @@ fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
     expect_no_writes(&cluster, &survivor)?;
 
     let uid = cluster.object()?["metadata"]["uid"].clone();
-    let request = |dry_run: bool| json!({ "recoverQuorum": { "survivor": SURVIVOR, "confirm": uid, "dryRun": dry_run } });
+    let request = |dry_run: bool| json!({ "recoverQuorum": { "survivor": SURVIVOR, "confirm": uid, "dryRun": dry_run, "revisionBump": BUMP } });
     let preview = cluster.run_task("ask", &request(true), TIMEOUT)?;
     ensure!(preview.succeeded, "{}", preview.message);
     let recovery = get("metastoretask/ruined-ask")?["status"]["recovery"].clone();
@@ -59,6 +60,13 @@ fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
     ensure!(recovered.succeeded, "{}", recovered.message);
     cluster.wait_until_settled(3, 2 * TIMEOUT)?;
     cluster.wait_for("condition=QuorumLost=false", TIMEOUT)?;
+    let raised = cluster.revision()?;
+    ensure!(
+        (BUMP..2 * BUMP).contains(&(raised - revision))
+            && !recovered.message.contains("not raised"),
+        "revision {raised} follows {revision}: {}",
+        recovered.message
+    );
     let after = cluster.members()?;
     for ordinal in LOST {
         let member = cluster.member(ordinal);
