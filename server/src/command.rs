@@ -19,6 +19,7 @@ mod membership;
 mod migrate;
 mod print;
 mod progress;
+mod recovery;
 mod snapshot;
 mod snapshot_file;
 mod stopped_member;

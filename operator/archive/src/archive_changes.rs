@@ -6,13 +6,17 @@
 
 use std::fs;
 use std::path::Path;
+use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use futures::FutureExt as _;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::changes::ChangeArchive;
@@ -28,6 +32,8 @@ const HEARTBEAT_FILE: &str = "stored";
 const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(120);
 /// Timeout for the upload of a file, including retries. A broken connection fails much earlier.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time after SIGTERM for the upload of the changes that were already received.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Exit code of `metastore follow` if it cannot continue and a new snapshot is needed.
 const EXIT_HISTORY_LOST: i32 = 3;
@@ -54,11 +60,31 @@ pub(crate) async fn archive_changes(
 ) -> anyhow::Result<String> {
     let mut sigterm = signal(SignalKind::terminate())?;
     let changes = ChangeArchive::for_backup(&args.location)?;
+    let stop = Notify::new();
+    let mut storing = pin!(store(
+        &args.cluster,
+        args.after,
+        args.every,
+        &changes,
+        scratch,
+        stop.notified()
+    ));
     tokio::select! {
-        reason = store(&args.cluster, args.after, args.every, &changes, scratch) => reason,
-        // An error, so that the Job starts another pod.
-        _ = sigterm.recv() => bail!("terminated by a signal"),
+        reason = &mut storing => return reason,
+        _ = sigterm.recv() => stop.notify_one(),
     }
+    // The cluster may be deleted together with this pod. But if the backup was deleted, a new file would remain forever.
+    let finish = async {
+        if args.location.open()?.size().await?.is_some() {
+            storing.await?;
+        }
+        anyhow::Ok(())
+    };
+    if let Err(error) = async { timeout(STOP_TIMEOUT, finish).await? }.await {
+        eprintln!("the last changes may not be archived: {error:#}");
+    }
+    // An error, so that the Job starts another pod.
+    bail!("terminated by a signal")
 }
 
 /// Checks whether all changes were archived a moment ago.
@@ -77,13 +103,15 @@ pub(crate) fn check(scratch: &Path) -> anyhow::Result<String> {
     Ok("changes are archived".into())
 }
 
-/// Archives the changes after a revision until the cluster no longer has the required history. Returns the error.
+/// Archives the changes after a revision until `stop`, or until the cluster no longer has the required history. Returns
+/// the error.
 pub(crate) async fn store(
     cluster: &ClusterArgs,
     after: i64,
     every: u32,
     changes: &ChangeArchive,
     scratch: &Path,
+    stop: impl Future<Output = ()>,
 ) -> anyhow::Result<String> {
     let directory = scratch.join(WORK_DIR);
     fs::create_dir_all(&directory)?;
@@ -98,7 +126,18 @@ pub(crate) async fn store(
     let last_message = tokio::spawn(metastore::forward_stderr(stderr));
     let stdout = child.stdout.take().context("its stdout")?;
     let mut lines = BufReader::new(stdout).lines();
-    while let Some(line) = lines.next_line().await? {
+    let (mut stop, mut is_stopped) = (pin!(stop.fuse()), false);
+    loop {
+        let line = tokio::select! {
+            line = lines.next_line() => line?,
+            () = &mut stop => {
+                let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+                kill_process(pid.context("metastore has exited")?, Signal::TERM)?;
+                is_stopped = true;
+                continue;
+            }
+        };
+        let Some(line) = line else { break };
         let previous = last.clone();
         while let Err(error) = upload_completed(&directory, changes, &mut last).await {
             eprintln!("retrying after an error: {error:#}");
@@ -112,6 +151,9 @@ pub(crate) async fn store(
         if revision == line {
             fs::write(scratch.join(HEARTBEAT_FILE), line)?;
         }
+    }
+    if is_stopped && child.wait().await?.success() {
+        return Ok("stopped".into());
     }
     wait_for_exit(child, last_message.await?).await
 }

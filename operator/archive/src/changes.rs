@@ -35,6 +35,8 @@ impl ChangeArchive {
         let files = self.0.names().await?.into_iter();
         let mut names: Vec<_> = files
             .filter_map(|name| name.strip_suffix(COMPRESSED_SUFFIX).map(str::to_owned))
+            // Other programs leave files, too, such as `._<name>` on a volume that macOS has mounted.
+            .filter(|name| name.ends_with(".changes") && !name.starts_with('.'))
             .collect();
         names.sort_unstable();
         Ok(names)
@@ -150,6 +152,9 @@ mod tests {
             changes.upload(scratch.path(), name).await.unwrap();
             // The response was lost.
             changes.upload(scratch.path(), name).await.unwrap();
+        }
+        for stray in ["notes.gz", "._0009-1.changes.gz"] {
+            std::fs::write(volume.path().join("monday.changes").join(stray), "x").unwrap();
         }
         changes.download_all(&all).await.unwrap();
         let expected = "0009-1.changes0010-2.changes0010-3.changes";

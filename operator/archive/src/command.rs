@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 use crate::changes::{self, ChangeArchive};
 use crate::location::LocationArgs;
@@ -68,6 +70,8 @@ struct RemoveArgs {
 /// Runs the command in the arguments of the process.
 pub async fn run() -> ExitCode {
     let arguments = Arguments::parse();
+    // Backups contain all Secrets. The group keeps its access: through `fsGroup`, pods of other users share a volume.
+    umask(umask(Mode::RWXO) | Mode::RWXO);
     let scratch = &arguments.scratch;
     let result = match &arguments.command {
         ArchiveCommand::Save(args) => save::save_backup(args, scratch).await,

@@ -80,8 +80,8 @@ async fn run(verb: &str, arguments: &[&OsStr]) -> anyhow::Result<Vec<u8>> {
     let mut command = Command::new(BINARY);
     command.args(["snapshot", verb]).args(arguments);
     let output = command.output().await.context("starting metastore")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
-        let stderr = String::from_utf8_lossy(&output.stderr);
         // The error is the last line. Progress messages may precede it.
         let message = stderr.lines().rev().find(|line| !line.trim().is_empty());
         bail!(
@@ -89,5 +89,7 @@ async fn run(verb: &str, arguments: &[&OsStr]) -> anyhow::Result<Vec<u8>> {
             message.unwrap_or("no error message")
         );
     }
+    // A restore reports the revision and the time that it has reached.
+    eprint!("{stderr}");
     Ok(output.stdout)
 }

@@ -108,7 +108,7 @@ async fn follow(args: &SaveArgs, revision: i64, every: u32, scratch: &Path) -> I
         let changes = ChangeArchive::for_backup(&args.location)?;
         // Changes since an abandoned snapshot.
         changes.remove().await?;
-        store(&args.cluster, revision, every, &changes, scratch).await
+        store(&args.cluster, revision, every, &changes, scratch, pending()).await
     };
     let reason = archiving.await.unwrap_or_else(|error| format!("{error:#}"));
     eprintln!("changes are not archived while the backup is written: {reason}");

@@ -24,7 +24,7 @@ use tokio::runtime::Runtime;
 use tonic::{Code, Status};
 
 use crate::builder::check_free_space;
-pub(crate) use changes::WatchedChanges;
+pub(crate) use changes::{WatchedChanges, record_of};
 pub use source::SourceCluster;
 
 /// Interval between two checks of whether to stop, while no change arrives.
@@ -202,7 +202,7 @@ fn catch_up(
         match observe(Stage::Replicating(changes.complete_through())) {
             MigrationControl::Abort => bail!("interrupted"),
             MigrationControl::Finish if target.is_none() => {
-                match runtime.block_on(source.hash_kv()) {
+                match runtime.block_on(source.hash_kv(0)) {
                     Ok(hash) => target = Some(hash),
                     Err(error) => retries.next_member(source, error, observe)?,
                 }

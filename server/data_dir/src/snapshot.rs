@@ -2,7 +2,7 @@
 //! snapshot file.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -12,19 +12,13 @@ use metastore_engine::{Engine, sync_parent};
 use metastore_mvcc::{Snapshot, Store};
 use metastore_snapshot::{Export, Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
-use crate::change_archive::{RecoveryTarget, compact_replayed, replay};
+use crate::change_archive::{ArchiveReader, RecoveryTarget, Replayed, compact_replayed, replay};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStage {
     Importing(Imported),
     /// Applying the changes after the snapshot: the newest revision.
     Replaying(i64),
-    /// All changes up to the target have been applied.
-    Replayed {
-        snapshot: i64,
-        /// The newest revision.
-        newest: i64,
-    },
     /// Removing the compacted history.
     Compacting,
 }
@@ -35,9 +29,10 @@ pub struct Restored {
     pub records: u64,
     /// The newest revision.
     pub revision: i64,
+    pub replayed: Option<Replayed>,
 }
 
-/// Imports `source`, and applies `changes`, the file of a change archive, up to a target. `bump` raises the revision
+/// Imports `source`, and applies `changes` up to a target. `bump` raises the revision
 /// after that. `observe` is called regularly and can cancel the restore.
 ///
 /// # Errors
@@ -45,7 +40,7 @@ pub struct Restored {
 pub fn restore(
     engine: &Arc<dyn Engine>,
     source: &SnapshotFile,
-    changes: Option<(File, RecoveryTarget)>,
+    changes: Option<(ArchiveReader, RecoveryTarget)>,
     bump: Option<RevisionBump>,
     observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
 ) -> anyhow::Result<Restored> {
@@ -54,27 +49,24 @@ pub fn restore(
         observe(RestoreStage::Importing(progress))
     })?;
     let snapshot = imported.revision;
-    let Some((file, target)) = changes else {
+    let Some((archive, target)) = changes else {
         return Ok(Restored {
             records: imported.records,
             revision: snapshot,
+            replayed: None,
         });
     };
-    let newest = replay(
-        engine,
-        snapshot,
-        BufReader::new(file),
-        target,
-        &mut |revision| observe(RestoreStage::Replaying(revision)),
-    )?;
-    // The compaction can be cancelled next.
-    let _ = observe(RestoreStage::Replayed { snapshot, newest });
+    let replayed = replay(engine, snapshot, archive, target, &mut |revision| {
+        observe(RestoreStage::Replaying(revision))
+    })?;
+    let newest = replayed.revision;
     let raised = bump.map(|bump| bump_revision(&**engine, &imported, newest, bump));
     let raised = raised.transpose()?;
     compact_replayed(engine, &mut || observe(RestoreStage::Compacting))?;
     Ok(Restored {
         records: imported.records,
         revision: raised.unwrap_or(newest),
+        replayed: Some(replayed),
     })
 }
 

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::Parser;
 use metastore_data_dir::change_archive::{self, ArchiveDirectory, ArchiveProgress, HistoryLost};
 use metastore_data_dir::migrate::SourceCluster;
@@ -21,7 +20,7 @@ const EXIT_HISTORY_LOST: u8 = 3;
 /// Archive every change of a cluster in files, for a point-in-time recovery together with a snapshot.
 ///
 /// Stops with Ctrl-C (SIGINT) or SIGTERM, and resumes when it is started again with the same directory. Prints the revision up to
-/// which all changes are archived, followed by `behind` while the cluster has newer ones. The exit code is 3 if the archive cannot
+/// which all changes are archived, followed by `behind` while the cluster may have newer ones. The exit code is 3 if the archive cannot
 /// be continued, because the next changes are compacted or the cluster was restored. Then create a new snapshot, and use a new
 /// directory.
 #[derive(Parser)]
@@ -51,8 +50,7 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
-    let directory = &arguments.into;
-    std::fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
+    let archive = ArchiveDirectory::create(&arguments.into)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -73,10 +71,7 @@ fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
         }
         progress.signal_count() == 0
     };
-    let (archive, interval) = (
-        ArchiveDirectory(arguments.into.clone()),
-        Duration::from_secs(arguments.every),
-    );
+    let interval = Duration::from_secs(arguments.every);
     runtime.block_on(change_archive::archive_changes(
         &mut source,
         &archive,

@@ -1,15 +1,11 @@
 //! `metastore snapshot`: prints the status of a snapshot file, creates a data directory from one, or one from a data directory
 //! (`etcdutl/etcdutl/snapshot_command.go`).
 
-use std::fs::File;
 use std::io;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::Context;
 use clap::{ArgAction, Args, Parser, Subcommand};
-use metastore_data_dir::change_archive::{RecoveryTarget, parse_time};
 use metastore_data_dir::snapshot::{RestoreStage, Restored, restore};
 use metastore_data_dir::{SavedMember, build_data_dir, save_member};
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
@@ -18,6 +14,7 @@ use super::auth_override::AuthOverrideArgs;
 use super::membership::MemberArgs;
 use super::print::{self, EXIT_BAD_ARGS, GlobalArgs, size};
 use super::progress::ProgressPrinter;
+use super::recovery::{RecoveryArgs, describe_reached};
 use super::{snapshot_file, stopped_member, values, write_line};
 use crate::flag::number::parse_bool;
 
@@ -77,20 +74,8 @@ struct Restore {
         requires = "bump_revision"
     )]
     seen_revision: i64,
-    /// Changes after the snapshot: the files of `metastore archive-changes`, concatenated in the order of their names.
-    #[arg(long, value_name = "FILE")]
-    changes: Option<PathBuf>,
-    /// Restore the changes up to this revision.
-    #[arg(
-        long,
-        value_name = "REVISION",
-        requires = "changes",
-        conflicts_with = "until_time"
-    )]
-    until_revision: Option<i64>,
-    /// Restore the changes that were received up to this time, such as 2026-11-23T20:40:52Z.
-    #[arg(long, value_name = "TIME", requires = "changes", value_parser = time)]
-    until_time: Option<i64>,
+    #[command(flatten)]
+    recovery: RecoveryArgs,
     /// Mark all revisions up to the raised one as compacted, so that watches restart. Required with --bump-revision.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     mark_compacted: bool,
@@ -169,37 +154,27 @@ fn restore_snapshot(options: &Restore) -> anyhow::Result<()> {
     let progress = ProgressPrinter::install()?;
     let reading = progress.file_read_callback(&options.filename);
     let source = snapshot_file::open(&options.filename, integrity, &reading)?;
-    let open = |path: &Path| File::open(path).with_context(|| path.display().to_string());
-    let changes = options.changes.as_deref().map(open).transpose()?;
-    let changed = changes.as_ref().map(File::metadata).transpose()?;
-    let bytes = source.bytes() + changed.map_or(0, |file| file.len());
+    let changes = options.recovery.open(&progress)?;
+    let bytes = source.bytes() + changes.as_ref().map_or(0, |(archive, _)| archive.bytes);
     let bump = (options.bump_revision > 0).then_some(RevisionBump {
         by: options.bump_revision,
         seen: options.seen_revision,
     });
-    let target = match (options.until_revision, options.until_time) {
-        (Some(revision), _) => RecoveryTarget::Revision(revision),
-        (None, Some(time)) => RecoveryTarget::Time(time),
-        (None, None) => RecoveryTarget::End,
-    };
-    let changes = changes.map(|file| (file, target));
-    let mut observe = |stage| match stage {
-        RestoreStage::Replayed { .. } => {
-            progress.print(&describe(stage, source.bytes()));
-            ControlFlow::Continue(())
-        }
-        _ => progress.report(|| describe(stage, source.bytes())),
-    };
+    let mut observe = |stage| progress.report(|| describe(stage, source.bytes()));
     let identity = config.identity_in_new_cluster()?;
-    let Restored { records, revision } =
-        build_data_dir(&config.data.location, &identity, bytes, |engine, _| {
-            let restored = restore(engine, &source, changes, bump, &mut observe);
-            let restored = restored.map_err(|error| name_file(error, options))?;
-            let auth = read_auth(&source);
-            let auth = auth.map_err(|error| snapshot_file::add_name(error, &options.filename))?;
-            options.auth_override.apply(auth, &**engine)?;
-            Ok(restored)
-        })?;
+    let Restored {
+        records,
+        revision,
+        replayed,
+    } = build_data_dir(&config.data.location, &identity, bytes, |engine, _| {
+        let restored = restore(engine, &source, changes, bump, &mut observe);
+        let restored = restored.map_err(|error| name_file(error, options))?;
+        let auth = read_auth(&source);
+        let auth = auth.map_err(|error| snapshot_file::add_name(error, &options.filename))?;
+        options.auth_override.apply(auth, &**engine)?;
+        Ok(restored)
+    })?;
+    progress.print(&describe_reached(replayed, revision, &options.filename));
     let directory = config.data.location.directory.display();
     progress.print(&format!(
         "restored {records} revisions up to {revision} into {directory}"
@@ -211,7 +186,7 @@ fn restore_snapshot(options: &Restore) -> anyhow::Result<()> {
 fn name_file(error: anyhow::Error, options: &Restore) -> anyhow::Error {
     match (
         error.downcast::<metastore_snapshot::Error>(),
-        &options.changes,
+        &options.recovery.changes,
     ) {
         (Ok(error), _) => snapshot_file::add_name(error, &options.filename),
         (Err(error), Some(changes)) => error.context(changes.display().to_string()),
@@ -227,15 +202,6 @@ fn describe(stage: RestoreStage, bytes: u64) -> String {
             format!("restored {} revisions, {done} of {total}", imported.records)
         }
         RestoreStage::Replaying(revision) => format!("restored changes up to {revision}"),
-        RestoreStage::Replayed { snapshot, newest } => format!(
-            "the snapshot has revision {snapshot}, and the archived changes go up to {newest}"
-        ),
         RestoreStage::Compacting => "removing compacted revisions".to_owned(),
     }
-}
-
-/// Parses a time and returns it as Unix time.
-fn time(text: &str) -> Result<i64, String> {
-    parse_time(text)
-        .ok_or_else(|| "expected a time in UTC, such as 2026-11-23T20:40:52Z".to_owned())
 }

@@ -2,20 +2,22 @@
 //!
 //! A restarted archiver resumes after the last file if the cluster still has the same history. After a recovery or a
 //! restore it may have another one with the same revisions.
+//!
+//! Guarantees that complete transactions that were received are written, even if the cluster never responds again.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::future::pending;
+use std::pin::Pin;
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, ensure};
-use metastore_proto::changespb::Piece;
-use metastore_proto::etcdserverpb::{HashKvResponse, LeaseGrantRequest, WatchResponse};
+use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
-use prost::Message;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tonic::Streaming;
 
 use super::files::{ArchiveDirectory, ArchiveEnd};
+use super::recorder::{Probe, Recorder};
+use super::timestamp::unix_millis;
 use crate::migrate::SourceCluster;
 
 /// Interval between two checks of whether the archiver should stop.
@@ -26,8 +28,14 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Size of pending changes that are written immediately.
 const MAX_PENDING_BYTES: usize = 1 << 20;
-/// Time without changes after which a file records that there were none.
-const IDLE_FILE_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between two probes, which show whether changes arrive when they are made.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which the watch and the next file wait for a probe, so that a file has the TTLs of its leases.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which an archiver that stops waits for changes that the cluster already has.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The revision of an empty store, which has no change.
+const FIRST_REVISION: i64 = 1;
 /// Interval between two hashes, for which a member has to read all its keys.
 const HASH_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -35,7 +43,7 @@ const HASH_INTERVAL: Duration = Duration::from_secs(3600);
 pub enum ArchiveProgress {
     /// The files contain everything up to this revision, and the cluster had no newer revision at the last request.
     UpToDate(i64),
-    /// The files contain everything up to this revision, and more changes are pending.
+    /// The files contain everything up to this revision, and the cluster may have newer ones.
     CatchingUp(i64),
     /// The cluster does not respond, or a file cannot be written; retrying.
     Retrying(String),
@@ -55,7 +63,7 @@ pub struct HistoryLost(String);
 /// change is written after at most `every`.
 ///
 /// # Errors
-/// [`HistoryLost`], or the existing files cannot be read.
+/// [`HistoryLost`], the existing files cannot be read, or the last one cannot be written.
 pub async fn archive_changes(
     source: &mut SourceCluster,
     archive: &ArchiveDirectory,
@@ -63,28 +71,29 @@ pub async fn archive_changes(
     every: Duration,
     observe: &mut ProgressCallback<'_>,
 ) -> anyhow::Result<()> {
-    let end = archive.archive_end()?.filter(|end| end.revision >= after);
+    let mut start = ArchiveEnd::default();
+    start.file.revision = after.max(FIRST_REVISION);
+    let end = archive
+        .archive_end()?
+        .filter(|end| end.file.revision >= after);
     let mut archiver = ChangeArchiver {
         archive,
         every,
-        end: end.unwrap_or(ArchiveEnd {
-            revision: after,
-            newest: None,
-        }),
-        expected: after,
-        last_written: None,
+        recorder: Recorder::after(end.unwrap_or(start)),
         last_hashed: None,
     };
     loop {
-        match archiver.follow(source, observe).await {
+        let followed = archiver.follow(source, observe).await;
+        let flushed = archiver.flush(observe);
+        match followed {
             Err(error) if !error.is::<HistoryLost>() => {
                 if !observe(ArchiveProgress::Retrying(format!("{error:#}"))) {
-                    return Ok(());
+                    return flushed;
                 }
                 sleep(RETRY_INTERVAL).await;
                 source.use_next_endpoint();
             }
-            result => return result,
+            result => return result.and(flushed),
         }
     }
 }
@@ -92,10 +101,7 @@ pub async fn archive_changes(
 struct ChangeArchiver<'k> {
     archive: &'k ArchiveDirectory,
     every: Duration,
-    end: ArchiveEnd,
-    /// The newest revision that the cluster has reported.
-    expected: i64,
-    last_written: Option<Instant>,
+    recorder: Recorder,
     last_hashed: Option<Instant>,
 }
 
@@ -106,130 +112,183 @@ impl ChangeArchiver<'_> {
         source: &SourceCluster,
         observe: &mut ProgressCallback<'_>,
     ) -> anyhow::Result<()> {
-        self.expected = source.revision().await?;
-        let (mut watch, mut pending) = self.resume_watch(source).await?;
-        let delay = self
-            .last_hashed
-            .map(|at| HASH_INTERVAL.saturating_sub(at.elapsed()));
-        let mut hash = Box::pin(hash(source, delay.unwrap_or_default()));
-        let (mut poll_interval, mut last_attempt) = (interval(POLL_INTERVAL), None::<Instant>);
+        self.flush(observe)?;
+        // The archive is up to date if it has `expected`, the cluster's revision at the previous write.
+        let (mut watch, mut expected) = self.resume_watch(source).await?;
+        let mut reported = expected;
+        let mut hash = Box::pin(self.next_hash(source));
+        let mut poll_interval = interval(POLL_INTERVAL);
+        poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut probing, mut last_probed) = (None, Instant::now());
+        let (mut last_written, mut stopping) = (None::<Instant>, None::<Instant>);
         loop {
+            let mut probed = None;
             tokio::select! {
-                response = watch.message() => {
-                    pending.add(response?.context("the watch has ended")?)?;
-                }
+                result = self.receive(&mut watch) => result?,
                 response = &mut hash => {
-                    pending.pieces.extend(response);
+                    if let Some(response) = response {
+                        self.recorder.add_hash(response, now_ms());
+                    }
                     self.last_hashed = Some(Instant::now());
-                    hash = Box::pin(self::hash(source, HASH_INTERVAL));
+                    hash = Box::pin(self.next_hash(source));
                 }
+                result = wait_for(&mut probing) => probed = Some(result),
                 _ = poll_interval.tick() => {}
             }
-            let should_continue = observe(ArchiveProgress::Idle);
-            let is_due = last_attempt.is_none_or(|at| at.elapsed() >= self.every);
-            if (is_due || pending.bytes >= MAX_PENDING_BYTES || !should_continue)
-                && !pending.is_incomplete
-            {
-                let archived = self.write_pending(source, &mut pending).await?;
-                last_attempt = Some(Instant::now());
-                observe(archived);
+            if !observe(ArchiveProgress::Idle) {
+                stopping.get_or_insert_with(Instant::now);
             }
-            if !should_continue {
+            let is_due = !self.recorder.is_incomplete()
+                && (last_written.is_none_or(|at| at.elapsed() >= self.every)
+                    || self.recorder.pending_bytes() >= MAX_PENDING_BYTES
+                    || stopping.is_some());
+            if probing.is_none() && (is_due || last_probed.elapsed() >= PROBE_INTERVAL) {
+                let (compacted, leases) = (
+                    self.recorder.compact_revision(),
+                    self.recorder.unknown_leases(),
+                );
+                let started = probing.insert(Box::pin(probe(source, compacted, leases)));
+                probed = timeout(PROBE_TIMEOUT, started).await.ok();
+            }
+            if let Some(Err(_)) = probed {
+                // Changes may have arrived before the member failed.
+                let rest = async { while self.receive(&mut watch).await.is_ok() {} };
+                let _ = timeout(POLL_INTERVAL, rest).await;
+            }
+            if let Some(probe) = probed.transpose()? {
+                (probing, last_probed, reported) = (None, Instant::now(), probe.revision);
+                self.recorder.add_probe(probe);
+            }
+            if is_due {
+                self.write_file(stopping.is_some())?;
+                let archived = self.recorder.end().file.revision;
+                // A cluster that is only slow is as up to date as its last response says.
+                let is_responding = last_probed.elapsed() < PROGRESS_TIMEOUT;
+                observe(if archived >= expected && is_responding {
+                    ArchiveProgress::UpToDate(archived)
+                } else {
+                    ArchiveProgress::CatchingUp(archived)
+                });
+                (last_written, expected) = (Some(Instant::now()), reported);
+            }
+            let is_complete =
+                is_due && probing.is_none() && self.recorder.end().file.revision >= reported;
+            if stopping.is_some_and(|since| is_complete || since.elapsed() >= STOP_TIMEOUT) {
                 return Ok(());
             }
         }
     }
 
-    /// Starts a watch after the archived changes, if they belong to the cluster's history. Returns the changes that
-    /// have already arrived.
+    async fn receive(&mut self, watch: &mut Streaming<WatchResponse>) -> anyhow::Result<()> {
+        let response = watch.message().await?.context("the watch has ended")?;
+        check_watch_response(&response)?;
+        self.recorder.add_changes(response, now_ms());
+        Ok(())
+    }
+
+    /// Starts a watch after the archived changes, if they belong to the cluster's history. Also returns the cluster's
+    /// revision.
     async fn resume_watch(
         &mut self,
         source: &SourceCluster,
-    ) -> anyhow::Result<(Streaming<WatchResponse>, PendingChanges)> {
-        let (current, archived) = (self.expected, self.end.revision);
+    ) -> anyhow::Result<(Streaming<WatchResponse>, i64)> {
+        let probe = probe(source, 0, Vec::new()).await?;
+        let end = self.recorder.end();
+        let (current, archived) = (probe.revision, end.file.revision);
         if current < archived {
             let message =
                 format!("the cluster is at revision {current}, and revision {archived} is kept");
             return Err(HistoryLost(message).into());
         }
-        let Some(newest) = &self.end.newest else {
-            return self.start_watch(source).await;
-        };
-        let mut pending = PendingChanges::default();
         let mut watch = source.watch(archived).await?;
-        let (event, remaining) =
-            timeout(WATCH_START_TIMEOUT, read_up_to(archived, &mut watch)).await??;
-        if event != *newest {
+        let start = if end.newest.is_some() || archived > probe.compact_revision.max(FIRST_REVISION)
+        {
+            Some(timeout(WATCH_START_TIMEOUT, read_up_to(archived, &mut watch)).await??)
+        } else if archived == FIRST_REVISION {
+            None
+        } else {
+            // The change may be compacted, or the revision was raised without one.
+            timeout(PROGRESS_TIMEOUT, read_up_to(archived, &mut watch))
+                .await
+                .ok()
+                .and_then(Result::ok)
+        };
+        let (newest, remaining) = start.unzip();
+        if end.newest.is_some() && end.newest != newest {
             let message = format!("the cluster has had another history up to revision {archived}");
             return Err(HistoryLost(message).into());
         }
-        pending.add(remaining)?;
-        Ok((watch, pending))
-    }
-
-    /// Starts an archive. From now on the last change before its start identifies the history.
-    async fn start_watch(
-        &mut self,
-        source: &SourceCluster,
-    ) -> anyhow::Result<(Streaming<WatchResponse>, PendingChanges)> {
-        let (archived, mut pending) = (self.end.revision, PendingChanges::default());
-        // With revision 0 the watch would start at the next change.
-        let mut watch = source.watch(archived.max(1)).await?;
-        if let Ok(Ok((newest, remaining))) =
-            timeout(PROGRESS_TIMEOUT, read_up_to(archived, &mut watch)).await
-        {
-            self.end.newest = Some(newest);
-            pending.add(remaining)?;
-            return Ok((watch, pending));
+        self.recorder.begin_watch(newest, probe);
+        match remaining {
+            Some(remaining) => self.recorder.add_changes(remaining, now_ms()),
+            None => watch = source.watch(archived + 1).await?,
         }
-        // The change is compacted, or the revision was raised without one.
-        Ok((source.watch(archived + 1).await?, pending))
+        Ok((watch, current))
     }
 
-    /// Writes the pending changes to a file. If there have been none for a while, records that.
-    async fn write_pending(
-        &mut self,
-        source: &SourceCluster,
-        pending: &mut PendingChanges,
-    ) -> anyhow::Result<ArchiveProgress> {
-        let requested_ms = unix_millis();
-        let expected = source.revision().await?;
-        if let Some(newest) = pending.newest().cloned() {
-            let kv = newest.kv.as_ref().context("an event without a key")?;
-            let revision = kv.mod_revision;
-            let leases = leases(source, pending).await?;
-            pending.pieces[0].leases = leases;
-            self.write(revision, pending)?;
-            let newest = Some(newest);
-            self.end = ArchiveEnd { revision, newest };
-        } else if expected == self.end.revision
-            && self
-                .last_written
-                .is_none_or(|at| at.elapsed() >= IDLE_FILE_INTERVAL)
-        {
-            pending.pieces.push(Piece {
-                heard_ms: requested_ms,
-                newest: self.end.newest.clone(),
-                ..Piece::default()
-            });
-            self.write(expected, pending)?;
+    /// Returns a member's next hash of all keys; none if it returns none. The first one is that of the revision where the
+    /// archiver starts, so that a restore can compare it whatever its target is.
+    fn next_hash<'s>(
+        &self,
+        source: &'s SourceCluster,
+    ) -> impl Future<Output = Option<HashKvResponse>> + use<'s> {
+        let (start, compacted) = (
+            self.recorder.end().file.revision,
+            self.recorder.compact_revision(),
+        );
+        let last_hashed = self.last_hashed;
+        async move {
+            if let Some(at) = last_hashed {
+                sleep(HASH_INTERVAL.saturating_sub(at.elapsed())).await;
+            } else if let Ok(hash) = source.hash_kv(start).await
+                // Otherwise a compaction has computed it, from records that a snapshot may lack.
+                && hash.compact_revision.max(0) >= compacted
+            {
+                return Some(hash);
+            }
+            source.hash_kv(0).await.ok()
         }
-        // Otherwise this member is behind the revision that was reported before.
-        let is_complete = self.end.revision >= self.expected;
-        self.expected = expected;
-        Ok(if is_complete {
-            ArchiveProgress::UpToDate(self.end.revision)
-        } else {
-            ArchiveProgress::CatchingUp(self.end.revision)
-        })
     }
 
-    fn write(&mut self, revision: i64, pending: &mut PendingChanges) -> anyhow::Result<()> {
-        let pieces = take(pending).pieces;
-        self.archive.write_file(revision, unix_millis(), &pieces)?;
-        self.last_written = Some(Instant::now());
+    /// Writes what a watch has returned before it ended.
+    fn flush(&mut self, observe: &mut ProgressCallback<'_>) -> anyhow::Result<()> {
+        let previous = self.recorder.end().file;
+        self.recorder.end_watch();
+        self.write_file(true)?;
+        let last = self.recorder.end().file;
+        if last != previous {
+            observe(ArchiveProgress::CatchingUp(last.revision));
+        }
         Ok(())
     }
+
+    fn write_file(&mut self, is_final: bool) -> anyhow::Result<()> {
+        let write = |name, pieces| self.archive.write_file(name, pieces);
+        self.recorder.write_file(now_ms(), is_final, write)
+    }
+}
+
+/// Waits for a future, or forever if there is none.
+async fn wait_for<F: Future>(future: &mut Option<Pin<Box<F>>>) -> F::Output {
+    match future {
+        Some(future) => future.await,
+        None => pending().await,
+    }
+}
+
+/// Requests the cluster's revisions, and the TTLs of `leases`. It is known to have compacted up to `compacted`.
+async fn probe(source: &SourceCluster, compacted: i64, leases: Vec<i64>) -> anyhow::Result<Probe> {
+    let mut probe = Probe::default();
+    if !leases.is_empty() {
+        probe.leases.extend(leases.iter().map(|id| (*id, 0)));
+        let existing = source.existing_leases(leases.into_iter()).await?;
+        probe
+            .leases
+            .extend(existing.iter().map(|lease| (lease.id, lease.ttl)));
+    }
+    probe.requested_ms = now_ms();
+    (probe.compact_revision, probe.revision) = source.revision_range(compacted).await?;
+    Ok(probe)
 }
 
 /// Reads the last change of the revision with which a watch starts, and the changes in the same response.
@@ -279,119 +338,18 @@ fn check_watch_response(response: &WatchResponse) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Changes that are not in a file yet.
-#[derive(Default)]
-struct PendingChanges {
-    pieces: Vec<Piece>,
-    bytes: usize,
-    /// Whether the last transaction is incomplete.
-    is_incomplete: bool,
-}
-
-impl PendingChanges {
-    fn add(&mut self, response: WatchResponse) -> anyhow::Result<()> {
-        check_watch_response(&response)?;
-        if response.events.is_empty() {
-            return Ok(());
-        }
-        self.bytes += response.encoded_len();
-        self.is_incomplete = response.fragment;
-        self.pieces.push(Piece {
-            heard_ms: unix_millis(),
-            changes: Some(response),
-            ..Piece::default()
-        });
-        Ok(())
-    }
-
-    fn events(&self) -> impl DoubleEndedIterator<Item = &Event> {
-        let responses = self
-            .pieces
-            .iter()
-            .filter_map(|piece| piece.changes.as_ref());
-        responses.flat_map(|response| &response.events)
-    }
-
-    fn newest(&self) -> Option<&Event> {
-        self.events().next_back()
-    }
-}
-
-/// Returns the leases with attached keys, because a watch does not report their TTL. For a lease that no longer exists,
-/// the TTL is 0.
-async fn leases(
-    source: &SourceCluster,
-    pending: &PendingChanges,
-) -> anyhow::Result<Vec<LeaseGrantRequest>> {
-    let ids = pending.events().filter_map(|event| event.kv.as_ref());
-    let ids: BTreeSet<i64> = ids.map(|kv| kv.lease).filter(|id| *id != 0).collect();
-    let existing = source.existing_leases(ids.iter().copied()).await?;
-    let existing: BTreeMap<i64, i64> = existing.iter().map(|lease| (lease.id, lease.ttl)).collect();
-    let lease = |id| LeaseGrantRequest {
-        id,
-        ttl: existing.get(&id).copied().unwrap_or_default(),
-    };
-    Ok(ids.into_iter().map(lease).collect())
-}
-
-/// Returns a member's hash of all keys after a pause; none if it returns none.
-async fn hash(source: &SourceCluster, delay: Duration) -> Option<Piece> {
-    sleep(delay).await;
-    let hash: HashKvResponse = source.hash_kv().await.ok()?;
-    Some(Piece {
-        heard_ms: unix_millis(),
-        hash: Some(hash),
-        ..Piece::default()
-    })
-}
-
-fn unix_millis() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    i64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
+fn now_ms() -> i64 {
+    unix_millis(SystemTime::now())
 }
 
 #[cfg(test)]
 mod tests {
-    use metastore_proto::mvccpb::KeyValue;
-
     use super::*;
-
-    fn response(revision: i64, fragment: bool) -> WatchResponse {
-        let kv = KeyValue {
-            key: "k".into(),
-            mod_revision: revision,
-            ..KeyValue::default()
-        };
-        WatchResponse {
-            fragment,
-            events: vec![Event {
-                kv: Some(kv),
-                ..Event::default()
-            }],
-            ..WatchResponse::default()
-        }
-    }
-
-    #[test]
-    fn transactions_are_not_split_between_files() {
-        let mut pending = PendingChanges::default();
-        for (revision, fragment) in [(7, false), (8, true), (8, false)] {
-            pending.add(response(revision, fragment)).expect("added");
-            // Notifications about the start of a watch or its progress.
-            pending.add(WatchResponse::default()).expect("added");
-            assert_eq!(pending.is_incomplete, fragment);
-        }
-        assert_eq!(pending.pieces.len(), 3);
-        let newest = pending.newest().and_then(|event| event.kv.as_ref());
-        assert_eq!(newest.map(|kv| kv.mod_revision), Some(8));
-    }
 
     #[test]
     fn only_compacted_changes_are_reported_as_lost() {
         let is_history_lost = |response: WatchResponse| {
-            let error = PendingChanges::default()
-                .add(response)
-                .expect_err("rejected");
+            let error = check_watch_response(&response).expect_err("rejected");
             error.is::<HistoryLost>()
         };
         let canceled = WatchResponse {

@@ -1,202 +1,227 @@
-//! Files of changes, in the format of `proto/proto/changes.proto`.
+//! The directory of an archive, and the names of its files.
 
-use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read};
-use std::path::PathBuf;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufRead, BufReader, Seek, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use metastore_engine::replace_file;
+use flate2::bufread::MultiGzDecoder;
+use metastore_engine::sync_parent;
 use metastore_proto::changespb::Piece;
 use metastore_proto::mvccpb::Event;
-use metastore_transport::remote::MAX_MESSAGE_BYTES;
-use prost::Message;
+
+use super::pieces::{PieceReader, TRUNCATED, encode_file, events, revision};
 
 const COMPLETE_SUFFIX: &str = ".changes";
-/// Upper limit of a piece: one message of a server, and its leases.
-const MAX_PIECE_BYTES: usize = 2 * MAX_MESSAGE_BYTES;
+const PARTIAL_EXTENSION: &str = "part";
+/// No piece is so long that it starts with these bytes.
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// The end of the archived changes.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct ArchiveEnd {
+/// The name of a file. Names sort in the order of the changes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FileName {
     /// The archive is complete up to this revision.
     pub(super) revision: i64,
-    /// The last change, if there was one since the snapshot. It identifies the cluster's history.
+    pub(super) written_ms: i64,
+}
+
+impl FileName {
+    fn of(path: &Path) -> Option<Self> {
+        let name = path.file_name()?.to_str()?;
+        let name = name.strip_suffix(".gz").unwrap_or(name);
+        let (revision, time) = name.strip_suffix(COMPLETE_SUFFIX)?.split_once('-')?;
+        Some(Self {
+            revision: revision.parse().ok()?,
+            written_ms: time.parse().ok()?,
+        })
+    }
+}
+
+/// The end of the archived changes.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct ArchiveEnd {
+    pub(super) file: FileName,
+    /// The last change, if it is known. It identifies the cluster's history.
     pub(super) newest: Option<Event>,
 }
 
-/// A directory with files of changes. Their names sort in the order of the changes: the last revision in a file, and
-/// the time at which it was written, in milliseconds since the Unix epoch.
+/// A directory to which files of changes are added. Only their owner can read them.
 #[derive(Debug, Clone)]
-pub struct ArchiveDirectory(pub PathBuf);
+pub struct ArchiveDirectory(PathBuf);
 
 impl ArchiveDirectory {
+    /// Opens the directory, and creates it if it is missing.
+    pub fn create(path: &Path) -> anyhow::Result<Self> {
+        if !path.is_dir() {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+            let synced = created.and_then(|()| sync_parent(path));
+            synced.with_context(|| path.display().to_string())?;
+        }
+        Ok(Self(path.to_owned()))
+    }
+
     /// Returns the end of the archived changes; `None` if there are none.
     pub(super) fn archive_end(&self) -> anyhow::Result<Option<ArchiveEnd>> {
-        let mut last = None::<String>;
-        let entries = fs::read_dir(&self.0);
-        for entry in entries.with_context(|| self.0.display().to_string())? {
-            let name = entry?.file_name().to_string_lossy().into_owned();
-            if name.ends_with(COMPLETE_SUFFIX) && last.as_ref().is_none_or(|last| *last < name) {
-                last = Some(name);
-            }
-        }
-        last.map(|name| self.end_of(&name).with_context(|| name.clone()))
-            .transpose()
-    }
-
-    fn end_of(&self, name: &str) -> anyhow::Result<ArchiveEnd> {
-        let revision = name.split('-').next().unwrap_or_default();
-        let mut end = ArchiveEnd {
-            revision: revision.parse().context("no name of a file of changes")?,
-            newest: None,
+        let mut files = list(&self.0).with_context(|| self.0.display().to_string())?;
+        let Some((Some(file), path)) = files.pop() else {
+            return Ok(None);
         };
-        let mut pieces = PieceReader(BufReader::new(File::open(self.0.join(name))?)).peekable();
-        // After a power failure a file may be empty.
-        ensure!(pieces.peek().is_some(), "the file is empty: remove it");
-        for piece in pieces {
-            let piece = piece?;
-            let last = piece.changes.and_then(|mut response| response.events.pop());
-            end.newest = last.or(piece.newest).or(end.newest);
+        let advice = || {
+            format!(
+                "cannot continue after {}; if it is damaged, remove it",
+                path.display()
+            )
+        };
+        let mut reader = FileReader::open(&path, Some(file)).with_context(advice)?;
+        let mut newest = None;
+        while let Some(piece) = reader.read().with_context(advice)? {
+            newest = events(&piece).last().cloned().or(piece.newest).or(newest);
         }
-        Ok(end)
+        Ok(Some(ArchiveEnd { file, newest }))
     }
 
-    /// Adds a file with everything up to a revision, atomically.
-    pub(super) fn write_file(
-        &self,
-        revision: i64,
-        now_ms: i64,
-        pieces: &[Piece],
-    ) -> anyhow::Result<()> {
-        let path = self
-            .0
-            .join(format!("{revision:020}-{now_ms:013}{COMPLETE_SUFFIX}"));
-        let temporary = path.with_extension("part");
-        let result = replace_file(&path, &temporary, &encoded(pieces)?);
+    /// Adds a file, atomically.
+    pub(super) fn write_file(&self, name: FileName, pieces: Vec<Piece>) -> anyhow::Result<()> {
+        let name = format!(
+            "{:020}-{:013}{COMPLETE_SUFFIX}",
+            name.revision, name.written_ms
+        );
+        let path = self.0.join(name);
+        let part = path.with_extension(PARTIAL_EXTENSION);
+        let write = || {
+            let mut file = File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&part)?;
+            file.write_all(&encode_file(pieces)?)?;
+            file.sync_all()?;
+            fs::rename(&part, &path)?;
+            anyhow::Ok(sync_parent(&path)?)
+        };
+        let result = write().inspect_err(|_| drop(fs::remove_file(&part)));
         result.with_context(|| path.display().to_string())
     }
 }
 
-pub(super) fn encoded(pieces: &[Piece]) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    for piece in pieces {
-        let length = u32::try_from(piece.encoded_len())?;
-        bytes.extend_from_slice(&length.to_be_bytes());
-        piece.encode(&mut bytes)?;
-    }
-    Ok(bytes)
-}
-
-/// Reads the pieces of several files, one after another.
-pub(super) struct PieceReader<R>(pub(super) R);
-
-impl<R: BufRead> PieceReader<R> {
-    fn read(&mut self) -> anyhow::Result<Piece> {
-        let length = self.read_bytes(4)?;
-        let length = length
-            .iter()
-            .fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
-        ensure!(length <= MAX_PIECE_BYTES, "this is no file of changes");
-        let piece = self.read_bytes(length)?;
-        Piece::decode(piece.as_slice()).context("this is no file of changes")
-    }
-
-    /// Reads this number of bytes. Memory is allocated as they arrive, because the file may be much shorter.
-    fn read_bytes(&mut self, length: usize) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let read = (&mut self.0).take(length as u64).read_to_end(&mut bytes)?;
-        if read == length {
-            Ok(bytes)
-        } else {
-            Err(io::Error::other("a file of changes was cut"))
+/// Returns the entries of a directory: first the foreign ones, then the files of changes in order.
+fn list(directory: &Path) -> io::Result<Vec<(Option<FileName>, PathBuf)>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.extension() != Some(PARTIAL_EXTENSION.as_ref()) {
+            files.push((FileName::of(&path), path));
         }
     }
+    files.sort_unstable();
+    Ok(files)
 }
 
-impl<R: BufRead> Iterator for PieceReader<R> {
+/// Reads the pieces of an archive in order.
+pub struct ArchiveReader {
+    /// The files that have not been read completely, the next one last. One that the user has named has no `FileName`.
+    files: Vec<(Option<FileName>, PathBuf)>,
+    current: Option<FileReader>,
+    /// The size of the files as they are stored.
+    pub bytes: u64,
+    /// The entries of the directory whose names are not those of changes.
+    pub ignored: Vec<PathBuf>,
+}
+
+impl ArchiveReader {
+    /// Opens the directory of an archive, or its concatenated files. Each file may be compressed with gzip.
+    pub fn open(path: &Path) -> anyhow::Result<Self> {
+        let (mut files, mut ignored) = (vec![(None, path.to_owned())], Vec::new());
+        if path.is_dir() {
+            files = list(path).with_context(|| path.display().to_string())?;
+            let foreign = files.partition_point(|(name, _)| name.is_none());
+            ignored.extend(files.drain(..foreign).map(|(_, path)| path));
+            ensure!(
+                !files.is_empty(),
+                "{} has no files named <revision>-<time>.changes or .changes.gz: name the directory that `archive-changes` has written",
+                path.display()
+            );
+        }
+        files.reverse();
+        let mut bytes = 0;
+        for (_, path) in &files {
+            bytes += fs::metadata(path)
+                .with_context(|| path.display().to_string())?
+                .len();
+        }
+        Ok(Self {
+            files,
+            current: None,
+            bytes,
+            ignored,
+        })
+    }
+
+    fn read(&mut self) -> anyhow::Result<Option<Piece>> {
+        while let Some((name, path)) = self.files.last() {
+            let file = match &mut self.current {
+                Some(file) => file,
+                None => self.current.insert(FileReader::open(path, *name)?),
+            };
+            if let Some(piece) = file.read()? {
+                return Ok(Some(piece));
+            }
+            self.current = None;
+            self.files.pop();
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for ArchiveReader {
     type Item = anyhow::Result<Piece>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let is_over = match self.0.fill_buf() {
-            Ok(rest) => rest.is_empty(),
-            Err(error) => return Some(Err(error.into())),
+        let piece = self.read().transpose()?;
+        let Some((Some(_), path)) = self.files.last() else {
+            return Some(piece);
         };
-        (!is_over).then(|| self.read())
+        Some(piece.with_context(|| path.file_name().unwrap_or_default().display().to_string()))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use metastore_proto::etcdserverpb::WatchResponse;
-    use metastore_proto::mvccpb::KeyValue;
+struct FileReader {
+    pieces: PieceReader<Box<dyn BufRead>>,
+    name: Option<FileName>,
+    /// The revision of the last change so far.
+    revision: Option<i64>,
+}
 
-    use super::*;
-
-    fn event(revision: i64) -> Event {
-        Event {
-            kv: Some(KeyValue {
-                key: "k".into(),
-                mod_revision: revision,
-                ..KeyValue::default()
-            }),
-            ..Event::default()
-        }
-    }
-
-    fn changes(revisions: &[i64]) -> Piece {
-        Piece {
-            changes: Some(WatchResponse {
-                events: revisions.iter().copied().map(event).collect(),
-                ..WatchResponse::default()
-            }),
-            ..Piece::default()
-        }
-    }
-
-    #[test]
-    fn archive_end_is_the_newest_revision_of_all_files() {
-        let root = tempfile::tempdir().expect("a directory");
-        let archived = ArchiveDirectory(root.path().to_owned());
-        assert_eq!(archived.archive_end().expect("readable"), None);
-        let newest = |revision| {
-            let newest = Some(event(revision));
-            Some(ArchiveEnd { revision, newest })
+impl FileReader {
+    fn open(path: &Path, name: Option<FileName>) -> anyhow::Result<Self> {
+        let mut file = BufReader::new(File::open(path)?);
+        let mut input: Box<dyn BufRead> = if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
+            // Legacy pieces have only gzip's checksum, at the end of the file, and a replay may stop before it.
+            if path.is_file() {
+                io::copy(&mut MultiGzDecoder::new(&mut file), &mut io::sink())?;
+                file.rewind()?;
+            }
+            Box::new(BufReader::new(MultiGzDecoder::new(file)))
+        } else {
+            Box::new(file)
         };
-        let pieces = [changes(&[7, 8]), changes(&[9, 10])];
-        archived.write_file(10, 5, &pieces).expect("added");
-        archived.write_file(9, 6, &[changes(&[9])]).expect("added");
-        assert_eq!(archived.archive_end().expect("readable"), newest(10));
-        // There were no changes.
-        let unchanged = Piece {
-            newest: Some(event(10)),
-            ..Piece::default()
-        };
-        archived.write_file(10, 7, &[unchanged]).expect("added");
-        assert_eq!(archived.archive_end().expect("readable"), newest(10));
-        // A file that a killed process has left is ignored.
-        fs::write(root.path().join("99999999999999999999-1.part"), "").expect("written");
-        assert_eq!(archived.archive_end().expect("readable"), newest(10));
+        ensure!(!input.fill_buf()?.is_empty(), "the file is empty");
+        Ok(Self {
+            pieces: PieceReader::new(input),
+            name,
+            revision: None,
+        })
     }
 
-    #[test]
-    fn empty_file_is_an_error() {
-        let root = tempfile::tempdir().expect("a directory");
-        let archived = ArchiveDirectory(root.path().to_owned());
-        archived.write_file(9, 5, &[changes(&[9])]).expect("added");
-        archived.write_file(10, 6, &[]).expect("added");
-        let error = archived.archive_end().expect_err("rejected");
-        assert!(format!("{error:#}").contains("the file is empty"));
-    }
-
-    #[test]
-    fn truncated_files_are_errors() {
-        let pieces = [changes(&[7]), changes(&[8, 9])];
-        let complete = encoded(&pieces).expect("encoded");
-        let read = |bytes: &[u8]| PieceReader(bytes).collect::<anyhow::Result<Vec<_>>>();
-        assert_eq!(read(&complete).expect("whole"), pieces);
-        let first = encoded(&pieces[..1]).expect("encoded").len();
-        for length in (1..complete.len()).filter(|length| *length != first) {
-            assert!(read(&complete[..length]).is_err(), "cut to {length}");
+    fn read(&mut self) -> anyhow::Result<Option<Piece>> {
+        let piece = self.pieces.next().transpose()?;
+        if let Some(piece) = &piece {
+            self.revision = events(piece).last().map(revision).or(self.revision);
+        } else if let Some((name, revision)) = self.name.zip(self.revision) {
+            // Only its name tells where a legacy file ends.
+            ensure!(revision >= name.revision, TRUNCATED);
         }
+        Ok(piece)
     }
 }

@@ -8,13 +8,19 @@ use metastore_proto::changespb::Piece;
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, WatchResponse};
 use metastore_proto::mvccpb::{Event, KeyValue, event::EventType};
 
-use super::files::encoded;
+use super::pieces::{PieceReader, encode_file, encode_legacy_file, events};
 use super::{RecoveryTarget, replay};
 
 /// Applies the changes in a file to an empty engine.
 pub const ARCHIVE: Decoder = Decoder {
     name: "change-archive",
-    generate: || vec![encoded(&pieces()).expect("encoded")],
+    // Mutations of the legacy file are not stopped by a checksum.
+    generate: || {
+        vec![
+            encode_legacy_file(&pieces()),
+            encode_file(pieces()).expect("encoded"),
+        ]
+    },
     decode: |input| {
         let files = directory();
         let engine = metastore_engine::open(Kind::Memory, files.path(), Options::default());
@@ -23,7 +29,7 @@ pub const ARCHIVE: Decoder = Decoder {
         replay(
             &engine,
             EMPTY_REVISION,
-            input,
+            PieceReader::new(input),
             RecoveryTarget::End,
             never_cancel,
         )
@@ -69,6 +75,7 @@ fn pieces() -> Vec<Piece> {
         change(4, EventType::Delete, 0),
     ];
     pieces[0].leases = vec![LeaseGrantRequest { id: LEASE, ttl: 60 }];
+    pieces[1].newest = events(&pieces[0]).last().cloned();
     pieces
 }
 

@@ -1,25 +1,24 @@
 //! Applies archived changes to an engine that was filled from a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::BufRead;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use metastore_engine::{Batch, Engine};
-use metastore_mvcc::Store;
+use metastore_mvcc::{CompactionState, Store, put_compaction_state};
 use metastore_proto::changespb::Piece;
-use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
-use metastore_proto::mvccpb::Event;
+use metastore_proto::etcdserverpb::{LeaseGrantRequest, WatchResponse};
 use metastore_state_machine::Lease;
 use metastore_state_machine::exported_state::{for_each_lease, put_lease};
 
-use super::files::PieceReader;
-use super::timestamp::format_time;
+use super::history::HistoryCheck;
+use super::pieces::{events, is_legacy, revision};
+use super::timeline::{ReachedTime, Timeline};
 use crate::builder::state_of;
-use crate::migrate::{WatchedChanges, compare_hashes};
+use crate::migrate::WatchedChanges;
 
 const BATCH_BYTES: usize = 1 << 20;
 /// Interval between two checks of whether a compaction should be cancelled.
@@ -32,48 +31,59 @@ pub enum RecoveryTarget {
     End,
     /// This revision, inclusive.
     Revision(i64),
-    /// This time, in seconds since the Unix epoch.
+    /// This time, as Unix time in milliseconds.
     Time(i64),
 }
 
-/// Applies the changes in `files` after the revision `snapshot`, which is the newest in the engine. Calls `observe`
-/// regularly with the newest revision; it can cancel the replay. Returns the newest revision at the end.
+/// The state that a replay has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replayed {
+    /// The revision of the snapshot.
+    pub snapshot: i64,
+    pub revision: i64,
+    pub time: ReachedTime,
+    /// Whether a common change or a hash has shown that the archive continues the snapshot.
+    pub is_history_compared: bool,
+    /// Whether an earlier version has written some of the files, without checksums.
+    pub has_legacy_files: bool,
+}
+
+/// Applies the changes in `pieces` after the revision `snapshot`, which is the newest in the engine. Calls `observe`
+/// regularly with the newest revision; it can cancel the replay.
 ///
 /// # Errors
-/// Changes are missing, the target is before the snapshot or after the end of the archive, or the hash differs from the
-/// cluster's.
+/// Changes up to the target are corrupt, missing or from another history, or the target is before the snapshot, in a
+/// gap, or after the end of the archive.
 pub(crate) fn replay(
     engine: &Arc<dyn Engine>,
     snapshot: i64,
-    files: impl BufRead,
+    mut pieces: impl Iterator<Item = anyhow::Result<Piece>>,
     target: RecoveryTarget,
     observe: &mut dyn FnMut(i64) -> ControlFlow<()>,
-) -> anyhow::Result<i64> {
-    let mut replay = ChangeReplay::starting_after(snapshot, target, leases_in(engine)?);
-    for piece in PieceReader(files) {
-        let is_reached = replay.apply_piece(piece?)?;
-        if is_reached || replay.batch.byte_len() >= BATCH_BYTES {
-            engine.write(&replay.batch)?;
-            replay.batch.clear();
-            let continues = observe(replay.changes.complete_through()).is_continue();
-            ensure!(continues, "interrupted");
-        }
-        if is_reached {
+) -> anyhow::Result<Replayed> {
+    let mut replay = ChangeReplay::starting_after(engine, snapshot, target)?;
+    let mut is_empty = true;
+    for piece in pieces.by_ref() {
+        is_empty = false;
+        let complete = replay.changes.complete_through();
+        ensure!(observe(complete).is_continue(), "interrupted");
+        let piece = piece.map_err(|error| anyhow!("{error:#}; {}", advice(complete)))?;
+        replay.apply_piece(piece)?;
+        if replay.is_reached {
             break;
         }
     }
-    engine.write(&replay.batch)?;
-    let newest = replay.finish()?;
-    let is_replayed =
-        |hash: &&HashKvResponse| (snapshot + 1..=newest).contains(&hash.hash_revision);
-    if let Some(hash) = replay.hashes.iter().rev().find(is_replayed) {
-        ensure!(
-            hash.compact_revision <= hash.hash_revision,
-            "the archive has a hash of compacted changes"
-        );
-        compare_hashes(engine, hash)?;
+    ensure!(!is_empty, "no changes are kept");
+    // A hash arrives after the changes that it covers. Damage after the target does not matter.
+    for piece in pieces.map_while(Result::ok) {
+        ensure!(observe(replay.last).is_continue(), "interrupted");
+        if piece.changes.is_some() && replay.history.has_hash() {
+            break;
+        }
+        replay.history.add_hash(piece.hash);
+        replay.add_leases(&piece.leases);
     }
-    Ok(newest)
+    replay.finish()
 }
 
 fn leases_in(engine: &Arc<dyn Engine>) -> anyhow::Result<BTreeSet<i64>> {
@@ -115,104 +125,168 @@ pub(crate) fn compact_replayed(
     Ok(())
 }
 
-struct ChangeReplay {
+struct ChangeReplay<'e> {
+    engine: &'e Arc<dyn Engine>,
     snapshot: i64,
     target: RecoveryTarget,
+    is_reached: bool,
     /// The last revision to restore.
     end: i64,
     changes: WatchedChanges,
     /// The revision of the last applied change.
     last: i64,
-    /// The revision that the next piece may continue; 0 if there is none.
-    partial_revision: i64,
     batch: Batch,
-    /// When the first and the last piece were received, in milliseconds since the Unix epoch.
-    received: Option<(i64, i64)>,
-    hashes: Vec<HashKvResponse>,
+    history: HistoryCheck<'e>,
+    timeline: Timeline,
+    /// The revision up to which the cluster had compacted.
+    compact_revision: i64,
+    has_legacy_files: bool,
     /// TTLs in seconds of the leases to which the next keys are attached; 0 if unknown.
     leases: BTreeMap<i64, i64>,
     /// Leases that already exist.
     granted: BTreeSet<i64>,
+    /// Those of them with [`EXPIRED_LEASE_TTL`].
+    without_ttl: BTreeSet<i64>,
 }
 
-impl ChangeReplay {
-    fn starting_after(snapshot: i64, target: RecoveryTarget, granted: BTreeSet<i64>) -> Self {
-        Self {
+impl<'e> ChangeReplay<'e> {
+    fn starting_after(
+        engine: &'e Arc<dyn Engine>,
+        snapshot: i64,
+        target: RecoveryTarget,
+    ) -> anyhow::Result<Self> {
+        let end = match target {
+            RecoveryTarget::Revision(end) => end,
+            RecoveryTarget::End | RecoveryTarget::Time(_) => i64::MAX,
+        };
+        ensure!(
+            end >= snapshot,
+            "the snapshot has revision {snapshot} already: take an earlier one"
+        );
+        let compacted = state_of(engine)?.compactions()?.scheduled;
+        Ok(Self {
+            engine,
             snapshot,
             target,
-            end: match target {
-                RecoveryTarget::Revision(end) => end,
-                RecoveryTarget::End | RecoveryTarget::Time(_) => i64::MAX,
-            },
+            is_reached: false,
+            end,
             changes: WatchedChanges::after(snapshot),
             last: snapshot,
-            partial_revision: 0,
             batch: Batch::new(),
-            received: None,
-            hashes: Vec::new(),
+            history: HistoryCheck::new(engine, snapshot, compacted),
+            timeline: Timeline::after(snapshot),
+            compact_revision: 0,
+            has_legacy_files: false,
             leases: BTreeMap::new(),
-            granted,
-        }
+            granted: leases_in(engine)?,
+            without_ttl: BTreeSet::new(),
+        })
     }
 
-    /// Applies the next piece. Returns whether it exceeds the target.
-    fn apply_piece(&mut self, piece: Piece) -> anyhow::Result<bool> {
-        let (first, _) = self.received.unwrap_or((piece.heard_ms, 0));
-        self.received = Some((first, piece.heard_ms));
-        let exceeds_time =
-            matches!(self.target, RecoveryTarget::Time(time) if piece.heard_ms > time * 1000);
-        self.hashes.extend(piece.hash);
-        let leases = piece.leases.iter().map(|lease| (lease.id, lease.ttl));
-        self.leases.extend(leases);
-        let Some(mut response) = piece.changes else {
-            return Ok(false);
-        };
-        if exceeds_time {
-            self.end_before(&response)?;
+    fn apply_piece(&mut self, piece: Piece) -> anyhow::Result<()> {
+        self.check_continuity(&piece)?;
+        self.has_legacy_files |= is_legacy(&piece);
+        self.add_leases(&piece.leases);
+        self.timeline.begin_piece(&piece);
+        let known = self.timeline.revision();
+        if let RecoveryTarget::Time(time) = self.target
+            && piece.heard_ms > time
+            && events(&piece).iter().any(|event| revision(event) > known)
+        {
+            self.timeline.check_time(time, Some(&piece))?;
+            // The rest of a transaction that had already started is still applied.
+            self.end = self.last;
         }
-        let last = response.events.last().map_or(0, revision);
-        self.partial_revision = if response.fragment { last } else { 0 };
-        let is_reached = self.filter_changes(&mut response)?;
+        self.timeline.add_changes(&piece, self.end);
+        self.compact_revision = self.compact_revision.max(piece.compact_revision);
+        if let Some(response) = piece.changes {
+            self.apply_changes(response)?;
+        }
+        if !self.is_reached && self.last == self.changes.complete_through() {
+            self.is_reached = self.timeline.revision() >= self.end;
+            if let RecoveryTarget::Time(time) = self.target
+                && self.timeline.is_past(time)
+            {
+                self.timeline.check_time(time, None)?;
+                self.is_reached = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a piece continues or repeats the history so far.
+    fn check_continuity(&mut self, piece: &Piece) -> anyhow::Result<()> {
+        let first = events(piece).first().map(revision);
+        let previous = piece
+            .newest
+            .as_ref()
+            .map_or(piece.previous_revision, revision);
+        let next = previous.saturating_add(1).max(first.unwrap_or_default());
+        ensure!(next <= self.last + 1, missing_message(self.last, next));
+        let complete = self.changes.complete_through();
+        if piece.newest.is_some() || first.is_some_and(|first| first <= complete) {
+            self.write_batch()?;
+        }
+        self.history.add_hash(piece.hash);
+        if let Some(newest) = &piece.newest {
+            self.history.compare_newest(newest)?;
+        }
+        if let Some(response) = &piece.changes {
+            self.history.compare_changes(response, complete)?;
+        }
+        Ok(())
+    }
+
+    fn apply_changes(&mut self, mut response: WatchResponse) -> anyhow::Result<()> {
+        self.is_reached = self.filter_changes(&mut response)?;
         for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
             self.ensure_lease(kv.lease);
         }
         if !response.events.is_empty() {
             self.changes.apply_response(&response, &mut self.batch)?;
         }
-        if is_reached {
+        if self.is_reached {
             self.changes.mark_complete_through(self.last);
         }
-        Ok(is_reached)
-    }
-
-    /// Ends with the changes that were received before these. The rest of a transaction that had already started is
-    /// still applied.
-    fn end_before(&mut self, late: &WatchResponse) -> anyhow::Result<()> {
-        self.end = self.partial_revision;
-        let mut revisions = late.events.iter().map(revision);
-        if let Some(next) = revisions.find(|next| *next > self.partial_revision) {
-            ensure!(
-                next > self.snapshot,
-                "the snapshot is from after that time: take an earlier one"
-            );
-            let last = self.last;
-            ensure!(next <= last + 1, gap_message(last, next));
+        if self.batch.byte_len() >= BATCH_BYTES {
+            self.write_batch()?;
         }
         Ok(())
     }
 
+    fn write_batch(&mut self) -> anyhow::Result<()> {
+        self.engine.write(&self.batch)?;
+        self.batch.clear();
+        Ok(())
+    }
+
+    fn add_leases(&mut self, leases: &[LeaseGrantRequest]) {
+        for lease in leases {
+            self.leases.insert(lease.id, lease.ttl);
+            // The cluster did not respond when the file with its keys was written.
+            if self.without_ttl.contains(&lease.id) {
+                self.ensure_lease(lease.id);
+            }
+        }
+    }
+
     /// Creates a lease to which a key is attached, if it is missing.
     fn ensure_lease(&mut self, id: i64) {
-        let Some(ttl) = self.leases.remove(&id) else {
+        let Some(mut ttl) = self.leases.remove(&id) else {
             return;
         };
         let is_new = self.granted.insert(id);
-        // An existing TTL is more accurate than an unknown one.
-        if ttl > 0 || is_new {
-            let ttl = if ttl > 0 { ttl } else { EXPIRED_LEASE_TTL };
-            let remaining = 0;
-            put_lease(&mut self.batch, Lease { id, ttl, remaining });
+        if ttl > 0 {
+            self.without_ttl.remove(&id);
+        } else if is_new {
+            self.without_ttl.insert(id);
+            ttl = EXPIRED_LEASE_TTL;
+        } else {
+            // An existing TTL is more accurate than an unknown one.
+            return;
         }
+        let remaining = 0;
+        put_lease(&mut self.batch, Lease { id, ttl, remaining });
     }
 
     /// Removes changes that are already applied or exceed the target. Returns whether any exceeded it.
@@ -226,56 +300,74 @@ impl ChangeReplay {
         response.fragment &= !is_reached;
         for event in &response.events {
             let (last, next) = (self.last, revision(event));
-            ensure!(next == last || next == last + 1, gap_message(last, next));
+            ensure!(
+                next == last || next == last + 1,
+                missing_message(last, next)
+            );
             self.last = next;
         }
         Ok(is_reached)
     }
 
-    /// Checks that the target was reached, and returns the newest revision.
-    fn finish(&self) -> anyhow::Result<i64> {
-        let (complete, snapshot) = (self.changes.complete_through(), self.snapshot);
-        let (first, last) = self.received.context("no changes are kept")?;
+    /// Checks that the target was reached, and schedules the cluster's compaction.
+    fn finish(mut self) -> anyhow::Result<Replayed> {
+        let (complete, last) = (self.changes.complete_through(), self.last);
+        let mut time = self.timeline.reached_time();
         match self.target {
-            RecoveryTarget::Revision(target) if target < snapshot => {
-                bail!("the snapshot has revision {snapshot} already: take an earlier one")
-            }
-            RecoveryTarget::Revision(target) if target > complete => {
-                bail!("changes are kept up to revision {complete} only")
-            }
-            RecoveryTarget::Time(target) if target * 1000 < first => {
-                bail!("changes are kept since {} only", text(first))
-            }
-            RecoveryTarget::Time(target) if target * 1000 > last => {
-                bail!(
-                    "changes are kept until {} only, up to revision {complete}",
-                    text(last)
-                )
-            }
-            RecoveryTarget::End | RecoveryTarget::Revision(_) | RecoveryTarget::Time(_) => {
-                let last = self.last;
+            RecoveryTarget::Revision(target) => {
                 ensure!(
-                    last == complete,
-                    "not all changes of revision {last} are kept"
+                    target <= complete,
+                    "changes are kept up to revision {complete} only"
                 );
-                Ok(complete)
             }
+            RecoveryTarget::Time(target) => {
+                if !self.is_reached {
+                    self.timeline.check_time(target, None)?;
+                }
+                // Legacy files do not show short gaps, so the target itself is not certain.
+                if !self.has_legacy_files || self.timeline.is_past(target) {
+                    time = ReachedTime::At(target);
+                }
+            }
+            RecoveryTarget::End => {}
         }
+        ensure!(
+            last == complete,
+            "not all changes of revision {last} are kept"
+        );
+        self.write_batch()?;
+        let is_history_compared = self.history.finish(complete)?;
+        let compactions = state_of(self.engine)?.compactions()?;
+        let scheduled = self.compact_revision.min(complete);
+        if scheduled > compactions.scheduled.max(0) {
+            put_compaction_state(
+                &mut self.batch,
+                CompactionState {
+                    scheduled,
+                    ..compactions
+                },
+            );
+            self.write_batch()?;
+        }
+        Ok(Replayed {
+            snapshot: self.snapshot,
+            revision: complete,
+            time,
+            is_history_compared,
+            has_legacy_files: self.has_legacy_files,
+        })
     }
 }
 
-fn gap_message(last: i64, next: i64) -> String {
-    format!("the changes between revisions {last} and {next} are missing")
+fn missing_message(last: i64, next: i64) -> String {
+    format!(
+        "the changes between revisions {last} and {next} are missing; {}",
+        advice(last)
+    )
 }
 
-/// Returns the revision of a change; 0 if there is none.
-fn revision(event: &Event) -> i64 {
-    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
-}
-
-/// Formats milliseconds since the Unix epoch for users.
-fn text(milliseconds: i64) -> String {
-    format_time(milliseconds / 1000)
+fn advice(intact: i64) -> String {
+    format!("use an intact copy of the archive, or restore only up to revision {intact}")
 }
 
 #[cfg(test)]

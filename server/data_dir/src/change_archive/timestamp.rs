@@ -1,19 +1,29 @@
-//! Times in whole seconds as users read and write them: `2026-11-23T20:40:52Z`.
+//! Converts between Unix time in milliseconds and times as users read and write them: `2026-11-23T20:40:52Z`.
+
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Formats a Unix time in UTC.
-pub(super) fn format_time(seconds: i64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok())
-        .unwrap_or_else(|| format!("{seconds}s"))
+const NANOS_PER_MILLI: i128 = 1_000_000;
+
+pub fn unix_millis(time: SystemTime) -> i64 {
+    let elapsed = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Parses a time in UTC and returns it as Unix time; `None` for one before the epoch, or another format.
+/// Formats a time in UTC.
+pub fn format_time(ms: i64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * NANOS_PER_MILLI).ok();
+    time.and_then(|time| time.format(&Rfc3339).ok())
+        .unwrap_or_else(|| format!("{ms}ms"))
+}
+
+/// Parses a time of RFC 3339; `None` for one before the epoch, or another format.
 pub fn parse_time(text: &str) -> Option<i64> {
-    let seconds = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp();
-    (seconds >= 0 && format_time(seconds) == text).then_some(seconds)
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    let ms = i64::try_from(time.unix_timestamp_nanos() / NANOS_PER_MILLI).ok()?;
+    (ms >= 0).then_some(ms)
 }
 
 #[cfg(test)]
@@ -22,20 +32,24 @@ mod tests {
 
     #[test]
     fn timestamps_round_trip() {
-        for (seconds, text) in [
+        for (ms, text) in [
             (0, "1970-01-01T00:00:00Z"),
-            (951_782_400, "2000-02-29T00:00:00Z"),
-            (1_795_466_452, "2026-11-23T20:40:52Z"),
-            (4_102_444_800, "2100-01-01T00:00:00Z"),
+            (951_782_400_000, "2000-02-29T00:00:00Z"),
+            (1_795_466_452_025, "2026-11-23T20:40:52.025Z"),
         ] {
-            assert_eq!(format_time(seconds), text);
-            assert_eq!(parse_time(text), Some(seconds));
+            assert_eq!(format_time(ms), text);
+            assert_eq!(parse_time(text), Some(ms));
+        }
+        for text in [
+            "2026-11-24T04:40:52.025999+08:00",
+            "2026-11-23 20:40:52.025Z",
+        ] {
+            assert_eq!(parse_time(text), Some(1_795_466_452_025), "{text}");
         }
         for text in [
             "",
             "2026-11-23",
             "2026-11-23T20:40:52",
-            "2026-11-23T20:40:52.5Z",
             "2026-11-23T24:00:00Z",
             "2026-02-29T00:00:00Z",
             "2026-13-01T00:00:00Z",

@@ -73,23 +73,29 @@ impl WatchedChanges {
         if kv.mod_revision != self.next.main {
             self.next = Revision::start_of(kv.mod_revision);
         }
-        let mut stored = KeyValue {
-            key: &kv.key,
-            ..Default::default()
-        };
-        if event.r#type() == EventType::Put {
-            stored.create_revision = kv.create_revision;
-            stored.mod_revision = kv.mod_revision;
-            stored.version = kv.version;
-            stored.value = &kv.value;
-            stored.lease = kv.lease;
-        }
         let mut record = Vec::new();
-        stored.encode(&mut record);
+        record_of(event)?.encode(&mut record);
         put_record(batch, self.next, &record)?;
         self.next.sub += 1;
         Ok(())
     }
+}
+
+/// Returns the record that a store has for a change.
+pub(crate) fn record_of(event: &Event) -> anyhow::Result<KeyValue<'_>> {
+    let kv = event.kv.as_ref().context("an event without a key")?;
+    let mut stored = KeyValue {
+        key: &kv.key,
+        ..Default::default()
+    };
+    if event.r#type() == EventType::Put {
+        stored.create_revision = kv.create_revision;
+        stored.mod_revision = kv.mod_revision;
+        stored.version = kv.version;
+        stored.value = &kv.value;
+        stored.lease = kv.lease;
+    }
+    Ok(stored)
 }
 
 #[cfg(test)]

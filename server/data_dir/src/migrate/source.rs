@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
@@ -12,13 +12,15 @@ use metastore_proto::etcdserverpb::{
     LeaseTimeToLiveResponse, RangeRequest, SnapshotRequest, SnapshotResponse, WatchCreateRequest,
     WatchResponse,
 };
-use metastore_proto::requests::get;
+use metastore_proto::requests::{get, watch};
 use metastore_state_machine::Lease;
 use metastore_transport::remote::{
-    ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, stream_request,
+    ClusterAccess, ClusterClient, MAX_MESSAGE_BYTES, Token, stream_request,
 };
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tonic::{Code, Streaming};
+use tokio::time::timeout;
+use tonic::{Code, Status, Streaming};
 
 /// Timeout for one request. A hash reads the whole store.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -30,6 +32,8 @@ const ALL_KEYS: &[u8] = b"\0";
 /// A client of one member of the source, which can switch to the next one.
 pub struct SourceCluster {
     remote: ClusterClient,
+    /// The token of the last login for frequent requests.
+    token: Mutex<Token>,
 }
 
 impl SourceCluster {
@@ -40,7 +44,8 @@ impl SourceCluster {
     pub fn new(mut access: ClusterAccess) -> anyhow::Result<Self> {
         access.timeouts.request = REQUEST_TIMEOUT;
         let remote = ClusterClient::new(access)?;
-        Ok(Self { remote })
+        let token = Mutex::default();
+        Ok(Self { remote, token })
     }
 
     /// Returns the number of endpoints.
@@ -53,31 +58,82 @@ impl SourceCluster {
         self.remote.use_next_endpoint();
     }
 
-    /// Returns the newest revision with a linearizable read.
-    pub(crate) async fn revision(&self) -> anyhow::Result<i64> {
+    /// Sends requests with the last token, and again with a new one if they fail: a login costs a member the hash of a
+    /// password.
+    async fn with_token<T, F>(&self, send: impl Fn(Token) -> F) -> anyhow::Result<T>
+    where
+        F: Future<Output = anyhow::Result<T>>,
+    {
+        let last = self.token.lock().await.clone();
+        if last.is_some()
+            && let Ok(response) = send(last).await
+        {
+            return Ok(response);
+        }
         let token = self.remote.authenticate().await?;
-        let request = RangeRequest {
-            limit: 1,
-            keys_only: true,
-            ..get(ALL_KEYS)
-        };
-        let response = KvClient::new(self.remote.channel())
-            .range(self.remote.unary_request(&token, request))
-            .await?;
-        let header = response.into_inner().header;
-        Ok(header.context("a response without a header")?.revision)
+        *self.token.lock().await = token.clone();
+        send(token).await
     }
 
-    /// Returns the hash of everything up to the member's newest revision.
-    pub(crate) async fn hash_kv(&self) -> anyhow::Result<HashKvResponse> {
+    /// Returns the newest revision with a linearizable read.
+    pub(crate) async fn revision(&self) -> anyhow::Result<i64> {
+        self.read_at(0).await
+    }
+
+    /// Returns the newest revision with a linearizable read at `revision`.
+    async fn read_at(&self, revision: i64) -> anyhow::Result<i64> {
+        self.with_token(|token| async move {
+            let request = RangeRequest {
+                limit: 1,
+                keys_only: true,
+                revision,
+                ..get(ALL_KEYS)
+            };
+            let response = KvClient::new(self.remote.channel())
+                .range(self.remote.unary_request(&token, request))
+                .await?;
+            let header = response.into_inner().header;
+            Ok(header.context("a response without a header")?.revision)
+        })
+        .await
+    }
+
+    /// Returns the compact revision, which was `compacted` or 0 before, and the newest revision.
+    pub(crate) async fn revision_range(&self, compacted: i64) -> anyhow::Result<(i64, i64)> {
+        let oldest = compacted.max(1);
+        match self.read_at(oldest).await {
+            Err(error) if error.downcast_ref().map(Status::code) == Some(Code::OutOfRange) => {}
+            newest => return Ok((compacted, newest?)),
+        }
+        let newest = self.revision().await?;
+        ensure!(newest >= oldest, "the revision has gone back to {newest}");
+        // Apart from a hash, only a cancelled watch reports the compact revision.
+        let create = WatchCreateRequest {
+            start_revision: oldest,
+            ..watch(ALL_KEYS)
+        };
+        let mut responses = self.remote.watch(create).await?;
+        loop {
+            let response = timeout(REQUEST_TIMEOUT, responses.message()).await??;
+            let response = response.context("the watch has ended")?;
+            if response.canceled || response.compact_revision > 0 {
+                return Ok((response.compact_revision.max(compacted), newest));
+            }
+        }
+    }
+
+    /// Returns the hash of everything up to a revision; with 0, up to the member's newest.
+    pub(crate) async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
         let token = self.remote.authenticate().await?;
         let request = self
             .remote
-            .unary_request(&token, HashKvRequest { revision: 0 });
+            .unary_request(&token, HashKvRequest { revision });
         let response = MaintenanceClient::new(self.remote.channel())
             .hash_kv(request)
             .await?;
-        Ok(with_revision(response.into_inner()))
+        let mut hash = response.into_inner();
+        hash.hash_revision = hash.hash_revision.max(revision);
+        Ok(with_revision(hash))
     }
 
     /// Returns whether authentication is enabled, and the auth revision. That grows with every change of users and
@@ -102,7 +158,7 @@ impl SourceCluster {
         self.auth_status()
             .await
             .context("ask the source whether authentication is enabled")?;
-        self.hash_kv()
+        self.hash_kv(0)
             .await
             .context("ask the source for its hash")?;
         Ok(())
@@ -151,9 +207,17 @@ impl SourceCluster {
     /// Returns those of the given leases that exist, with their granted TTL, in any order.
     pub(crate) async fn existing_leases(
         &self,
+        ids: impl Iterator<Item = i64> + Clone,
+    ) -> anyhow::Result<Vec<Lease>> {
+        self.with_token(|token| self.request_leases(token, ids.clone()))
+            .await
+    }
+
+    async fn request_leases(
+        &self,
+        token: Token,
         ids: impl Iterator<Item = i64>,
     ) -> anyhow::Result<Vec<Lease>> {
-        let token = self.remote.authenticate().await?;
         let client = LeaseClient::new(self.remote.channel());
         let mut requests = JoinSet::<anyhow::Result<Option<Lease>>>::new();
         let mut leases = Vec::new();

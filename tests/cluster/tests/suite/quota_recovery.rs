@@ -1,7 +1,5 @@
 //! A member that compacts because of its quota keeps the newest history, which other processes still need.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -32,17 +30,6 @@ async fn rewrite(clients: &mut Clients) -> Result<i64> {
 async fn wait_archived(archiver: &mut Process, revision: i64) -> Result<()> {
     let is_archived = |line: &str| line.parse() == Ok(revision);
     archiver.wait_for_line(is_archived, WAIT).await.map(drop)
-}
-
-/// Concatenates the files of an archive in the order of their names.
-fn concatenate(archive: &Path) -> Result<PathBuf> {
-    let files = fs::read_dir(archive)?.map(|entry| Ok(entry?.path()));
-    let mut files = files.collect::<Result<Vec<_>>>()?;
-    files.sort();
-    let contents = files.iter().map(fs::read).collect::<Result<Vec<_>, _>>()?;
-    let path = archive.with_extension("all");
-    fs::write(&path, contents.concat())?;
-    Ok(path)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,12 +64,16 @@ async fn a_change_archive_continues_through_the_compactions_and_can_be_restored(
     let metrics = Metrics::scrape(url).await?;
     ensure!(metrics.value("metastore_quota_compactions_total")? > 0.0);
 
-    let changes = format!("--changes={}", concatenate(&archive)?.display());
+    let changes = format!("--changes={}", archive.display());
     let restored = start_restored(&spec, &snapshot, &[&changes]).await?;
     let mut restored_clients = restored.clients(0).await?;
     let expected = clients.kv.range(all()).await?.into_inner();
     let actual = restored_clients.kv.range(all()).await?.into_inner();
     ensure!(actual.kvs == expected.kvs, "the restored data differs");
     // The archived history is four times the quota.
+    let metrics = Metrics::scrape(restored.members()[0].client_url()).await?;
+    let bytes = metrics.value("etcd_mvcc_db_total_size_in_bytes")?;
+    ensure!(bytes < 1.5 * QUOTA_BYTES as f64, "restored {bytes} bytes");
+    ensure!(metrics.value("metastore_quota_compactions_total")? == 0.0);
     rewrite(&mut restored_clients).await.map(drop)
 }

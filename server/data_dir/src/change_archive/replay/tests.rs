@@ -1,12 +1,14 @@
 //! Replays changes after a snapshot that were created by a store.
 
+mod archives;
+
 use metastore_engine::{Keyspace, Kind};
-use metastore_mvcc::{CompactionState, Revision, put_compaction_state};
-use metastore_proto::etcdserverpb::LeaseGrantRequest;
-use metastore_proto::mvccpb::{KeyValue, event::EventType};
+use metastore_mvcc::Revision;
+use metastore_proto::etcdserverpb::HashKvResponse;
+use metastore_proto::mvccpb::{Event, KeyValue, event::EventType};
 use tempfile::TempDir;
 
-use super::super::files::encoded;
+use super::super::pieces::{PieceReader, encode_legacy_file};
 use super::*;
 
 const LEASE: i64 = 7;
@@ -109,14 +111,15 @@ fn replayed(
     pieces: &[Piece],
     target: RecoveryTarget,
 ) -> anyhow::Result<i64> {
-    let files = encoded(pieces).expect("encoded");
+    let files = encode_legacy_file(pieces);
     let never_cancel = &mut |_| ControlFlow::Continue(());
-    replay(engine, snapshot, &*files, target, never_cancel)
+    let pieces = PieceReader::new(&*files);
+    Ok(replay(engine, snapshot, pieces, target, never_cancel)?.revision)
 }
 
 fn replay_error(pieces: &[Piece], target: RecoveryTarget) -> String {
     let root = tempfile::tempdir().expect("a directory");
-    let result = replayed(&engine(&root, "a"), 5, pieces, target);
+    let result = replayed(&engine_at(&root, "a", 5), 5, pieces, target);
     result.expect_err("rejected").to_string()
 }
 
@@ -157,7 +160,7 @@ fn replay_after_a_snapshot_restores_the_state_of_the_cluster() {
     let response = pieces[13].changes.as_mut().expect("changes");
     response.events[0].kv.as_mut().expect("a key").value = "y".into();
     let error = replayed(&other, 8, &pieces, RecoveryTarget::End).expect_err("rejected");
-    assert!(error.to_string().contains("the hash at revision 20"));
+    assert!(format!("{error:#}").contains("the hash at revision 20"));
 }
 
 #[test]
@@ -183,17 +186,16 @@ fn replay_stops_at_the_target() {
         ("a", RecoveryTarget::Revision(5), 5),
         ("b", RecoveryTarget::Revision(10), 10),
         ("c", RecoveryTarget::Revision(11), 11),
-        ("d", RecoveryTarget::Time(7), 7),
+        ("d", RecoveryTarget::Time(7_000), 7),
         ("e", RecoveryTarget::End, 12),
         // The rest of the last transaction was received later.
-        ("f", RecoveryTarget::Time(10), 11),
+        ("f", RecoveryTarget::Time(10_000), 11),
     ] {
-        let engine = engine(&root, name);
+        let engine = engine_at(&root, name, 5);
         let newest = replayed(&engine, 5, &pieces, target).expect("restored");
         assert_eq!(newest, expected, "{target:?}");
         let (store, _writer) = open(&engine);
-        let expected_revision = if expected == 5 { 1 } else { expected };
-        assert_eq!(store.revision(), expected_revision, "{target:?}");
+        assert_eq!(store.revision(), expected, "{target:?}");
     }
 }
 
@@ -212,7 +214,7 @@ fn fragment_can_end_at_the_target() {
     let pieces = [part(6), piece(8)];
     for (name, target) in [
         ("a", RecoveryTarget::Revision(7)),
-        ("b", RecoveryTarget::Time(6)),
+        ("b", RecoveryTarget::Time(6_000)),
     ] {
         let newest = replayed(&engine(&root, name), 5, &pieces, target);
         assert_eq!(newest.expect("restored"), 7, "{target:?}");
@@ -271,16 +273,24 @@ fn missing_changes_are_errors() {
     let pieces: Vec<_> = (5..=9).map(piece).collect();
     let gap = [piece(6), piece(8)];
     let fragment = [part(6)];
+    let pause = [
+        piece(6),
+        Piece {
+            heard_ms: 600_000,
+            ..piece(7)
+        },
+    ];
     for (pieces, target, message) in [
         (&gap[..], End, "between revisions 6 and 8"),
-        (&gap, Time(7), "between revisions 6 and 8"),
+        (&gap, Time(7_000), "between revisions 6 and 8"),
         (&fragment, End, "not all changes of revision 7"),
+        (&pause, Time(300_000), "in a gap"),
         (&[], End, "no changes are kept"),
         (&pieces, Revision(4), "has revision 5 already"),
         (&pieces, Revision(10), "up to revision 9 only"),
-        (&pieces, Time(4), "from after that time"),
-        (&pieces[1..], Time(4), "since 1970-01-01T00:00:06Z"),
-        (&pieces, Time(10), "until 1970-01-01T00:00:09Z"),
+        (&pieces, Time(4_000), "from after that time"),
+        (&pieces[1..], Time(4_000), "since 1970-01-01T00:00:06Z"),
+        (&pieces, Time(10_000), "until 1970-01-01T00:00:09Z"),
     ] {
         let error = replay_error(pieces, target);
         assert!(error.contains(message), "{target:?}: {error}");

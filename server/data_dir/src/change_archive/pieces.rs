@@ -1,0 +1,124 @@
+//! The content of a file of changes, in the format of `proto/proto/changes.proto`.
+//!
+//! Guarantees that a corrupt piece and an incomplete file are errors, also among concatenated files. Legacy pieces,
+//! those of earlier versions, have neither a checksum nor a number.
+
+use std::io::{BufRead, Read};
+
+use anyhow::{Context, ensure};
+use crc32c::crc32c;
+use metastore_proto::changespb::Piece;
+use metastore_proto::mvccpb::Event;
+use metastore_transport::remote::MAX_MESSAGE_BYTES;
+use prost::Message;
+
+/// Upper limit of a piece: one message of a server, the change before it, and its leases.
+const MAX_PIECE_BYTES: usize = 3 * MAX_MESSAGE_BYTES;
+/// The first byte of a piece: field 15 of the type fixed32, which earlier versions skip.
+const CHECKSUM_TAG: u8 = 0x7d;
+/// The first byte of a legacy piece: `heard_ms`.
+const TIME_TAG: u8 = 0x08;
+const CORRUPT: &str = "the file is corrupt, or is no file of changes";
+pub(super) const TRUNCATED: &str = "a file of changes is truncated";
+
+/// Returns the revision of a change; 0 if there is none.
+pub(super) fn revision(event: &Event) -> i64 {
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
+
+pub(super) fn events(piece: &Piece) -> &[Event] {
+    piece
+        .changes
+        .as_ref()
+        .map_or(&[], |changes| &changes.events)
+}
+
+pub(super) fn is_legacy(piece: &Piece) -> bool {
+    piece.number == 0
+}
+
+pub(super) fn encode_file(pieces: Vec<Piece>) -> anyhow::Result<Vec<u8>> {
+    let (mut bytes, count) = (Vec::new(), u32::try_from(pieces.len())?);
+    for (number, mut piece) in (1..).zip(pieces) {
+        (piece.number, piece.is_last) = (number, number == count);
+        let body = piece.encode_to_vec();
+        let checksum = crc32c(&body).to_le_bytes();
+        bytes.extend(u32::try_from(1 + checksum.len() + body.len())?.to_be_bytes());
+        bytes.push(CHECKSUM_TAG);
+        bytes.extend(checksum);
+        bytes.extend(body);
+    }
+    Ok(bytes)
+}
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) fn encode_legacy_file(pieces: &[Piece]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for piece in pieces {
+        bytes.extend((piece.encoded_len() as u32).to_be_bytes());
+        bytes.extend(piece.encode_to_vec());
+    }
+    bytes
+}
+
+fn decode(bytes: &[u8]) -> Option<Piece> {
+    match bytes.split_first()? {
+        (&CHECKSUM_TAG, rest) => {
+            let (checksum, body) = rest.split_first_chunk()?;
+            let is_intact = crc32c(body) == u32::from_le_bytes(*checksum);
+            is_intact.then(|| Piece::decode(body).ok())?
+        }
+        // Earlier versions write no unknown field, so corruption cannot make a piece pass for one of theirs.
+        (&TIME_TAG, _) => Piece::decode(bytes)
+            .ok()
+            .filter(|piece| is_legacy(piece) && piece.encoded_len() == bytes.len()),
+        _ => None,
+    }
+}
+
+/// Reads the pieces of a file, or of several concatenated ones.
+pub(super) struct PieceReader<R> {
+    input: R,
+    /// The number of the last piece; 0 between two files.
+    number: u32,
+}
+
+impl<R: BufRead> PieceReader<R> {
+    pub(super) fn new(input: R) -> Self {
+        Self { input, number: 0 }
+    }
+
+    fn read(&mut self) -> anyhow::Result<Option<Piece>> {
+        if self.input.fill_buf()?.is_empty() {
+            ensure!(self.number == 0, TRUNCATED);
+            return Ok(None);
+        }
+        let length = self.read_bytes(4)?;
+        let length = length
+            .iter()
+            .fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
+        ensure!(length <= MAX_PIECE_BYTES, CORRUPT);
+        let piece = decode(&self.read_bytes(length)?).context(CORRUPT)?;
+        ensure!(piece.number.saturating_sub(1) == self.number, TRUNCATED);
+        self.number = if piece.is_last { 0 } else { piece.number };
+        Ok(Some(piece))
+    }
+
+    /// Reads this number of bytes. Memory is allocated as they arrive, because the file may be much shorter.
+    fn read_bytes(&mut self, length: usize) -> anyhow::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let read = (&mut self.input)
+            .take(length as u64)
+            .read_to_end(&mut bytes)?;
+        ensure!(read == length, TRUNCATED);
+        Ok(bytes)
+    }
+}
+
+impl<R: BufRead> Iterator for PieceReader<R> {
+    type Item = anyhow::Result<Piece>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.read().transpose()
+    }
+}
