@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_blocking::{reserve_threads, start_runtime};
-use metastore_data_dir::etcd::EtcdDirectory;
 use metastore_data_dir::{DataDirectory, Identity};
 use metastore_node::{Node, StartError};
 use metastore_transport::dial::Dialer;
@@ -134,12 +133,13 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
             return Ok(reason);
         }
     }
-    let (etcd, dialer) = (etcd.map(Arc::new), node_options::dialer(&config)?);
-    let node = start_node(&config, &data, dialer.clone(), &files).await?;
-    let mut tasks = serve_peers(&node, peers, peer_tls, etcd.clone(), &files);
-    if let Some(directory) = etcd.clone() {
-        tasks.spawn(switch::fence_if_etcd_runs(dialer, directory, node.clone()));
+    let dialer = node_options::dialer(&config)?;
+    match &mut etcd {
+        Some(directory) => etcd_import::start(directory).map_err(with_causes)?,
+        None => switch::check_founder(&config, &dialer, &peers, peer_tls.as_ref(), &files).await?,
     }
+    let node = start_node(&config, &data, dialer, &files).await?;
+    let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), &files);
     let (name, stop) = (config.name.clone(), CancellationToken::new());
     let (served_node, served_stop) = (node.clone(), stop.clone());
     let serving = tokio::spawn(async move {
@@ -159,6 +159,10 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
 
 /// The log shows only the outermost message of an error.
 fn with_causes(error: anyhow::Error) -> anyhow::Error {
+    if error.source().is_none() {
+        // Its type decides the exit code.
+        return error;
+    }
     anyhow::anyhow!("{error:#}")
 }
 
@@ -167,12 +171,12 @@ fn serve_peers(
     node: &Node,
     ports: Vec<BoundListener>,
     tls: Option<Arc<ServerTls>>,
-    etcd: Option<Arc<EtcdDirectory>>,
+    has_imported: bool,
     files: &FileBudget,
 ) -> JoinSet<()> {
     let mut router = peer_port::router(node);
-    if let Some(etcd) = etcd {
-        router = router.merge(metastore_switch::started_routes(move || etcd.is_fenced()));
+    if has_imported {
+        router = router.merge(metastore_switch::started_routes());
     }
     let mut tasks = JoinSet::new();
     for port in ports {

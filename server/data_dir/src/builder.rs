@@ -212,6 +212,8 @@ impl StagedDataDir {
         let directory = &self.target.directory;
         fs::rename(self.path.join("member"), directory.join("member"))?;
         self.finished = true;
+        // Earlier versions refuse a member beside the fence of an import.
+        Layout::of(directory).remove_leftovers()?;
         finish_interrupted_rename(&self.target)
     }
 }

@@ -108,19 +108,11 @@ impl DataDirectory {
         })
     }
 
-    /// Opens the directory of a member that does not run, with any engine. For a directory of etcd, opens the imported
-    /// data.
+    /// Opens the directory of a member that does not run, with any engine.
     ///
     /// # Errors
     /// The directory does not exist or is in use.
     pub fn open_existing(directory: &Path) -> Result<(Self, Kind), Error> {
-        let layout = import_layout::Layout::of(directory);
-        let imported = if Self::exists(directory) {
-            None
-        } else {
-            layout.find()?
-        };
-        let directory = imported.unwrap_or(directory);
         let member = directory.join("member");
         let marker = read_marker(&member)?.ok_or_else(|| Error::Missing(directory.to_owned()))?;
         let kind = marker

@@ -9,9 +9,9 @@
 //! <wal-dir>/metastore                      the log of MetaStore, with --wal-dir
 //! ```
 //!
-//! Guarantees: etcd's files are not changed, and can be used by etcd again unless the member has started beside a
-//! running etcd. MetaStore's data directory is created completely or not at all. It is not used if etcd has run since the
-//! import, and etcd cannot start while it is used.
+//! Guarantees: etcd's files are not changed. MetaStore's data directory is created completely or not at all. Only one of the
+//! two stores is in use, and `state` decides which: once the import has taken part in raft, etcd does not start until it is
+//! reverted.
 
 mod cleanup;
 mod fingerprint;
@@ -19,6 +19,8 @@ mod fingerprint;
 pub(crate) mod fuzzing;
 mod import;
 mod inspection;
+mod state;
+mod stores;
 mod waiting;
 
 use std::fs::{File, TryLockError};
@@ -26,17 +28,20 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use metastore_switch::WaitRecord;
 
 use crate::directory::import_layout::{Layout, log_directory};
 use crate::directory::{DataDirectory, Location, names};
 use crate::file_lock::FileLock;
-pub use cleanup::{finish_import, revert_import};
+pub use cleanup::{Reverted, finish_import, revert_import};
 use fingerprint::EtcdFingerprint;
 use import::EtcdState;
 pub use import::{ImportProgress, ImportedEtcd};
 pub use inspection::EtcdInspection;
+use state::{EtcdData, State};
+use stores::Stores;
+pub use stores::{current_data_dir, database_warning};
 
 /// The data directory of an etcd. etcd cannot start while this exists.
 #[derive(Debug)]
@@ -45,6 +50,8 @@ pub struct EtcdDirectory {
     layout: Layout,
     location: Location,
     is_imported: bool,
+    /// Whether an earlier start has marked the import.
+    was_marked: bool,
     /// None unless the member waits for a majority.
     wait_record: Option<WaitRecord>,
     /// None if etcd's files have been deleted after the import.
@@ -57,64 +64,55 @@ struct EtcdFiles {
     wal: PathBuf,
 }
 
-/// Returns the data directory of a file that is a database of etcd whose data were imported.
-pub fn data_dir_of_outdated(database: &Path) -> Option<PathBuf> {
-    let database = database.canonicalize().ok()?;
-    let data_dir = database.ancestors().nth(3)?;
-    let is_imported = !matches!(Layout::of(data_dir).find(), Ok(None));
-    (database.ends_with("member/snap/db") && is_imported).then(|| data_dir.to_owned())
-}
-
 impl EtcdDirectory {
     /// Opens a data directory that contains, or contained, data of etcd; returns none for any other one. `location` is
     /// what the flags name.
     ///
     /// # Errors
-    /// etcd is running, or has run since the member has started with the import.
+    /// etcd is running, or neither store is known to be the current one.
     pub fn open(location: &Location) -> anyhow::Result<Option<Self>> {
         let layout = Layout::of(&location.directory);
         let files = EtcdFiles::of(&layout, location.log_directory.as_deref());
-        let is_native = DataDirectory::exists(&location.directory);
-        let mut found = if is_native { None } else { layout.find()? };
-        if is_native || (found.is_none() && !layout.has_mark() && !files.exist()?) {
-            let removed = layout.remove_leftovers();
-            removed.with_context(|| format!("remove {}", layout.outside.display()))?;
-            return Ok(None);
-        }
-        ensure!(
-            found.is_some() || !(layout.has_mark() || layout.has_earlier_mark()),
-            "{} is missing: this member has used it since it imported the data of etcd. Another import would lose \
-             acknowledged writes: replace the member. To return to the old data of etcd, run `metastore import revert` on \
-             all members first",
-            layout.inside.display()
-        );
         let lock = files.lock()?;
-        let mut wait_record = waiting::load_record(&layout, &files)?;
-        if let Some(import) = found.filter(|_| lock.is_some() && !files.is_fenced())
-            && !EtcdFingerprint::is_current(import, &files)?
-        {
-            ensure!(
-                wait_record.take().is_some(),
-                "etcd has written to {} since its data was imported to {}, or a restore has. To continue with the data of \
-                 MetaStore, run `metastore import finish`. To continue with the files of etcd, which do not have the writes \
-                 since the import, run `metastore import revert` on all members before one of them starts",
-                files.database().display(),
-                import.display(),
-            );
-            // Fails while a member waits on the data.
-            let _stopped = DataDirectory::open_existing(import)?;
-            tracing::info!("etcd has run since the import, which was never used; importing again");
-            waiting::discard_import(&layout, &files)?;
-            found = None;
-        }
+        let stores = Stores::read(&location.directory, Some(&files.wal))?;
+        let state = stores.state();
         let mut directory = layout.inside.clone();
-        if found.is_some() {
-            directory = layout.move_inside()?.to_owned();
-            if wait_record.is_none() {
-                waiting::delete_record(&layout)?;
-                if directory == layout.inside {
-                    layout.complete();
+        let mut wait_record = None;
+        match state {
+            State::Empty | State::Native => {
+                let removed = layout.remove_leftovers();
+                removed.with_context(|| format!("remove {}", layout.outside.display()))?;
+                return Ok(None);
+            }
+            State::Etcd => {}
+            State::Waiting => wait_record = Some(waiting::load_record(&layout)?),
+            State::Abandoned => {
+                // Fails while a member waits on the data.
+                let _stopped = DataDirectory::open_existing(&stores.import)?;
+                tracing::info!(
+                    "etcd has run since the import, which was never used; importing again"
+                );
+                if stores.facts.etcd == EtcdData::Newer {
+                    waiting::discard_import(&layout, &files)?;
+                } else {
+                    // The import may have log entries that these files lack.
+                    cleanup::set_import_aside(&stores)?;
                 }
+            }
+            State::Started => {
+                layout.move_inside()?.clone_into(&mut directory);
+                if stores.facts.etcd == EtcdData::Unchanged
+                    && let Err(error) = EtcdFingerprint::update_time(&directory, &files)
+                {
+                    tracing::warn!(%error, "failed to record the time of etcd's log");
+                }
+                if directory == layout.inside {
+                    // `start` reports an error.
+                    let _ = layout.create_link();
+                }
+            }
+            State::Diverged | State::Unverified { .. } | State::Lost => {
+                return Err(stores.refusal());
             }
         }
         let log = location.log_directory.as_deref();
@@ -124,7 +122,9 @@ impl EtcdDirectory {
                 log_directory: log.map(log_directory).transpose()?,
                 engine: location.engine,
             },
-            is_imported: found.is_some(),
+            is_imported: matches!(state, State::Waiting | State::Started),
+            was_marked: state == State::Started
+                && (stores.facts.has_mark || stores.facts.has_earlier_mark),
             wait_record,
             files,
             layout,
@@ -165,13 +165,6 @@ impl EtcdDirectory {
         min_lease_ttl: i64,
         observe: &mut dyn FnMut(ImportProgress) -> ControlFlow<()>,
     ) -> anyhow::Result<ImportedEtcd> {
-        ensure!(
-            !self.files.is_fenced(),
-            "{} belongs to a member that has run MetaStore, but {} is missing: replace the member. To return to the old data of \
-             etcd, run `metastore import revert` on all members first",
-            self.files.wal.display(),
-            self.layout.inside.display()
-        );
         let state = EtcdState::read(&self.files, min_lease_ttl)?;
         let log = self.location.log_directory.as_deref();
         if let Some(log) = log.filter(|log| *log != self.files.wal && log.exists()) {
@@ -184,13 +177,12 @@ impl EtcdDirectory {
         }
         let removed = waiting::remove_discarded(&self.layout).and(self.layout.remove_leftovers());
         removed.context("delete what an earlier import has left")?;
-        // `complete` reports an error.
+        // `start` reports an error.
         let _ = self.layout.create_link();
         let imported = state.import(&self.location, observe);
         let imported = imported.inspect_err(|_| drop(self.layout.remove_leftovers()))?;
-        self.wait_record = waiting::load_record(&self.layout, &self.files)?;
-        if self.wait_record.is_none() {
-            self.layout.complete();
+        if waiting::has_record(&self.layout) {
+            self.wait_record = Some(waiting::load_record(&self.layout)?);
         }
         self.is_imported = true;
         Ok(imported)
@@ -211,34 +203,30 @@ impl EtcdDirectory {
         Ok(())
     }
 
-    /// Ends the wait for good. If a running etcd has been seen, etcd refuses the directory from now on.
+    /// Makes the import the current store, durably: the wait ends, and etcd refuses the directory. To be called before each
+    /// start of raft.
     ///
     /// # Errors
     /// The files cannot be changed. The member must not take part in raft.
-    pub fn end_wait(&mut self) -> anyhow::Result<()> {
-        if self
-            .wait_record()
-            .is_some_and(|record| record.has_seen_etcd)
-        {
+    pub fn start(&mut self) -> anyhow::Result<()> {
+        let fence = || {
             self.files.create_fence()?;
+            waiting::delete_record(&self.layout)?;
+            anyhow::Ok(self.layout.create_fence()?)
+        };
+        match fence() {
+            // A member that has run without the fences must survive an upgrade on a full disk.
+            Err(error) if self.was_marked => tracing::error!(
+                error = format_args!("{error:#}"),
+                "failed to make etcd refuse this data directory; starting etcd on it can lose writes"
+            ),
+            fenced => fenced?,
         }
-        waiting::delete_record(&self.layout)?;
-        self.layout.complete();
+        if self.location.directory == self.layout.inside {
+            self.layout.complete();
+        }
         self.wait_record = None;
         Ok(())
-    }
-
-    /// Makes etcd refuse the directory, durably.
-    ///
-    /// # Errors
-    /// The directory of etcd's log cannot be changed.
-    pub fn create_fence(&self) -> anyhow::Result<()> {
-        self.files.create_fence()
-    }
-
-    /// Returns whether etcd refuses the directory.
-    pub fn is_fenced(&self) -> bool {
-        self.files.is_fenced()
     }
 }
 
@@ -269,7 +257,9 @@ impl EtcdFiles {
     fn lock(&self) -> anyhow::Result<Option<FileLock>> {
         let path = self.database();
         let file = match File::open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound || !self.snapshots.is_dir() => {
+                return Ok(None);
+            }
             file => file.with_context(|| format!("open {}", path.display()))?,
         };
         match FileLock::shared(file) {

@@ -44,21 +44,26 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn import(arguments: &Arguments) -> anyhow::Result<()> {
-    let (paths, action) = match &arguments.command {
-        Command::Finish(given) => (
-            finish_import(&given.data_dir, given.wal_dir.as_deref())?,
-            "deleted",
-        ),
-        Command::Revert(given) => (
-            revert_import(&given.data_dir, given.wal_dir.as_deref())?,
-            "moved data of MetaStore to",
-        ),
-    };
-    if paths.is_empty() {
-        write_line(io::stdout(), "nothing was left to do\n");
+    let mut lines = Vec::new();
+    match &arguments.command {
+        Command::Finish(given) => {
+            for path in finish_import(&given.data_dir, given.wal_dir.as_deref())? {
+                lines.push(format!("deleted {}\n", path.display()));
+            }
+        }
+        Command::Revert(given) => {
+            let reverted = revert_import(&given.data_dir, given.wal_dir.as_deref())?;
+            for path in reverted.renamed {
+                lines.push(format!("moved data of MetaStore to {}\n", path.display()));
+            }
+            if lines.is_empty() && reverted.was_fenced {
+                lines.push("etcd can start on the directory again\n".to_owned());
+            }
+        }
     }
-    for path in paths {
-        write_line(io::stdout(), &format!("{action} {}\n", path.display()));
+    if lines.is_empty() {
+        lines.push("nothing was left to do\n".to_owned());
     }
+    write_line(io::stdout(), &lines.concat());
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use anyhow::anyhow;
-use metastore_data_dir::etcd::data_dir_of_outdated;
+use metastore_data_dir::etcd::database_warning;
 use metastore_snapshot::{Error, Integrity, SnapshotFile};
 use metastore_transport::go_errors;
 
@@ -17,13 +17,8 @@ pub(super) fn open(
     integrity: Integrity,
     progress: &dyn Fn(u64) -> ControlFlow<()>,
 ) -> anyhow::Result<SnapshotFile> {
-    if let Some(data_dir) = data_dir_of_outdated(path) {
-        let message = format!(
-            "{} is outdated: it lacks all writes since MetaStore imported it. To get them, run `metastore snapshot save --data-dir {} FILE`\n",
-            path.display(),
-            data_dir.display()
-        );
-        write_line(io::stderr(), &message);
+    if let Some(warning) = database_warning(path) {
+        write_line(io::stderr(), &format!("{warning}\n"));
     }
     SnapshotFile::open(path, integrity, progress).map_err(|error| add_name(error, path))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use metastore_data_dir::etcd::current_data_dir;
 use metastore_data_dir::{DataDirectory, Error};
 use metastore_engine::Kind;
 
@@ -25,14 +25,10 @@ pub(super) fn open(
         Some(timeout) => Some(timeout.to_std().unwrap_or_default()),
     };
     loop {
-        match DataDirectory::open_existing(directory) {
+        match DataDirectory::open_existing(&current_data_dir(directory)?) {
             Err(Error::InUse(_)) if limit.is_none_or(|limit| start.elapsed() < limit) => {
                 thread::sleep(RETRY_INTERVAL);
             }
-            Err(Error::Missing(_)) if directory.join("member/snap").exists() => bail!(
-                "{} holds data of etcd, which MetaStore does not change: use the etcdutl of etcd",
-                directory.display()
-            ),
             opened => return Ok(opened?),
         }
     }

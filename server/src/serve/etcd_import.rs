@@ -58,16 +58,22 @@ pub(super) async fn use_etcd_data(
         );
         directory = imported_directory;
     }
-    if let Some(database) = directory.database()
-        && directory.wait_record().is_none()
-    {
-        tracing::warn!(
-            path = %database.display(),
-            "the files of etcd are outdated, and a copy of them is no backup; `metastore import finish` deletes them"
-        );
-    }
     config.data.location = directory.location().clone();
     Ok(ControlFlow::Continue(Some(directory)))
+}
+
+/// Makes the import the current store. This is the last step before raft starts, so that a member that fails earlier can return
+/// to etcd.
+pub(super) fn start(directory: &mut EtcdDirectory) -> anyhow::Result<()> {
+    directory.start()?;
+    if let Some(database) = directory.database() {
+        tracing::warn!(
+            path = %database.display(),
+            "the files of etcd are outdated, and a copy of them is no backup; etcd refuses them until `metastore import revert`, \
+             and `metastore import finish` deletes them"
+        );
+    }
+    Ok(())
 }
 
 /// Returns a callback that logs the progress, and cancels the import when the flag is set.

@@ -1,15 +1,19 @@
-//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore.
+//! Lets a member that has imported the data of etcd wait until a majority runs MetaStore, and stops one that
+//! should have imported it.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
+use axum::http::StatusCode;
 use futures::future::{join, join_all};
+use metastore_data_dir::Identity;
 use metastore_data_dir::etcd::EtcdDirectory;
-use metastore_node::Node;
 use metastore_switch::decision::Outcome;
 use metastore_switch::{
-    ClientPort, Options, PortRole, WaitObserver, WaitRecord, WaitingMember, finds_etcd,
+    ClientPort, Member, Options, PortRole, WaitObserver, WaitRecord, WaitingMember,
+    find_former_cluster,
 };
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::http2::{FlowControl, ListenerSettings};
@@ -18,11 +22,10 @@ use metastore_transport::tls::{PeerClientTls, ServerTls, TlsOptions};
 
 use super::client_ports::{BoundPorts, connections};
 use super::{ExitReason, node_options, peer_port};
-use crate::config::Config;
+use crate::config::{ClusterState, Config};
 use crate::file_budget::{FileBudget, proxy_clients};
 use crate::{init_daemon, process};
 
-const FENCED_MESSAGE: &str = "etcd refuses this data directory from now on; the members can return to etcd only all together";
 const ETCD_TIMEOUTS: Timeouts = Timeouts {
     connect: Duration::from_secs(2),
     write: Duration::from_secs(20),
@@ -57,46 +60,69 @@ pub(super) async fn wait_for_majority(
     ports: Ports<'_>,
     files: &FileBudget,
 ) -> anyhow::Result<ControlFlow<ExitReason>> {
-    let record = directory
-        .wait_record()
-        .filter(|_| !config.cluster.force_new);
-    if let Some(record) = record.cloned() {
-        match serve_and_wait(config, record, directory, ports, files).await? {
-            Outcome::Start => tracing::info!("a majority of the members runs MetaStore"),
-            Outcome::Removed => return Ok(ControlFlow::Break(ExitReason::removed())),
-            Outcome::PendingChange => anyhow::bail!(
-                "etcd was stopped directly after a change of its members: start etcd on this member again, wait until it is \
-                 healthy, and stop it with SIGTERM"
-            ),
+    let Some(record) = directory.wait_record().cloned() else {
+        return Ok(ControlFlow::Continue(()));
+    };
+    if config.cluster.force_new {
+        anyhow::ensure!(
+            !record.has_seen_etcd,
+            "--force-new-cluster would lose all writes after raft index {}: since then this member has only forwarded its \
+             clients to etcd. Recover from a member that has run etcd longer. If none is left, run `metastore import revert` \
+             on this one, and start it with the flag again",
+            record.applied_index
+        );
+        return Ok(ControlFlow::Continue(()));
+    }
+    match serve_and_wait(config, record, directory, ports, files).await? {
+        Outcome::Start => {
+            tracing::info!("a majority of the members runs MetaStore");
+            Ok(ControlFlow::Continue(()))
         }
+        Outcome::Removed => Ok(ControlFlow::Break(ExitReason::removed())),
+        Outcome::PendingChange => anyhow::bail!(
+            "etcd was stopped directly after a change of its members: start etcd on this member again, wait until it is \
+             healthy, and stop it with SIGTERM"
+        ),
     }
-    directory.end_wait()?;
-    if directory.is_fenced() {
-        tracing::warn!("{FENCED_MESSAGE}");
-    }
-    Ok(ControlFlow::Continue(()))
 }
 
-/// Creates the fence of a member that has started without one, if etcd turns out to run on another member. Returns when that is
-/// decided.
-pub(super) async fn fence_if_etcd_runs(dialer: Dialer, directory: Arc<EtcdDirectory>, node: Node) {
-    let header = node.header(0);
-    let record = || WaitRecord {
-        cluster_id: header.cluster_id,
-        member_id: header.member_id,
-        members: node.view().members().iter().map(Into::into).collect(),
-        ..WaitRecord::default()
-    };
-    let can_return = directory.database().is_some() && !directory.is_fenced();
-    if can_return && finds_etcd(&dialer, record).await {
-        match directory.create_fence() {
-            Ok(()) => tracing::warn!("{FENCED_MESSAGE}"),
-            Err(error) => tracing::error!(
-                error = format_args!("{error:#}"),
-                "failed to make etcd refuse this data directory; starting etcd on it can lose writes"
-            ),
-        }
+/// Returns an error if the member is about to found a cluster in which it has already run as etcd.
+pub(super) async fn check_founder(
+    config: &Config,
+    dialer: &Dialer,
+    ports: &[BoundListener],
+    tls: Option<&Arc<ServerTls>>,
+    files: &FileBudget,
+) -> anyhow::Result<()> {
+    let data_dir = &config.data.location.directory;
+    if matches!(config.cluster.state, ClusterState::Existing) || Identity::exists(data_dir) {
+        return Ok(());
     }
+    let identity = config.identity_in_new_cluster()?;
+    let founders = identity.members.into_iter().map(|founder| Member {
+        id: founder.id,
+        peer_urls: founder.peer_urls,
+        ..Member::default()
+    });
+    let founders: Vec<_> = founders.collect();
+    // Members that start together would otherwise wait for each other's answers.
+    let unavailable = Router::new().fallback(async || StatusCode::SERVICE_UNAVAILABLE);
+    let serve =
+        |port| peer_port::serve(port, tls.cloned(), unavailable.clone(), files.peers.clone());
+    let found = tokio::select! {
+        biased;
+        found = find_former_cluster(dialer, identity.cluster_id, identity.member_id, &founders) => found,
+        _ = join_all(ports.iter().map(serve)), if !ports.is_empty() => anyhow::bail!("the ports have closed"),
+    };
+    if let Some(url) = found {
+        anyhow::bail!(
+            "member {:x} has already been bootstrapped: {url} knows that it has run as etcd, but {} holds no data. Start it \
+             with the --data-dir of etcd, or replace the member if that data is lost",
+            identity.member_id,
+            data_dir.display()
+        );
+    }
+    Ok(())
 }
 
 async fn serve_and_wait(

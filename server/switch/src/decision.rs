@@ -11,12 +11,12 @@ pub enum Peer {
         members: Vec<Member>,
     },
     Waiting(WaitRecord),
-    /// MetaStore, which takes part in raft.
+    /// MetaStore, which takes part in raft with its import.
     Started {
         members: Vec<Member>,
-        /// Whether etcd refuses its directory.
-        is_fenced: bool,
     },
+    /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a cluster with the same ids.
+    WithoutImport,
 }
 
 /// The other members that have answered, by id.
@@ -49,10 +49,13 @@ pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
 /// Returns whether a majority of the voters runs MetaStore: of those in the newest import, or of those that a member knows
 /// that has started.
 pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
+    // A member that is alone was forced to be a new cluster.
+    let has_started = |peer: &Peer| matches!(peer, Peer::Started { members } if members.len() > 1);
     let runs_metastore = |id: &&u64| match peers.get(id) {
         Some(Peer::Waiting(_)) => true,
-        // A member that has lost its data may have founded a cluster of its own, with the same ids.
-        Some(Peer::Started { members, .. }) => members.len() > 1,
+        Some(peer @ Peer::Started { .. }) => has_started(peer),
+        // It can only have joined if the majority has switched.
+        Some(Peer::WithoutImport) => peers.values().any(has_started),
         Some(Peer::Etcd { .. }) | None => **id == own.member_id,
     };
     let is_majority =
@@ -60,7 +63,7 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
     let mut newest = own;
     for peer in peers.values() {
         match peer {
-            Peer::Started { members, .. } if is_majority(&voters(members)) => return true,
+            Peer::Started { members } if is_majority(&voters(members)) => return true,
             Peer::Waiting(other) if other.applied_index > newest.applied_index => newest = other,
             _ => {}
         }
@@ -79,7 +82,7 @@ pub fn updated_record(own: &WaitRecord, peers: &Peers) -> WaitRecord {
     members.extend(etcd_lists(peers).flatten().map(by_id));
     WaitRecord {
         members: members.into_values().collect(),
-        has_seen_etcd: own.has_seen_etcd || peers.values().any(Peer::has_seen_etcd),
+        has_seen_etcd: own.has_seen_etcd || etcd_lists(peers).next().is_some(),
         ..own.clone()
     }
 }
@@ -119,17 +122,64 @@ fn voters(members: &[Member]) -> BTreeSet<u64> {
 impl Peer {
     fn members(&self) -> &[Member] {
         match self {
-            Self::Etcd { members } | Self::Started { members, .. } => members,
+            Self::Etcd { members } | Self::Started { members } => members,
             Self::Waiting(record) => &record.members,
+            Self::WithoutImport => &[],
         }
     }
 
-    /// Returns whether the peer shows that etcd has run beside a member of MetaStore.
-    pub fn has_seen_etcd(&self) -> bool {
-        match self {
-            Self::Etcd { .. } => true,
-            Self::Waiting(record) => record.has_seen_etcd,
-            Self::Started { is_fenced, .. } => *is_fenced,
+    /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
+    /// `server/etcdserver/cluster_util.go`). A member that was once replaced has another id than its flags yield.
+    pub(crate) fn knows_as_etcd(&self, founder: &Member, is_same_cluster: bool) -> bool {
+        let is_founder = |member: &&Member| {
+            member.id == founder.id || (is_same_cluster && member.peer_urls == founder.peer_urls)
+        };
+        let mut listed = self.members().iter().filter(is_founder);
+        matches!(self, Self::Etcd { .. } | Self::Waiting(_))
+            && listed.any(|member| !member.client_urls.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(id: u64) -> Member {
+        Member {
+            id,
+            peer_urls: vec![format!("http://m{id}:2380")],
+            client_urls: vec![format!("http://m{id}:2379")],
+            ..Member::default()
         }
+    }
+
+    #[test]
+    fn members_without_an_import_count_only_beside_one_that_has_started() {
+        let own = WaitRecord {
+            member_id: 1,
+            voters: (1..=5).collect(),
+            ..WaitRecord::default()
+        };
+        let mut peers = Peers::from([2, 3, 4].map(|id| (id, Peer::WithoutImport)));
+        assert_eq!(decide(&own, &peers), None);
+        let members = (1..=5).map(member).collect();
+        peers.insert(5, Peer::Started { members });
+        assert_eq!(decide(&own, &peers), Some(Outcome::Start));
+    }
+
+    #[test]
+    fn a_founder_is_known_by_its_id_or_in_its_cluster_by_its_urls() {
+        let is_known = |listed: Member| {
+            let etcd = Peer::Etcd {
+                members: vec![listed],
+            };
+            [true, false].map(|is_same_cluster| etcd.knows_as_etcd(&member(1), is_same_cluster))
+        };
+        assert_eq!(is_known(member(1)), [true, true]);
+        assert_eq!(is_known(Member { id: 9, ..member(1) }), [true, false]);
+        assert_eq!(is_known(member(2)), [false, false]);
+        let mut unstarted = member(1);
+        unstarted.client_urls.clear();
+        assert_eq!(is_known(unstarted), [false, false]);
     }
 }

@@ -43,9 +43,10 @@ const DEFRAGMENT_PATHS: [&str; 3] = [
     "/v3/maintenance/defragment",
     "/v3beta/maintenance/defragment",
 ];
+const STATUS_METHOD: &str = "/etcdserverpb.Maintenance/Status";
 /// The methods from whose responses tools read the id of the local member.
 const IDENTIFYING_METHODS: [&str; 3] = [
-    "/etcdserverpb.Maintenance/Status",
+    STATUS_METHOD,
     "/etcdserverpb.Maintenance/Alarm",
     "/etcdserverpb.Cluster/MemberList",
 ];
@@ -72,12 +73,15 @@ pub(crate) async fn forward(
         return response.map_or_else(failure, |response| response.map(axum::body::Body::new));
     }
     let is_identifying = IDENTIFYING_METHODS.contains(&request.uri().path());
+    let is_status = request.uri().path() == STATUS_METHOD;
     let response = match channel.oneshot(request.map(Body::new)).await {
         // A response without messages must end with its headers.
         Ok(response) if response.headers().contains_key(Status::GRPC_STATUS) => {
             Ok(response.map(|_| Body::empty()))
         }
-        Ok(response) if is_identifying => with_member_id(response, member.record().member_id).await,
+        Ok(response) if is_identifying => {
+            with_fields(response, &own_fields(member, is_status)).await
+        }
         Ok(response) => Ok(response.map(end_with_status)),
         Err(error) => Err(error.into()),
     };
@@ -175,34 +179,44 @@ fn end_with_status(body: Body) -> Body {
     Body::new(StreamBody::new(frames))
 }
 
-/// Replaces the member id in the header of a response with one message.
-async fn with_member_id(
+/// Returns the encoded fields of a response that describe this member. The header is the first field of every response.
+fn own_fields(member: &WaitingMember, is_status: bool) -> Vec<u8> {
+    let record = member.record();
+    let mut fields = StatusResponse {
+        header: Some(ResponseHeader {
+            member_id: record.member_id,
+            ..ResponseHeader::default()
+        }),
+        ..StatusResponse::default()
+    };
+    if is_status {
+        // Administrators compare the indexes to find the member with the newest data.
+        fields.raft_index = record.applied_index;
+        fields.raft_applied_index = record.applied_index;
+    }
+    fields.encode_to_vec()
+}
+
+/// Replaces fields of a response with one message.
+async fn with_fields(
     response: Response<Body>,
-    member_id: u64,
+    fields: &[u8],
 ) -> Result<Response<Body>, ForwardError> {
     let (parts, body) = response.into_parts();
     let body = Limited::new(body, MAX_IDENTIFYING_RESPONSE_BYTES);
     let body = body.collect().await?;
     let trailers = body.trailers().cloned().map(Ok);
-    let message = Full::new(replace_member_id(body.to_bytes(), member_id));
+    let message = Full::new(append_fields(body.to_bytes(), fields));
     let body = message.with_trailers(std::future::ready(trailers));
     Ok(Response::from_parts(parts, Body::new(body)))
 }
 
-/// Appends a header to an uncompressed message. It is the first field of every response, and a decoder merges repeated
-/// occurrences of a field.
-fn replace_member_id(framed: Bytes, member_id: u64) -> Bytes {
+/// Appends fields to an uncompressed message. A decoder merges repeated occurrences of a field.
+fn append_fields(framed: Bytes, fields: &[u8]) -> Bytes {
     let Some(([0, ..], message)) = framed.split_first_chunk::<PREFIX_BYTES>() else {
         return framed;
     };
-    let header = StatusResponse {
-        header: Some(ResponseHeader {
-            member_id,
-            ..ResponseHeader::default()
-        }),
-        ..StatusResponse::default()
-    };
-    let message = [message, &header.encode_to_vec()].concat();
+    let message = [message, fields].concat();
     let mut replaced = vec![0];
     replaced.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
     replaced.extend(message);

@@ -24,6 +24,7 @@ mod wait;
 
 pub use client_port::{ClientPort, PortRole};
 pub use peer_routes::started_routes;
+pub use probe::find_former_cluster;
 pub use record::{Member, WaitRecord};
 pub use state::{Options, WaitingMember};
-pub use wait::{WaitObserver, finds_etcd};
+pub use wait::WaitObserver;

@@ -15,25 +15,18 @@ use crate::state::WaitingMember;
 
 /// A waiting member responds with its record.
 pub(crate) const SWITCH_PATH: &str = "/metastore/switch";
-/// The response of a member that has started, and whose directory etcd refuses. All others respond with "not found".
-pub(crate) const FENCED_STATUS: StatusCode = StatusCode::GONE;
+/// A member that has imported responds with "unavailable", and other members of MetaStore with "not found".
+pub(crate) const LEASES_PATH: &str = "/leases";
 
-/// Returns the routes of a member that has started with an import.
-pub fn started_routes(is_fenced: impl Fn() -> bool + Clone + Send + Sync + 'static) -> Router {
-    let status = async move || {
-        if is_fenced() {
-            FENCED_STATUS
-        } else {
-            StatusCode::NOT_FOUND
-        }
-    };
-    former_leader_routes().route(SWITCH_PATH, get(status))
+/// Returns the routes of a member that has started with an import. "Gone" lets an earlier version create its fence, too.
+pub fn started_routes() -> Router {
+    former_leader_routes().route(SWITCH_PATH, get(async || StatusCode::GONE))
 }
 
 /// Returns the routes for an etcd that still takes this member for its leader. It retries after "unavailable", but after "not
 /// found" it would tell its client that the lease has expired (`server/lease/leasehttp/http.go`).
 fn former_leader_routes() -> Router {
-    let paths = ["/leases", "/leases/internal", "/members/promote/{id}"];
+    let paths = [LEASES_PATH, "/leases/internal", "/members/promote/{id}"];
     let unavailable = any(async || StatusCode::SERVICE_UNAVAILABLE);
     let add = |router: Router, path| router.route(path, unavailable.clone());
     paths.into_iter().fold(Router::new(), add)

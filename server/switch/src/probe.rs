@@ -14,7 +14,7 @@ use metastore_transport::dial::Dialer;
 use metastore_transport::url::Url;
 
 use crate::decision::{Peer, Peers};
-use crate::peer_routes::{FENCED_STATUS, SWITCH_PATH};
+use crate::peer_routes::{LEASES_PATH, SWITCH_PATH};
 use crate::record::{Member, WaitRecord};
 
 /// Timeout for all requests to one URL. A member that imports its data accepts connections, but does not answer.
@@ -39,23 +39,47 @@ pub(crate) async fn probe_members(dialer: &Dialer, record: &WaitRecord) -> Peers
 /// Returns what runs at the first URL of `member` that answers as a member of this cluster.
 pub(crate) async fn probe(dialer: &Dialer, cluster_id: u64, member: &Member) -> Option<Peer> {
     for url in &member.peer_urls {
-        let probed = probe_url(dialer, url, cluster_id, member.id);
-        let probed = tokio::time::timeout(PROBE_TIMEOUT, probed).await;
-        match probed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(peer) => return Some(peer),
-            Err(error) => tracing::debug!(url, %error, "failed to probe a member"),
+        match probe_url(dialer, url).await {
+            Some((id, _)) if id != cluster_id => tracing::debug!(url, "another cluster answers"),
+            Some((_, Peer::Waiting(record))) if record.member_id != member.id => {
+                tracing::debug!(url, "another member answers");
+            }
+            Some((_, peer)) => return Some(peer),
+            None => {}
         }
     }
     None
 }
 
-/// All requests use one connection, so that one process answers them.
-async fn probe_url(
+/// Returns a peer URL of another founder at which etcd, or a waiting member, knows that this member has run.
+pub async fn find_former_cluster<'f>(
     dialer: &Dialer,
-    url: &str,
     cluster_id: u64,
     member_id: u64,
-) -> Result<Peer, ProbeError> {
+    founders: &'f [Member],
+) -> Option<&'f str> {
+    let own = founders.iter().find(|founder| founder.id == member_id)?;
+    let others = founders.iter().filter(|founder| founder.id != member_id);
+    let urls = others.flat_map(|founder| &founder.peer_urls);
+    let probes = urls.map(|url| async move {
+        let (id, peer) = probe_url(dialer, url).await?;
+        peer.knows_as_etcd(own, id == cluster_id)
+            .then_some(url.as_str())
+    });
+    join_all(probes).await.into_iter().flatten().next()
+}
+
+/// Returns the id of the cluster at a URL, and what runs there.
+async fn probe_url(dialer: &Dialer, url: &str) -> Option<(u64, Peer)> {
+    let probed = tokio::time::timeout(PROBE_TIMEOUT, identify(dialer, url)).await;
+    probed
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .inspect_err(|error| tracing::debug!(url, %error, "failed to probe a member"))
+        .ok()
+}
+
+/// All requests use one connection, so that one process answers them.
+async fn identify(dialer: &Dialer, url: &str) -> Result<(u64, Peer), ProbeError> {
     let host = Url::parse(url)?.authority().to_owned();
     let (sender, connection) = http1::handshake(TokioIo::new(dialer.connect(url).await?)).await?;
     // The connection ends with its sender.
@@ -64,28 +88,24 @@ async fn probe_url(
     let switch = peer_port.get(SWITCH_PATH).await?;
     if switch.status() == StatusCode::OK {
         let record: WaitRecord = serde_json::from_slice(switch.body())?;
-        if (record.cluster_id, record.member_id) != (cluster_id, member_id) {
-            return Err("another member answers".into());
-        }
-        return Ok(Peer::Waiting(record));
+        return Ok((record.cluster_id, Peer::Waiting(record)));
     }
     let list = peer_port.get("/members").await?;
     let reported_id = list.headers().get(CLUSTER_ID_HEADER);
-    if reported_id.is_none_or(|id| *id != format!("{cluster_id:x}")) {
-        return Err("another cluster answers".into());
-    }
+    let cluster_id = u64::from_str_radix(reported_id.ok_or("no cluster answers")?.to_str()?, 16)?;
     let members: Vec<Member> = serde_json::from_slice(list.body())?;
     if members.is_empty() {
         return Err("the member has no data".into());
     }
-    Ok(match peer_port.get(ETCD_PATH).await?.status() {
+    let peer = match peer_port.get(ETCD_PATH).await?.status() {
         StatusCode::OK => Peer::Etcd { members },
-        StatusCode::NOT_FOUND => Peer::Started {
-            members,
-            is_fenced: switch.status() == FENCED_STATUS,
+        StatusCode::NOT_FOUND => match peer_port.get(LEASES_PATH).await?.status() {
+            StatusCode::SERVICE_UNAVAILABLE => Peer::Started { members },
+            _ => Peer::WithoutImport,
         },
         status => return Err(format!("{ETCD_PATH} responds with {status}").into()),
-    })
+    };
+    Ok((cluster_id, peer))
 }
 
 struct PeerPort {

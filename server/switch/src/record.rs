@@ -45,6 +45,6 @@ pub struct WaitRecord {
     pub has_pending_change: bool,
     /// All members that this one has heard of, by ascending id, including those that have been removed.
     pub members: Vec<Member>,
-    /// Whether this member, or one that it has reached, has seen a running etcd in this cluster.
+    /// Whether this member has seen a running etcd in this cluster, which may have acknowledged writes that the import lacks.
     pub has_seen_etcd: bool,
 }

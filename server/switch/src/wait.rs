@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metastore_transport::dial::Dialer;
-
 use crate::decision::{Outcome, Peer, decide, members_of_etcd, tolerated_faults, updated_record};
 use crate::forward::check_anonymous_access;
 use crate::probe::probe_members;
@@ -34,6 +32,8 @@ struct Summary {
     tls_passthrough: bool,
     etcd: Vec<String>,
     metastore: Vec<String>,
+    /// Members of MetaStore that have not imported the data of etcd.
+    without_import: Vec<String>,
     unreachable: Vec<String>,
 }
 
@@ -85,25 +85,6 @@ impl WaitingMember {
     }
 }
 
-/// Probes the other members for one that has started without seeing etcd, until all of them have started. Returns whether
-/// one shows that etcd runs beside them.
-pub async fn finds_etcd(dialer: &Dialer, record: impl Fn() -> WaitRecord) -> bool {
-    loop {
-        let record = record();
-        let peers = probe_members(dialer, &record).await;
-        if peers.values().any(Peer::has_seen_etcd) {
-            return true;
-        }
-        let started = peers
-            .values()
-            .filter(|peer| matches!(peer, Peer::Started { .. }));
-        if started.count() + 1 >= record.members.len() {
-            return false;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
 impl Summary {
     fn of(view: &ClusterView) -> Self {
         let has_tls = !view.upstreams(Transport::ClientTls).is_empty();
@@ -113,6 +94,7 @@ impl Summary {
             tls_passthrough: has_tls && view.access != AnonymousAccess::Allowed,
             etcd: Vec::new(),
             metastore: Vec::new(),
+            without_import: Vec::new(),
             unreachable: Vec::new(),
         };
         let members = match members_of_etcd(&view.peers) {
@@ -122,6 +104,7 @@ impl Summary {
         for member in members {
             let list = match view.peers.get(&member.id) {
                 Some(Peer::Etcd { .. }) => &mut summary.etcd,
+                Some(Peer::WithoutImport) => &mut summary.without_import,
                 None if member.id != view.record.member_id => &mut summary.unreachable,
                 _ => &mut summary.metastore,
             };
@@ -147,6 +130,7 @@ impl Summary {
         tracing::warn!(
             etcd = ?self.etcd,
             metastore = ?self.metastore,
+            without_import = ?self.without_import,
             unreachable = ?self.unreachable,
             tls_passthrough = self.tls_passthrough,
             "{message}"

@@ -77,6 +77,13 @@ pub enum Error {
         .1.display()
     )]
     TwoImports(PathBuf, PathBuf),
+    #[error(
+        "{} is missing or was replaced by an older copy: this member has used it since it imported the data of etcd. Another \
+         import would lose acknowledged writes: replace the member. To return to the old data of etcd, run `metastore import \
+         revert` on all members first",
+        .0.display()
+    )]
+    ImportLost(PathBuf),
     #[error("{} holds no data of MetaStore", .0.display())]
     Missing(PathBuf),
     #[error("{} is in use by another process", .0.display())]
@@ -94,7 +101,7 @@ impl Error {
     /// program, engine or version is intact and must not be deleted.
     pub fn is_corruption(&self) -> bool {
         match self {
-            Self::CorruptMarker { .. } | Self::LogLost(_) => true,
+            Self::CorruptMarker { .. } | Self::LogLost(_) | Self::ImportLost(_) => true,
             // Only the marker file is missing.
             Self::UnexpectedFiles { names, .. } => names.iter().any(|name| name == identity::FILE),
             _ => false,

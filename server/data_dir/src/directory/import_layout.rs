@@ -5,19 +5,20 @@
 //! <data-dir>/member/metastore.imported  empty; prevents a second import if that directory is deleted
 //! <data-dir>/metastore                  a link to it, for earlier versions, which have the directory here
 //! <data-dir>/metastore.imported         the mark of earlier versions
+//! <data-dir>/proxy                      the fence that stays if `member` is replaced
 //! ```
 //!
 //! Guarantees that `member` is the whole member, as in etcd: nothing outside it has an effect once it was deleted, renamed
-//! or replaced.
+//! or restored. Only a copy from before the import has started is refused.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use metastore_engine::replace_file;
 
-use super::{DataDirectory, Error, create_private_dir, names};
+use super::{DataDirectory, Error, create_private_dir, failure, names, sync_parent};
 
 /// The name of MetaStore's subdirectory in the directories of etcd. etcd ignores it.
 pub(crate) const SUBDIRECTORY: &str = "metastore";
@@ -25,6 +26,12 @@ pub(crate) const SUBDIRECTORY: &str = "metastore";
 pub(crate) const FINGERPRINT_FILE: &str = "ETCD";
 const MARK: &str = "metastore.imported";
 const LINK_TARGET: &str = "member/metastore";
+/// etcd refuses a data directory that has this name beside `member` (`identifyDataDirOrDie` in `server/etcdmain/etcd.go`). Its
+/// v2 proxy has a directory here, and the fence is a file.
+const FENCE: &str = "proxy";
+const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
+Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
+";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
@@ -56,7 +63,7 @@ impl Layout {
         }
     }
 
-    fn has_link(&self) -> bool {
+    pub(crate) fn has_link(&self) -> bool {
         fs::read_link(&self.outside).is_ok_and(|target| target == Path::new(LINK_TARGET))
     }
 
@@ -70,19 +77,32 @@ impl Layout {
         self.member.join(MARK).exists()
     }
 
-    /// As [`Self::has_mark`], for earlier versions. Beside the link, their mark may belong to another `member`.
+    /// As [`Self::has_mark`], for earlier versions.
     pub(crate) fn has_earlier_mark(&self) -> bool {
-        !self.has_link() && self.data_dir.join(MARK).exists()
+        self.data_dir.join(MARK).exists()
     }
 
-    /// Returns whether a mark of any version exists.
-    pub(crate) fn has_any_mark(&self) -> bool {
-        self.has_mark() || self.data_dir.join(MARK).exists()
+    pub(crate) fn has_fence(&self) -> bool {
+        self.data_dir.join(FENCE).is_file()
+    }
+
+    /// Makes etcd refuse the data directory, durably.
+    pub(crate) fn create_fence(&self) -> Result<(), Error> {
+        let path = self.data_dir.join(FENCE);
+        if !path.exists() {
+            let mut file = File::create(&path).map_err(failure("open", &path))?;
+            // Only the name counts, and the disk may be full.
+            let _ = file.write_all(FENCE_TEXT.as_bytes());
+        }
+        // The process that created it may have been killed before this.
+        sync_parent(&path)
     }
 
     /// Returns whether a name in the data directory is left over from a `member` that no longer exists.
     pub(crate) fn is_leftover(&self, name: &Path) -> bool {
-        (name == Path::new(SUBDIRECTORY) && self.has_link()) || name == Path::new(MARK)
+        (name == Path::new(SUBDIRECTORY) && self.has_link())
+            || (name == Path::new(FENCE) && self.has_fence())
+            || name == Path::new(MARK)
     }
 
     /// Moves the data that an earlier version has imported into `member`, unless it is there. Returns its directory,
@@ -132,7 +152,7 @@ impl Layout {
         }
     }
 
-    /// Removes what would bring back an import whose `member` was deleted or replaced. Data is only renamed.
+    /// Removes what is left of an import whose `member` was deleted or replaced. Data is only renamed.
     pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
         if self.has_data_outside() {
             set_aside(&self.outside)?;
@@ -141,10 +161,13 @@ impl Layout {
         if self.has_link() {
             remove_file(&self.outside)?;
         }
+        if self.has_fence() {
+            remove_file(&self.data_dir.join(FENCE))?;
+        }
         Ok(())
     }
 
-    /// Removes the marks and the link, so that etcd's files can be imported again.
+    /// Removes the marks, the link and the fence, so that etcd's files can be imported again.
     pub(crate) fn forget_import(&self) -> io::Result<()> {
         remove_file(&self.member.join(MARK))?;
         self.remove_leftovers()
@@ -158,6 +181,7 @@ pub(crate) fn set_aside(directory: &Path) -> io::Result<PathBuf> {
     let former = names.find(|name| !name.exists());
     let former = former.ok_or(io::ErrorKind::AlreadyExists)?;
     fs::rename(directory, &former)?;
+    metastore_engine::sync_parent(&former)?;
     tracing::warn!(directory = %former.display(), "renamed the files of a former member; delete them if you do not need them");
     Ok(former)
 }
@@ -166,7 +190,8 @@ fn remove_file(path: &Path) -> io::Result<()> {
     if path.symlink_metadata().is_err() {
         return Ok(());
     }
-    fs::remove_file(path)
+    fs::remove_file(path)?;
+    metastore_engine::sync_parent(path)
 }
 
 /// Returns the directory of MetaStore's log for a `--wal-dir`. It is the given directory if that contains such a log,

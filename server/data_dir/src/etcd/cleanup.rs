@@ -6,37 +6,46 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use metastore_etcd_wal::last_segment;
 
+use super::state::State;
+use super::stores::Stores;
 use super::{EtcdFiles, waiting};
 use crate::directory::import_layout::{Layout, SUBDIRECTORY, set_aside};
-use crate::directory::{DataDirectory, names, recorded_log};
+use crate::directory::{DataDirectory, names};
 
 /// Deletes the files of etcd in a data directory that was imported. The member may be running. Returns what was deleted.
 ///
 /// # Errors
 /// There is no imported data, the member still waits for a majority, or etcd is running.
 pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
-    let layout = Layout::of(data_dir);
-    let imported = layout.find()?;
-    let imported =
-        imported.with_context(|| format!("{} holds no imported data", data_dir.display()))?;
-    let wal_dir = separate_wal_dir(Some(imported), wal_dir)?;
-    let files = EtcdFiles::of(&layout, wal_dir.as_deref());
-    let _lock = files.lock()?;
-    ensure!(
-        waiting::load_record(&layout, &files)?.is_none(),
-        "the member in {} still waits until a majority runs MetaStore, and may have to return to etcd",
-        data_dir.display()
-    );
+    let _lock = EtcdFiles::of(&Layout::of(data_dir), wal_dir).lock()?;
+    let stores = Stores::read(data_dir, wal_dir)?;
+    match stores.state() {
+        State::Started | State::Diverged | State::Unverified { has_started: true } => {}
+        State::Empty | State::Native | State::Etcd => {
+            bail!("{} holds no imported data", data_dir.display())
+        }
+        State::Waiting
+        | State::Abandoned
+        | State::Unverified { has_started: false }
+        | State::Lost => return Err(stores.refusal()),
+    }
+    let Stores {
+        layout,
+        files,
+        facts,
+        ..
+    } = stores;
     let mut paths = Vec::new();
     let inner_wal = layout.member.join("wal");
-    if files.wal != inner_wal || !files.is_fenced() {
+    let has_wal_dir = files.wal != inner_wal;
+    if has_wal_dir || !facts.has_log_fence {
         paths.push(inner_wal);
     }
     // The fence stays, because etcd would otherwise vote again, with an empty log.
-    if wal_dir.is_some() || files.is_fenced() {
+    if has_wal_dir || facts.has_log_fence {
         let wal_dir = &files.wal;
         let is_of_etcd = |name: &String| {
             let is_segment =
@@ -57,45 +66,66 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         };
         deleted.with_context(|| format!("delete {}", path.display()))?;
     }
+    // An earlier version has not created it. It comes last, because the disk may have been full.
+    layout.create_fence()?;
     Ok(paths)
 }
 
-/// Renames the imported data of a stopped member, so that the directory is again as etcd has left it. Returns the new
-/// paths.
+/// What [`revert_import`] has done.
+#[derive(Debug)]
+pub struct Reverted {
+    /// The new paths of the imported data.
+    pub renamed: Vec<PathBuf>,
+    /// Whether etcd refused the directory before.
+    pub was_fenced: bool,
+}
+
+/// Renames the imported data of a stopped member and removes the fences, so that the directory is again as etcd has left it.
 ///
 /// # Errors
 /// The files of etcd are missing, or the member is running.
-pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
-    let layout = Layout::of(data_dir);
-    let imported = layout.find()?;
-    let wal_dir = separate_wal_dir(imported, wal_dir)?;
-    let files = EtcdFiles::of(&layout, wal_dir.as_deref());
+pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Reverted> {
+    let stores = Stores::read(data_dir, wal_dir)?;
+    let Stores {
+        layout,
+        files,
+        facts,
+        ..
+    } = &stores;
+    let can_return = match stores.state() {
+        State::Native => false,
+        // `member` was deleted, so that etcd can join as a new member.
+        State::Empty => facts.has_outer_fence,
+        _ => files.database().exists() && last_segment(&files.wal)?.is_some(),
+    };
     ensure!(
-        files.database().exists() && last_segment(&files.wal)?.is_some(),
-        "{} no longer holds the database and the log of etcd: return to etcd with a snapshot of MetaStore",
+        can_return,
+        "{} no longer holds the database and the log of etcd: pass its --wal-dir if it has one, or return to etcd with a \
+         snapshot of MetaStore",
         data_dir.display()
     );
-    let _stopped = imported.map(DataDirectory::open_existing).transpose()?;
+    let import = facts.has_import.then_some(stores.import.as_path());
+    let _stopped = import.map(DataDirectory::open_existing).transpose()?;
+    // Only the import records where this fence is. The other one stays until the end.
     files.remove_fence()?;
-    let log = wal_dir.map(|wal_dir| wal_dir.join(SUBDIRECTORY));
-    let directories = log.as_deref().into_iter().chain(imported);
-    let rename =
-        |path: &Path| set_aside(path).with_context(|| format!("rename {}", path.display()));
-    let renamed = directories.filter(|path| path.exists()).map(rename);
-    let renamed = renamed.collect::<anyhow::Result<_>>()?;
+    let renamed = set_import_aside(&stores)?;
     layout
         .forget_import()
         .context("delete the marks of the import")?;
-    Ok(renamed)
+    Ok(Reverted {
+        renamed,
+        was_fenced: facts.has_log_fence || facts.has_outer_fence,
+    })
 }
 
-/// Returns the `--wal-dir` of etcd: the given one, or the one in which the imported member has its log.
-fn separate_wal_dir(
-    imported: Option<&Path>,
-    given: Option<&Path>,
-) -> anyhow::Result<Option<PathBuf>> {
-    let log = imported.map(recorded_log).transpose()?.flatten();
-    let log = log.filter(|log| log.ends_with(SUBDIRECTORY));
-    let recorded = log.as_deref().and_then(Path::parent);
-    Ok(given.or(recorded).map(Path::to_owned))
+/// Renames the import and its separate log, and returns their new paths.
+pub(super) fn set_import_aside(stores: &Stores) -> anyhow::Result<Vec<PathBuf>> {
+    let directories = [stores.files.wal.join(SUBDIRECTORY), stores.import.clone()];
+    let rename =
+        |path: &PathBuf| set_aside(path).with_context(|| format!("rename {}", path.display()));
+    directories
+        .iter()
+        .filter(|path| path.exists())
+        .map(rename)
+        .collect()
 }

@@ -17,10 +17,13 @@ use serde::{Deserialize, Serialize};
 
 use super::EtcdFiles;
 use super::import::open_database;
+use super::state::EtcdData;
 use crate::directory::import_layout::FINGERPRINT_FILE;
 
 /// Bytes after the end of the log. They contain the next record, if there is one.
 const LOG_BYTES: usize = 512;
+/// The term of files that etcdutl has written. The first leader of etcd has the next one.
+const RESTORED_TERM: u64 = 1;
 
 /// The state of etcd's files.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,27 +80,48 @@ impl EtcdFingerprint {
         serde_json::from_str(&text).with_context(|| format!("read {}", path.display()))
     }
 
-    /// Returns whether etcd's files are as they were imported to `directory`.
-    pub(super) fn is_current(directory: &Path, files: &EtcdFiles) -> anyhow::Result<bool> {
+    /// Compares etcd's files with those that were imported to `directory`.
+    pub(super) fn compare(directory: &Path, files: &EtcdFiles) -> anyhow::Result<EtcdData> {
         let member = directory.join("member");
         let imported = Self::load(&member)?;
         let restored = restore_time(&files.wal.join(&imported.segment), imported.term);
-        let has_times = imported.restored.is_some()
-            && modified(&member.join(FINGERPRINT_FILE)) == imported.restored;
-        let is_replaced = has_times && restored.is_some() && restored != imported.restored;
-        if is_replaced || !imported.has_log_of(files)? || !imported.has_database_of(files)? {
-            return Ok(false);
+        let is_replaced =
+            imported.has_times(&member) && restored.is_some() && restored != imported.restored;
+        let has_same_log = !is_replaced && imported.has_log_of(files)?;
+        let cluster = match open_database(&files.database()) {
+            Ok((_, cluster)) => cluster,
+            Err(error) if has_same_log => return Err(error),
+            // A running etcd can reuse a page while it is read.
+            Err(_) => return Ok(EtcdData::Other),
+        };
+        let applied = (cluster.term, cluster.consistent_index);
+        Ok(
+            if has_same_log && applied == (imported.term, imported.index) {
+                EtcdData::Unchanged
+            } else if cluster.term == RESTORED_TERM {
+                EtcdData::Restored
+            } else if cluster.consistent_index > imported.index {
+                EtcdData::Newer
+            } else {
+                EtcdData::Other
+            },
+        )
+    }
+
+    /// Records the time of an unchanged, restored log again if `directory` was copied without its times.
+    pub(super) fn update_time(directory: &Path, files: &EtcdFiles) -> anyhow::Result<()> {
+        let member = directory.join("member");
+        let mut imported = Self::load(&member)?;
+        let restored = restore_time(&files.wal.join(&imported.segment), imported.term);
+        if restored.is_none() || imported.has_times(&member) {
+            return Ok(());
         }
-        if !has_times && restored.is_some() {
-            let updated = Self {
-                restored,
-                ..imported
-            };
-            if let Err(error) = updated.save(&member) {
-                tracing::warn!(%error, "failed to record the time of etcd's log");
-            }
-        }
-        Ok(true)
+        imported.restored = restored;
+        imported.save(&member)
+    }
+
+    fn has_times(&self, member: &Path) -> bool {
+        self.restored.is_some() && modified(&member.join(FINGERPRINT_FILE)) == self.restored
     }
 
     /// Returns whether the log ends where it did. A missing one has been deleted, or `--wal-dir` is another directory now,
@@ -109,16 +133,16 @@ impl EtcdFingerprint {
         Ok(segment == self.segment
             && log_checksum(&files.wal.join(&segment), self.offset)? == self.checksum)
     }
-
-    fn has_database_of(&self, files: &EtcdFiles) -> anyhow::Result<bool> {
-        let (_, cluster) = open_database(&files.database())?;
-        Ok((cluster.term, cluster.consistent_index) == (self.term, self.index))
-    }
 }
 
-/// Returns when a segment was written, if etcd has not elected a leader since; its first one has term 2.
+/// Returns whether etcdutl has written the database, and etcd has not elected a leader since.
+pub(super) fn is_restored(files: &EtcdFiles) -> bool {
+    open_database(&files.database()).is_ok_and(|(_, cluster)| cluster.term == RESTORED_TERM)
+}
+
+/// Returns when a segment was written, if etcd has not elected a leader since.
 fn restore_time(segment: &Path, term: u64) -> Option<u64> {
-    modified(segment).filter(|_| term == 1)
+    modified(segment).filter(|_| term == RESTORED_TERM)
 }
 
 fn modified(path: &Path) -> Option<u64> {

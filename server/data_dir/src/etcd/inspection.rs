@@ -5,12 +5,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, iter};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use metastore_raft::free_bytes;
 
+use super::EtcdFiles;
 use super::import::{check_cluster, check_files, open_database};
-use super::{EtcdFiles, waiting};
-use crate::directory::DataDirectory;
+use super::state::State;
+use super::stores::Stores;
 use crate::directory::import_layout::Layout;
 
 /// How often the database is read. A running etcd can reuse a page while it is read.
@@ -31,15 +32,14 @@ impl EtcdInspection {
     /// # Errors
     /// The directory cannot be imported.
     pub fn of(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Self> {
-        let layout = Layout::of(data_dir);
-        let files = EtcdFiles::of(&layout, wal_dir);
-        let has_started = match layout.find()? {
-            Some(_) => waiting::load_record(&layout, &files)?.is_none(),
-            None => layout.has_mark() || files.is_fenced() || DataDirectory::exists(data_dir),
-        };
-        let shown = data_dir.display();
-        ensure!(!has_started, "{shown} already belongs to MetaStore");
-        ensure!(files.exist()?, "{shown} holds no data of etcd");
+        let stores = Stores::read(data_dir, wal_dir)?;
+        if !matches!(
+            stores.state(),
+            State::Etcd | State::Waiting | State::Abandoned
+        ) {
+            return Err(stores.refusal());
+        }
+        let Stores { layout, files, .. } = stores;
         check_files(&files)?;
         let read = || open_database(&files.database());
         let mut attempts = iter::repeat_with(read).take(READ_ATTEMPTS - 1);

@@ -94,6 +94,25 @@ fn import(directory: &mut EtcdDirectory) -> anyhow::Result<ImportedEtcd> {
     directory.import(2, &mut |_| ControlFlow::Continue(()))
 }
 
+/// Starts a member as far as raft.
+fn start(location: &Location) {
+    let mut directory = open(location);
+    if !directory.is_imported() {
+        import(&mut directory).expect("imported");
+    }
+    directory.start().expect("started");
+}
+
+fn stores(location: &Location) -> Stores {
+    Stores::read(&location.directory, location.log_directory.as_deref()).expect("read")
+}
+
+/// Returns whether the fence in the log exists, and the one beside `member`.
+fn fences(location: &Location) -> [bool; 2] {
+    let facts = stores(location).facts;
+    [facts.has_log_fence, facts.has_outer_fence]
+}
+
 fn import_error(location: &Location) -> String {
     let result = EtcdDirectory::open(location).and_then(|directory| {
         let mut directory = directory.context("no data of etcd")?;
@@ -202,6 +221,8 @@ fn imported_data_is_rejected_after_etcd_has_run_again() {
     assert!(open(&location).is_imported());
     write_database(&root, 11, &location.directory.join("member/snap/db"));
     assert!(import_error(&location).contains("has written to"));
+    let error = current_data_dir(&location.directory).expect_err("rejected");
+    assert!(error.to_string().contains("pass --data-dir"), "{error}");
     // Without etcd's files there is nothing to compare.
     finish_import(&location.directory, None).expect("deleted");
     assert_eq!(open(&location).database(), None);
@@ -214,7 +235,7 @@ fn imported_data_is_rejected_after_etcd_has_run_again() {
 fn data_is_not_imported_again_after_it_was_deleted() {
     let root = tempfile::tempdir().expect("a directory");
     let location = etcd(&root);
-    import(&mut open(&location)).expect("imported");
+    start(&location);
     fs::remove_dir_all(location.directory.join("member/metastore")).expect("deleted");
     assert!(import_error(&location).contains("replace the member"));
     revert_import(&location.directory, None).expect("reverted");

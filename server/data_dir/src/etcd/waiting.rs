@@ -1,13 +1,11 @@
-//! The files of a member that switches while others still run etcd.
-//!
-//! Guarantees: as long as [`load_record`] returns a record, the member has taken no part in raft. Once the fence exists, etcd does not
-//! start on the directory.
+//! The files of a member that waits for a majority, and the fence in etcd's log that ends the wait.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use metastore_engine::{replace_file, sync_parent};
+use metastore_etcd_wal::last_segment;
 use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
@@ -28,18 +26,15 @@ pub(super) fn save_record(member: &Path, record: &WaitRecord) -> anyhow::Result<
         .with_context(|| format!("write {}", path.display()))
 }
 
-/// Returns the record if the member still waits. A crash can leave one beside the fence, and an earlier version, which does not
-/// wait, leaves one beside its mark.
-pub(super) fn load_record(
-    layout: &Layout,
-    files: &EtcdFiles,
-) -> anyhow::Result<Option<WaitRecord>> {
+pub(super) fn has_record(layout: &Layout) -> bool {
+    record_path(layout).exists()
+}
+
+pub(super) fn load_record(layout: &Layout) -> anyhow::Result<WaitRecord> {
     let path = record_path(layout);
-    if !path.exists() || files.is_fenced() || layout.has_any_mark() {
-        return Ok(None);
-    }
     let read = || anyhow::Ok(serde_json::from_slice(&fs::read(&path)?)?);
-    read().with_context(|| format!("read {}", path.display()))
+    let advice = "to import again, run `metastore import revert` on this member";
+    read().map_err(|error| anyhow!("read {}: {error}; {advice}", path.display()))
 }
 
 /// Deletes the record, durably.
@@ -72,12 +67,15 @@ pub(super) fn remove_discarded(layout: &Layout) -> io::Result<()> {
 }
 
 impl EtcdFiles {
-    pub(super) fn is_fenced(&self) -> bool {
+    pub(super) fn has_fence(&self) -> bool {
         self.wal.join(FENCE).exists()
     }
 
-    /// Makes etcd refuse the directory, durably.
+    /// Makes etcd refuse its log, durably. A directory without one may be the log of MetaStore, and is not changed.
     pub(super) fn create_fence(&self) -> anyhow::Result<()> {
+        if self.has_fence() || last_segment(&self.wal)?.is_none() {
+            return Ok(());
+        }
         let fence = self.wal.join(FENCE);
         create_private_dir(&fence)?;
         sync_parent(&fence).with_context(|| format!("sync {}", self.wal.display()))

@@ -38,7 +38,6 @@ enum Event {
     PendingChangeRefused,
     WaitingMemberReturned,
     FenceRefusedEtcd,
-    StartedWithoutFence,
     StartedWithoutMajority,
     VotersChangedDuringWait,
     ElectedWithOutdatedVoters,
@@ -147,13 +146,11 @@ impl Group {
                 .peers
                 .extend(answer.map(|answer| (other, answer)));
         }
-        let (can_fence, node) = (self.flaw != Some(Flaw::NoFence), self.node(id));
+        let node = self.node(id);
         node.record = updated_record(&node.record, &node.peers);
         match decide(&node.record, &node.peers) {
             Some(Outcome::Start) => {
-                let has_seen_etcd = node.record.has_seen_etcd;
-                (node.kind, node.is_fenced) = (Kind::Started, has_seen_etcd && can_fence);
-                self.note(Event::StartedWithoutFence, !has_seen_etcd);
+                node.kind = Kind::Started;
                 self.note(Event::StartedWithoutMajority, !self.has_switched_majority());
             }
             // A new member also exits if no etcd has applied its addition yet. Its supervisor starts it again.
@@ -172,13 +169,10 @@ impl Group {
 
     /// Starts etcd on the files that it has left, unless the fence prevents it.
     fn return_to_etcd(&mut self, id: u64) {
+        let has_fence = self.flaw != Some(Flaw::NoFence);
         let node = self.node(id);
-        if node.is_fenced {
+        if has_fence && node.kind == Kind::Started {
             return self.note(Event::FenceRefusedEtcd, true);
-        }
-        // The decision does not cover a member that has started before it has heard of a running etcd.
-        if node.kind == Kind::Started && !node.record.has_seen_etcd {
-            return;
         }
         if let Some(disk) = node.etcd_disk.take() {
             let was_waiting = node.kind == Kind::Waiting;
@@ -305,7 +299,6 @@ fn no_write_is_lost_and_the_switch_ends() {
         Event::PendingChangeRefused,
         Event::WaitingMemberReturned,
         Event::FenceRefusedEtcd,
-        Event::StartedWithoutFence,
         Event::StartedWithoutMajority,
         Event::VotersChangedDuringWait,
         Event::ElectedWithOutdatedVoters,

@@ -87,7 +87,6 @@ pub(crate) struct Node {
     pub(crate) record: WaitRecord,
     /// The last answers of the others, which can be outdated.
     pub(crate) peers: Peers,
-    pub(crate) is_fenced: bool,
     pub(crate) is_down: bool,
     /// The side of the partition.
     pub(crate) side: bool,
@@ -161,11 +160,11 @@ impl Node {
 
     /// Returns what the peer port answers.
     pub(crate) fn answer(&self) -> Peer {
-        let (members, is_fenced) = (members(self.applied()), self.is_fenced);
+        let members = members(self.applied());
         match self.kind {
             Kind::Etcd => Peer::Etcd { members },
             Kind::Waiting => Peer::Waiting(self.record.clone()),
-            Kind::Started => Peer::Started { members, is_fenced },
+            Kind::Started => Peer::Started { members },
         }
     }
 }

@@ -22,6 +22,7 @@ use metastore_proto::etcdserverpb::{
 };
 
 use crate::offline::save;
+use crate::switch::{expect_fence, import};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -102,7 +103,10 @@ fn etcd_files(data_dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
     for directory in ["member/snap", "member/wal"] {
         for entry in fs::read_dir(data_dir.join(directory))? {
             let path = entry?.path();
-            files.push((path.clone(), fs::read(path)?));
+            // The fence is a directory.
+            if path.is_file() {
+                files.push((path.clone(), fs::read(path)?));
+            }
         }
     }
     files.sort();
@@ -237,13 +241,17 @@ async fn a_killed_etcd_continues_with_all_its_state_and_can_return_to_etcd() -> 
     let member = cluster.member(0);
     let engine = member.flags_mut().pop().context("a flag")?;
     member.set_binary(None);
+    expect_fence(member).await?;
+    import("revert", member)?;
     member.start().await?;
     wait_caught_up(&mut lazy_clients(&url)?).await?;
     member.stop().await?;
-    // Both etcd and MetaStore have written data since the import.
+    // Its data is imported again.
     member.flags_mut().push(engine);
     member.set_binary(Some(metastore_binary()?));
-    expect_failed_start(member, 1, "has written to").await?;
+    member.start().await?;
+    let log = member.process()?.tail(usize::MAX);
+    ensure!(log.contains("imported the data of etcd"), "{log}");
     Ok(())
 }
 

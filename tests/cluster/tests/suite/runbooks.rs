@@ -431,7 +431,7 @@ async fn an_import_keeps_certificates_and_is_reverted_or_finished() -> Result<()
 /// Cases with earlier releases.
 mod upgrade {
     use super::*;
-    use crate::switch::WAITING;
+    use crate::switch::{WAITING, expect_fence};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "needs the previous release: make soak"]
@@ -476,11 +476,16 @@ mod upgrade {
                 value = format!("step {step}");
                 write(member, &value).await?;
                 member.stop().await?;
+                if step > 0 {
+                    member.set_binary(None);
+                    expect_fence(member).await?;
+                }
                 if step == 0 && deletes_member {
                     fs::remove_dir_all(member.data_dir().join("member"))?;
                 }
             }
             fs::remove_dir_all(member.data_dir().join("member"))?;
+            member.set_binary(Some(current.clone()));
             member.start().await?;
             expect_value(member, None).await?;
         }

@@ -60,14 +60,26 @@ async fn switch_and_start(member: &mut Member) -> Result<()> {
     member.ready().await
 }
 
-/// Stops the member, and checks that etcd exits with an error that names the fence.
-async fn expect_fence(member: &mut Member) -> Result<()> {
+/// Stops the member, and checks that etcd refuses its directory.
+pub(crate) async fn expect_fence(member: &mut Member) -> Result<()> {
+    expect_etcd_error(member, "both member and proxy directories exist").await
+}
+
+/// Runs `metastore import`.
+pub(crate) fn import(command: &str, member: &Member) -> Result<()> {
+    let data_dir = member.data_dir().display().to_string();
+    let output = crate::offline::run(&["import", command, "--data-dir", &data_dir])?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
+async fn expect_etcd_error(member: &mut Member, error: &str) -> Result<()> {
     relaunch(member, Target::Etcd).await?;
     let process = member.process()?;
     let exit = process.wait(WAIT).await?;
     let log = process.tail(usize::MAX);
     ensure!(
-        matches!(exit, Exit::Code(1..)) && log.contains("switched-to-metastore"),
+        matches!(exit, Exit::Code(1..)) && log.contains(error),
         "{exit:?}\n{log}"
     );
     Ok(())

@@ -9,10 +9,12 @@ use super::*;
 /// versions leave it.
 fn imported(root: &TempDir, is_earlier: bool) -> Location {
     let location = etcd(root);
-    import(&mut open(&location)).expect("imported");
+    start(&location);
     let path = |name: &str| location.directory.join(name);
     fs::write(path("metastore/written"), "").expect("written through the link");
     if is_earlier {
+        stores(&location).files.remove_fence().expect("deleted");
+        fs::remove_file(path("proxy")).expect("deleted");
         fs::remove_file(path("metastore")).expect("deleted");
         for name in ["metastore", "metastore.imported"] {
             fs::rename(path("member").join(name), path(name)).expect("moved");
@@ -23,7 +25,11 @@ fn imported(root: &TempDir, is_earlier: bool) -> Location {
 
 /// Returns whether a start continues with the data of [`imported`]; none if it starts as a new member.
 fn continues(location: &Location) -> Option<bool> {
-    let directory = EtcdDirectory::open(location).expect("opened")?;
+    let mut directory = EtcdDirectory::open(location).expect("opened")?;
+    if directory.is_imported() {
+        directory.start().expect("started");
+        assert!(stores(location).facts.has_outer_fence);
+    }
     let has_writes = directory.location().directory.join("written").exists();
     // Earlier versions look for the data here.
     assert_eq!(
@@ -45,8 +51,10 @@ fn member_can_be_renamed_replaced_and_put_back() {
         );
         fs::rename(&member, &backup).expect("renamed");
         fs::rename(etcd(&restored).directory.join("member"), &member).expect("replaced");
+        // An older copy is refused, and a restore is not.
+        assert!(import_error(&location).contains("replace the member"));
+        write_database_at(&restored, (1, 10), &member.join("snap/db"));
         assert_eq!(continues(&location), Some(false));
-        import(&mut open(&location)).expect("imported");
         fs::remove_dir_all(&member).expect("deleted");
         assert_eq!(continues(&location), None);
         assert_eq!(names(&location.directory).expect("read"), [""; 0]);
@@ -139,6 +147,7 @@ fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
         import(&mut directory).expect("imported");
         let data = DataDirectory::open(directory.location()).expect("a data directory");
         data.record_log_path().expect("recorded");
+        directory.start().expect("started");
         data
     };
     let running = start();
@@ -148,6 +157,7 @@ fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
     assert_eq!(
         revert_import(&location.directory, None)
             .expect("reverted")
+            .renamed
             .len(),
         2
     );
@@ -163,6 +173,10 @@ fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
     for (inside, outside) in &paths {
         fs::rename(inside, outside).expect("moved");
     }
+    assert!(import_error(&location).contains("replace the member"));
+    // Earlier versions have no fences.
+    stores(&location).files.remove_fence().expect("deleted");
+    fs::remove_file(location.directory.join("proxy")).expect("deleted");
     assert!(import_error(&location).contains("belong together"));
     for (inside, outside) in &paths {
         fs::rename(outside, inside).expect("moved");
@@ -174,4 +188,57 @@ fn a_separate_log_is_reverted_replaced_and_finished_only_with_its_member() {
         ["metastore", "metastore.former-1"]
     );
     assert!(!location.directory.join("member/snap").exists());
+}
+
+#[test]
+fn older_or_damaged_files_of_etcd_behind_the_fence_are_ignored() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, false);
+    let database = location.directory.join("member/snap/db");
+    write_database(&root, 9, &database);
+    assert_eq!(continues(&location), Some(true));
+    fs::write(&database, "damaged").expect("written");
+    assert_eq!(continues(&location), Some(true));
+    stores(&location).files.remove_fence().expect("deleted");
+    assert!(import_error(&location).contains("cannot tell whether etcd has run"));
+}
+
+#[test]
+fn the_log_of_metastore_gets_no_fence() {
+    let root = tempfile::tempdir().expect("a directory");
+    let mut location = imported(&root, true);
+    let log = root.path().join("log");
+    fs::rename(location.directory.join("metastore/member/log"), &log).expect("moved");
+    location.log_directory = Some(log);
+    start(&location);
+    assert_eq!(fences(&location), [false, true]);
+}
+
+#[test]
+fn only_a_member_that_has_run_before_starts_if_a_fence_cannot_be_created() {
+    for has_run in [false, true] {
+        let root = tempfile::tempdir().expect("a directory");
+        let location = if has_run {
+            imported(&root, true)
+        } else {
+            etcd(&root)
+        };
+        let fence = location.directory.join("proxy");
+        std::os::unix::fs::symlink("missing/file", fence).expect("linked");
+        if !has_run {
+            import(&mut open(&location)).expect("imported");
+        }
+        for _ in 0..2 {
+            assert_eq!(open(&location).start().is_ok(), has_run);
+        }
+    }
+}
+
+#[test]
+fn a_deleted_member_is_reverted_to_an_empty_directory() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, false);
+    fs::remove_dir_all(location.directory.join("member")).expect("deleted");
+    revert_import(&location.directory, None).expect("reverted");
+    assert_eq!(names(&location.directory).expect("read"), [""; 0]);
 }

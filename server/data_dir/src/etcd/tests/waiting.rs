@@ -49,7 +49,6 @@ fn an_unused_import_is_repeated_after_etcd_has_run() {
 
 #[test]
 fn a_used_import_is_never_discarded() {
-    let start = |location: &Location| open(location).end_wait().expect("started");
     let start_earlier_version = |location: &Location| {
         fs::write(location.directory.join("metastore.imported"), "").expect("written");
     };
@@ -63,14 +62,13 @@ fn a_used_import_is_never_discarded() {
 }
 
 #[test]
-fn the_fence_stays_until_the_import_is_reverted() {
+fn the_fences_stay_until_the_import_is_reverted() {
     for (has_wal_dir, reverts) in [(false, false), (false, true), (true, false), (true, true)] {
         let root = tempfile::tempdir().expect("a directory");
         let location = waiting(&root, has_wal_dir);
-        see_etcd(&location);
-        assert!(!open(&location).is_fenced());
-        open(&location).end_wait().expect("started");
-        assert!(open(&location).is_fenced());
+        assert_eq!(fences(&location), [false; 2]);
+        start(&location);
+        assert_eq!(fences(&location), [true; 2]);
         if reverts {
             revert_import(&location.directory, location.log_directory.as_deref())
                 .expect("reverted");
@@ -78,7 +76,7 @@ fn the_fence_stays_until_the_import_is_reverted() {
             finish(&location).expect("finished");
         }
         let directory = open(&location);
-        assert_eq!(directory.is_fenced(), !reverts);
+        assert_eq!(fences(&location), [!reverts; 2]);
         assert_eq!(directory.is_imported(), !reverts);
     }
 }
@@ -87,11 +85,10 @@ fn the_fence_stays_until_the_import_is_reverted() {
 fn a_crash_after_the_fence_ends_the_wait() {
     let root = tempfile::tempdir().expect("a directory");
     let location = waiting(&root, false);
-    open(&location).create_fence().expect("created");
+    stores(&location).files.create_fence().expect("created");
     assert_eq!(open(&location).wait_record(), None);
     // Neither the import nor its marks are needed to refuse another one.
     fs::remove_dir_all(location.directory.join("member/metastore")).expect("deleted");
-    fs::remove_file(location.directory.join("member/metastore.imported")).expect("deleted");
     assert!(import_error(&location).contains("replace the member"));
 }
 
@@ -103,7 +100,38 @@ fn an_inspection_accepts_a_member_until_it_has_started() {
     let etcd = inspect().expect("inspected");
     assert_eq!(etcd.voters, 3);
     assert!(etcd.needed_bytes() > 2 * etcd.database_bytes);
-    open(&location).end_wait().expect("started");
+    start(&location);
     let error = inspect().expect_err("rejected");
     assert!(error.to_string().contains("already belongs"), "{error}");
+}
+
+#[test]
+fn commands_use_an_import_only_while_it_is_current() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = waiting(&root, false);
+    let current = || current_data_dir(&location.directory).map_err(|error| error.to_string());
+    let warning = || database_warning(&location.directory.join("member/snap/db"));
+    let import = location.directory.join("member/metastore");
+    assert_eq!(current(), Ok(import.clone()));
+    see_etcd(&location);
+    assert!(current().is_err_and(|error| error.contains("still waits")));
+    run_etcd(&root, &location, 11);
+    assert!(current().is_err_and(|error| error.contains("has returned to etcd")));
+    assert_eq!(warning(), None);
+    finish(&location).expect_err("rejected");
+    start(&location);
+    assert_eq!(current(), Ok(import));
+    assert!(warning().is_some_and(|warning| warning.contains("is outdated")));
+}
+
+#[test]
+fn an_unused_import_is_deleted_only_if_etcd_has_newer_data() {
+    for (index, is_kept) in [(9, true), (11, false)] {
+        let root = tempfile::tempdir().expect("a directory");
+        let location = waiting(&root, false);
+        run_etcd(&root, &location, index);
+        assert!(!open(&location).is_imported());
+        let former = location.directory.join("member/metastore.former-1");
+        assert_eq!(former.exists(), is_kept);
+    }
 }

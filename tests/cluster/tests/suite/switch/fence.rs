@@ -1,24 +1,19 @@
 //! When etcd can start again on the directory of a member that has run MetaStore.
 
+use std::fs;
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry, write};
+use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_cluster_tests::verify::urls;
 use metastore_harness::requests::get;
-use metastore_harness::{Cluster, Member, Spec, Target};
+use metastore_harness::{Cluster, Spec, Target};
 
 use super::{
-    METASTORE, STARTED, WAIT, WAITING, expect_fence, relaunch, start_etcd_cluster,
-    switch_and_forward, switch_and_start, wait_for_log,
+    METASTORE, WAIT, expect_etcd_error, expect_fence, import, relaunch, start_etcd_cluster,
+    switch_and_forward, switch_and_start,
 };
-use crate::offline::run;
-
-/// Runs `metastore import`.
-fn import(command: &str, member: &Member) -> Result<()> {
-    let data_dir = member.data_dir().display().to_string();
-    let output = run(&["import", command, "--data-dir", &data_dir])?;
-    ensure!(output.status.success(), "{output:?}");
-    Ok(())
-}
 
 async fn expect_value(url: &str, value: &str) -> Result<()> {
     let response = retry("a read", WAIT, async || {
@@ -59,6 +54,9 @@ async fn revert_and_finish(mut cluster: Cluster) -> Result<()> {
     write(&url, "key", "finished").await?;
     import("finish", cluster.member(0))?;
     expect_fence(cluster.member(0)).await?;
+    // A copy of `member` has only the fence in the log.
+    fs::remove_file(cluster.member(0).data_dir().join("proxy"))?;
+    expect_etcd_error(cluster.member(0), "switched-to-metastore").await?;
     relaunch(cluster.member(0), METASTORE).await?;
     expect_value(&url, "finished").await
 }
@@ -81,40 +79,31 @@ async fn only_revert_lets_etcd_start_again_with_a_separate_log() -> Result<()> {
     revert_and_finish(cluster).await
 }
 
+/// The rollback of kubeadm does this.
 #[tokio::test]
-async fn an_etcd_that_one_member_has_seen_before_its_restart_fences_all() -> Result<()> {
-    let mut cluster = start_etcd_cluster().await?;
-    switch_and_forward(cluster.member(0)).await?;
-    for index in 0..3 {
-        cluster.member(index).kill()?;
-    }
-    cluster.member(0).launch()?;
-    for index in [1, 2] {
-        switch_and_start(cluster.member(index)).await?;
-    }
-    for index in 0..3 {
-        expect_fence(cluster.member(index)).await?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn members_that_were_all_stopped_first_return_without_a_command() -> Result<()> {
-    let mut cluster = start_etcd_cluster().await?;
-    let url = cluster.members()[0].client_url().to_owned();
+async fn nothing_starts_on_a_copy_of_member_from_before_the_switch_until_revert() -> Result<()> {
+    let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
+    let backup = cluster.directory().join("backup");
+    let member = cluster.member(0);
+    let url = member.client_url().to_owned();
+    let current = member.data_dir().join("member");
     write(&url, "key", "etcd").await?;
-    for index in 0..3 {
-        cluster.member(index).kill()?;
-    }
-    relaunch(cluster.member(0), METASTORE).await?;
-    wait_for_log(cluster.member(0), WAITING).await?;
-    for index in [1, 2] {
-        switch_and_start(cluster.member(index)).await?;
-    }
-    wait_for_log(cluster.member(0), STARTED).await?;
+    member.stop().await?;
+    let copied = Command::new("cp")
+        .arg("-r")
+        .args([&current, &backup])
+        .status()?;
+    ensure!(copied.success(), "cp: {copied}");
+    relaunch(member, METASTORE).await?;
     write(&url, "key", "MetaStore").await?;
-    for index in 0..3 {
-        cluster.member(index).kill()?;
-    }
-    return_to_etcd(&mut cluster, "etcd").await
+    expect_fence(member).await?;
+
+    fs::remove_dir_all(&current)?;
+    fs::rename(&backup, &current)?;
+    member.set_target(METASTORE);
+    expect_failed_start(member, 65, "replaced by an older copy").await?;
+    expect_fence(member).await?;
+    import("revert", member)?;
+    member.launch()?;
+    expect_value(&url, "etcd").await
 }

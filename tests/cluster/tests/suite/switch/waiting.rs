@@ -12,8 +12,8 @@ use metastore_harness::{Clients, Member, Metrics, first_lines, post};
 use metastore_proto::etcdserverpb::{AlarmRequest, DefragmentRequest, MemberListRequest};
 
 use super::{
-    METASTORE, NO_FURTHER_FAULT, WAIT, add_metrics_port, start_etcd_cluster, switch_and_forward,
-    switch_and_start, wait_for_log, wait_for_probe,
+    METASTORE, NO_FURTHER_FAULT, WAIT, WAITING, add_metrics_port, import, relaunch,
+    start_etcd_cluster, switch_and_forward, switch_and_start, wait_for_log, wait_for_probe,
 };
 
 /// Returns the member IDs in the headers of `MemberList`, `Alarm` and `Status`.
@@ -131,5 +131,62 @@ async fn without_etcd_it_serves_nothing_and_still_rejects_an_empty_member() -> R
     fs::remove_dir_all(empty.data_dir())?;
     empty.set_target(METASTORE);
     expect_failed_start(empty, 1, "has already been bootstrapped").await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn it_shows_its_own_index_and_is_forced_to_be_a_cluster_only_after_revert() -> Result<()> {
+    let mut cluster = start_etcd_cluster().await?;
+    let member = cluster.member(0);
+    let url = member.client_url().to_owned();
+    switch_and_forward(member).await?;
+    write(&url, "key", "forwarded").await?;
+    let own = retry("a status", WAIT, async || {
+        lazy_clients(&url)?.status().await
+    })
+    .await?;
+    let etcd_url = cluster.members()[1].client_url();
+    let etcd = retry("a status", WAIT, async || {
+        let mut clients = lazy_clients(etcd_url)?;
+        clients.kv.range(get("key")).await?;
+        clients.status().await
+    });
+    let etcd = etcd.await?;
+    let index = own.raft_index.max(own.raft_applied_index);
+    ensure!(index < etcd.raft_index, "{own:?}, {etcd:?}");
+    for index in 0..3 {
+        cluster.member(index).kill()?;
+    }
+    let member = cluster.member(0);
+    member.add_flag("--force-new-cluster");
+    expect_failed_start(member, 1, "has only forwarded its clients").await?;
+    import("revert", member)?;
+    member.start().await?;
+    write(&url, "key", "alone").await
+}
+
+#[tokio::test]
+async fn empty_members_neither_start_beside_etcd_nor_end_a_wait() -> Result<()> {
+    let mut cluster = start_etcd_cluster().await?;
+    // The third member then knows that all have run.
+    write(cluster.members()[2].client_url(), "key", "etcd").await?;
+    for index in [0, 1] {
+        let empty = cluster.member(index);
+        empty.kill()?;
+        fs::remove_dir_all(empty.data_dir())?;
+        empty.set_target(METASTORE);
+        // A service manager starts it again.
+        for _ in 0..2 {
+            expect_failed_start(empty, 1, "has already been bootstrapped").await?;
+        }
+    }
+    cluster.member(2).kill()?;
+    cluster.start_members(0..2).await?;
+    let member = cluster.member(2);
+    relaunch(member, METASTORE).await?;
+    wait_for_log(member, WAITING).await?;
+    // Only a member that has decided to go on waiting logs this.
+    wait_for_log(member, r#""unreachable":[]"#).await?;
+    ensure!(!member.data_dir().join("proxy").exists(), "it has started");
     Ok(())
 }

@@ -1,0 +1,155 @@
+//! Decides which store in a data directory is the current one. Every command acts on this decision.
+
+/// What the files show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Facts {
+    /// `member` is a member of MetaStore itself.
+    pub(super) is_native: bool,
+    pub(super) has_import: bool,
+    pub(super) has_wait_record: bool,
+    /// The mark in `member`.
+    pub(super) has_mark: bool,
+    /// The mark of earlier versions, beside `member`.
+    pub(super) has_earlier_mark: bool,
+    pub(super) has_link: bool,
+    /// The fence in etcd's log.
+    pub(super) has_log_fence: bool,
+    /// The fence beside `member`.
+    pub(super) has_outer_fence: bool,
+    pub(super) etcd: EtcdData,
+}
+
+/// The files of etcd, compared with those that were imported.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum EtcdData {
+    #[default]
+    Missing,
+    Unchanged,
+    /// The database includes later log entries.
+    Newer,
+    /// etcdutl has written them, and neither etcd nor the import has used them.
+    Restored,
+    /// Any other files, such as an older copy, or those that have no import.
+    Other,
+    Unreadable,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// There is no store.
+    Empty,
+    /// The store is one of MetaStore, and no import.
+    Native,
+    /// etcd's files are the only store.
+    Etcd,
+    /// The import equals etcd's files, and has taken no part in raft.
+    Waiting,
+    /// etcd's files are current: they have changed, and the import has taken no part in raft.
+    Abandoned,
+    /// The import is current.
+    Started,
+    /// Each store may have writes that the other lacks.
+    Diverged,
+    /// etcd may have run since the import, and its files cannot be compared with it.
+    Unverified { has_started: bool },
+    /// The current store was an import, which has been deleted or replaced by older files.
+    Lost,
+}
+
+impl Facts {
+    pub(super) fn state(self) -> State {
+        // A crash can leave the record beside the fence, and a version that does not wait leaves it beside its mark.
+        let has_started =
+            !self.has_wait_record || self.has_log_fence || self.has_mark || self.has_earlier_mark;
+        if self.is_native {
+            State::Native
+        } else if !self.has_import {
+            self.state_without_import()
+        } else if has_started {
+            self.state_of_started_import()
+        } else {
+            self.state_of_unused_import()
+        }
+    }
+
+    fn state_without_import(self) -> State {
+        match self.etcd {
+            _ if self.has_mark || self.has_log_fence => State::Lost,
+            // As in etcd, deleting `member` deletes the member.
+            EtcdData::Missing => State::Empty,
+            // Beside the link, that mark may belong to another `member`.
+            _ if self.has_earlier_mark && !self.has_link => State::Lost,
+            EtcdData::Restored => State::Etcd,
+            _ if self.has_outer_fence => State::Lost,
+            _ => State::Etcd,
+        }
+    }
+
+    fn state_of_started_import(self) -> State {
+        match self.etcd {
+            EtcdData::Missing | EtcdData::Unchanged => State::Started,
+            // etcd cannot have run: its files are damaged, or a tool has copied its backup over them.
+            EtcdData::Other | EtcdData::Unreadable if self.has_log_fence => State::Started,
+            EtcdData::Unreadable => State::Unverified { has_started: true },
+            EtcdData::Newer | EtcdData::Restored | EtcdData::Other => State::Diverged,
+        }
+    }
+
+    fn state_of_unused_import(self) -> State {
+        match self.etcd {
+            // That fence is created after the record is deleted, so `member` is a copy from the time of the wait.
+            _ if self.has_outer_fence => State::Lost,
+            EtcdData::Missing | EtcdData::Unchanged => State::Waiting,
+            EtcdData::Unreadable => State::Unverified { has_started: false },
+            EtcdData::Newer | EtcdData::Restored | EtcdData::Other => State::Abandoned,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::EtcdData::{Missing, Newer, Other, Restored, Unchanged, Unreadable};
+    use super::State::{Abandoned, Diverged, Empty, Etcd, Lost, Native, Started, Waiting};
+    use super::*;
+
+    const USED: State = State::Unverified { has_started: true };
+    const UNUSED: State = State::Unverified { has_started: false };
+    const COLUMNS: [EtcdData; 6] = [Missing, Unchanged, Newer, Restored, Other, Unreadable];
+
+    /// A pattern has the flags of [`Facts`] in their order: a letter if it is set, `-` if not, and `?` for both.
+    #[rustfmt::skip]
+    const TABLE: [(&[&str], [State; 6]); 8] = [
+        (&["N???????"],                         [Native; 6]),
+        (&["--?M????", "--?-??F?", "-IW--?-O"], [Lost; 6]),
+        (&["--?-E--?"],                         [Empty, Lost, Lost, Lost, Lost, Lost]),
+        (&["--?--?-O", "--?-EL-O"],             [Empty, Lost, Lost, Etcd, Lost, Lost]),
+        (&["--?--?--", "--?-EL--"],             [Empty, Etcd, Etcd, Etcd, Etcd, Etcd]),
+        (&["-IW--?--"],                         [Waiting, Waiting, Abandoned, Abandoned, Abandoned, UNUSED]),
+        (&["-I????F?"],                         [Started, Started, Diverged, Diverged, Started, Started]),
+        (&["-I-???-?", "-IWM??-?", "-IW-E?-?"], [Started, Started, Diverged, Diverged, Diverged, USED]),
+    ];
+
+    #[test]
+    fn every_combination_has_the_state_of_exactly_one_row() {
+        for bits in 0..=u8::MAX {
+            let is_set = |position: usize| bits >> position & 1 == 1;
+            let fits = |(position, sign)| sign == '?' || (sign != '-') == is_set(position);
+            let matches = |pattern: &&str| pattern.char_indices().all(fits);
+            let rows = TABLE.iter().filter(|row| row.0.iter().any(matches));
+            let expected: Vec<_> = rows.map(|row| row.1).collect();
+            let facts = Facts {
+                is_native: is_set(0),
+                has_import: is_set(1),
+                has_wait_record: is_set(2),
+                has_mark: is_set(3),
+                has_earlier_mark: is_set(4),
+                has_link: is_set(5),
+                has_log_fence: is_set(6),
+                has_outer_fence: is_set(7),
+                etcd: Missing,
+            };
+            let actual = COLUMNS.map(|etcd| Facts { etcd, ..facts }.state());
+            assert_eq!(expected, [actual], "{facts:?}");
+        }
+    }
+}
