@@ -48,6 +48,7 @@ const SPARE_THREADS: usize = 2;
 /// Runs the member and exits the process. The exit code is 1 if the member could not start or has failed, or
 /// [`EXIT_DATA_CORRUPT`] if its data is the cause. After a signal, the process exits by that signal.
 pub fn run(config: Config, files: FileBudget) -> ! {
+    let data_dir = config.data.location.directory.clone();
     let runtime = reserve_threads(SPARE_THREADS)
         .and_then(|()| start_runtime(&mut tokio::runtime::Builder::new_multi_thread()));
     let result = match runtime {
@@ -62,18 +63,12 @@ pub fn run(config: Config, files: FileBudget) -> ! {
         Ok(ExitReason::Signal(signal)) => signal::exit_by_signal(signal),
         Ok(ExitReason::Removed) => process::exit(0),
         Err(error) => {
-            let is_corrupt = corruption::is_caused_by_corruption(&error);
-            if is_corrupt {
-                tracing::error!(
-                    "the data of this member cannot be read, and another start does not help: \
-                     remove it from its cluster and let it join with an empty data directory"
-                );
-            }
+            let code = corruption::log_advice(&error, &data_dir);
             match error.downcast_ref::<discovery::Error>() {
                 Some(error) => error.log_fatal(),
                 None => DeferredEvent::fatal("discovery failed").error(error).log(),
             }
-            process::exit(if is_corrupt { EXIT_DATA_CORRUPT } else { 1 })
+            process::exit(code)
         }
     }
 }
@@ -104,6 +99,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         ControlFlow::Break(signal) => return Ok(ExitReason::Signal(signal)),
     };
     let data = DataDirectory::open(&config.data.location)?;
+    data.check_identity()?;
     if let Some(signal) = find_members(&mut config, &signals).await? {
         return Ok(ExitReason::Signal(signal));
     }
@@ -159,11 +155,8 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
 
 /// The log shows only the outermost message of an error.
 fn with_causes(error: anyhow::Error) -> anyhow::Error {
-    if error.source().is_none() {
-        // Its type decides the exit code.
-        return error;
-    }
-    anyhow::anyhow!("{error:#}")
+    let text = format!("{error:#}");
+    error.context(text)
 }
 
 /// Serves the peer ports until the returned tasks are dropped.
@@ -271,6 +264,7 @@ async fn start_node(
         stop_after_error(&node).await;
         return Err(error.into());
     }
+    directory.add_checksums();
     Ok(node)
 }
 

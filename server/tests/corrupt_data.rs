@@ -46,6 +46,11 @@ async fn check_exit(cluster: &mut Cluster, change: &str, code: i32) -> Result<()
     let exit = process.wait(TIMEOUT).await?;
     let log = process.tail(10);
     ensure!(exit == Exit::Code(code), "{change}: {exit:?}\n{log}");
+    // Beside a directory of etcd, the import has its own advice.
+    ensure!(
+        log.contains("--salvage") || change == "etcd's data",
+        "{change}: {log}"
+    );
     let advises_replacement = log.contains("another start does not help");
     ensure!(
         advises_replacement == (code == CORRUPT_DATA),

@@ -75,8 +75,12 @@ pub(crate) fn build_with_log<T>(
     identity.save(&staged_location.directory)?;
     let result = {
         let options = metastore_engine::Options::default();
-        let (_state, engine) =
-            StateDirectory::open(data_directory.state(), location.engine, options)?;
+        let (_state, engine) = StateDirectory::open(
+            data_directory.state(),
+            data_directory.log(),
+            location.engine,
+            options,
+        )?;
         let result = fill(&engine, &staged.path)?;
         check_users(&engine)?;
         engine.flush()?;

@@ -24,7 +24,9 @@ use std::path::{Path, PathBuf};
 
 use metastore_engine::{Kind, parent_directory};
 
+use crate::checked_json;
 use crate::file_lock::FileLock;
+use crate::identity::{self, Identity};
 pub use error::Error;
 use marker::{MARKER, Marker, read_marker, read_matching};
 
@@ -51,7 +53,7 @@ pub struct DataDirectory {
     member: PathBuf,
     /// The marker file at the start.
     marker: Marker,
-    _lock: FileLock,
+    _lock: Option<FileLock>,
 }
 
 impl DataDirectory {
@@ -104,7 +106,7 @@ impl DataDirectory {
             fixtures: location.directory.join("fixtures"),
             member,
             marker,
-            _lock: lock,
+            _lock: Some(lock),
         })
     }
 
@@ -114,7 +116,8 @@ impl DataDirectory {
     /// The directory does not exist or is in use.
     pub fn open_existing(directory: &Path) -> Result<(Self, Kind), Error> {
         let member = directory.join("member");
-        let marker = read_marker(&member)?.ok_or_else(|| Error::Missing(directory.to_owned()))?;
+        let marker =
+            Marker::read_or_guess(&member)?.ok_or_else(|| Error::Missing(directory.to_owned()))?;
         let kind = marker
             .engine
             .parse()
@@ -122,8 +125,10 @@ impl DataDirectory {
                 path: member.join(MARKER),
                 reason,
             })?;
+        // A running member has created it.
+        let has_lock_file = member.join(LOCK).exists();
         let data_directory = Self {
-            _lock: lock(&member)?,
+            _lock: has_lock_file.then(|| lock(&member)).transpose()?,
             log: marker.log(&member).unwrap_or_else(|| member.join("log")),
             state: member.join("state"),
             fixtures: directory.join("fixtures"),
@@ -135,7 +140,7 @@ impl DataDirectory {
 
     /// Returns whether a directory contains a member, with any engine.
     pub(crate) fn exists(directory: &Path) -> bool {
-        directory.join("member").join(MARKER).exists()
+        directory.join("member").join(MARKER).exists() || Identity::exists(directory)
     }
 
     /// Returns the directory with all files of the member, except a log elsewhere.
@@ -161,10 +166,34 @@ impl DataDirectory {
 
     /// Returns an error unless the member's log is in its directory.
     pub(crate) fn check_log(&self) -> Result<(), Error> {
-        if metastore_wal::log_id(&self.log).is_none() {
+        if !log_path::has_segment(&self.log)? {
             return Err(Error::LogMissing(self.log.clone()));
         }
         log_path::check_log_path(&self.log, true, &self.member, &self.marker)
+    }
+
+    /// Returns whether the marker file is corrupt, so that the log may be in another directory.
+    pub(crate) fn has_lost_marker(&self) -> bool {
+        self.marker.is_guessed
+    }
+
+    /// Returns an error if the member has data but no identity. Its flags could give it other ids.
+    pub fn check_identity(&self) -> Result<(), Error> {
+        let path = self.member.join(identity::FILE);
+        let exists = path.try_exists().map_err(failure("stat", &path))?;
+        if !exists && self.marker.has_had_log() && log_path::contains_log(&self.log)? {
+            return Err(Error::IdentityLost(path));
+        }
+        Ok(())
+    }
+
+    /// Adds checksums to the files of an earlier version. To be called after the member has started with them.
+    pub fn add_checksums(&self) {
+        for file in [MARKER, identity::FILE] {
+            if let Err(error) = checked_json::add_checksum(&self.member.join(file)) {
+                tracing::warn!(%error, file, "failed to add a checksum; the next start tries again");
+            }
+        }
     }
 
     /// Records which log belongs to a member that has not run yet, and whose log may still be moved.

@@ -13,6 +13,8 @@ use metastore_engine::replace_file;
 use metastore_state_machine::membership::identity::InitialMember;
 use serde::{Deserialize, Serialize};
 
+use crate::checked_json;
+
 /// The file's name in the directory `member`.
 pub(crate) const FILE: &str = "IDENTITY";
 
@@ -111,12 +113,9 @@ fn path_in(data_dir: &Path) -> PathBuf {
 }
 
 fn read(path: &Path) -> io::Result<Option<Identity>> {
-    let text = match fs::read_to_string(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+    let Some(stored) = checked_json::read::<StoredIdentity>(path)? else {
+        return Ok(None);
     };
-    let stored: StoredIdentity = serde_json::from_str(&text).map_err(corrupt_file)?;
     let id = |hex: &str| u64::from_str_radix(hex, 16).map_err(corrupt_file);
     let member = |member: StoredMember| {
         io::Result::Ok(InitialMember {
@@ -154,7 +153,7 @@ fn write(path: &Path, identity: &Identity) -> io::Result<()> {
         joins: identity.joins,
         members: identity.members.iter().map(member).collect(),
     };
-    let text = serde_json::to_string(&stored)?;
+    let text = checked_json::encode(&stored)?;
     replace_file(path, &path.with_extension("new"), text.as_bytes())
 }
 

@@ -6,6 +6,7 @@
 
 mod builder;
 pub mod change_archive;
+mod checked_json;
 mod directory;
 pub mod etcd;
 mod file_lock;
@@ -20,4 +21,4 @@ mod stopped_member;
 pub use builder::build_data_dir;
 pub use directory::{DataDirectory, Error, Location};
 pub use identity::{Identity, IdentityError};
-pub use stopped_member::{SavedMember, save_member};
+pub use stopped_member::{Loss, SavedMember, save_member};

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use crate::{Error, Kind};
@@ -128,6 +129,19 @@ pub(crate) fn file_bytes(directory: &Path) -> u64 {
         .sum()
 }
 
+/// Returns the names in a directory; none if it does not exist.
+pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
+    let read = || -> io::Result<Vec<String>> {
+        fs::read_dir(directory)?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
+    };
+    match read() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        names => names.map_err(Error::io("read", directory)),
+    }
+}
+
 /// Creates the directory and its missing parents durably.
 fn create(path: &Path) -> Result<(), Error> {
     let is_missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
@@ -138,7 +152,7 @@ fn create(path: &Path) -> Result<(), Error> {
 }
 
 /// Returns whether the directory contains an engine of this kind; false if it is empty.
-fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
+pub(crate) fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
     let file = path.join(FORMAT);
     let unexpected = |found: String, is_engine| Error::NotAnEngineDirectory {
         path: path.to_owned(),
@@ -159,7 +173,7 @@ fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let [MAGIC, found_kind, version] = words[..] else {
         let found = format!("an unknown format {:?}", text.trim());
-        return Err(unexpected(found, words.first() == Some(&MAGIC)));
+        return Err(unexpected(found, words.len() > 3 && words[0] == MAGIC));
     };
     let is_supported = version
         .parse::<u32>()
@@ -168,7 +182,8 @@ fn check(path: &Path, kind: Kind) -> Result<bool, Error> {
         return Ok(true);
     }
     let found = format!("a {found_kind} engine of format {version}");
-    Err(unexpected(found, true))
+    let is_engine = found_kind.parse::<Kind>().is_ok() && version.parse::<NonZeroU32>().is_ok();
+    Err(unexpected(found, is_engine))
 }
 
 /// Returns the name of a file that no engine creates before it writes FORMAT, if there is one.
@@ -206,6 +221,13 @@ fn newest_version(kind: Kind) -> u32 {
         Kind::RocksDb => PARTIAL_VERSION,
         _ => VERSION,
     }
+}
+
+/// Returns whether `FORMAT` is readable, and says that the files contain no part of a transaction.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn has_only_whole_transactions(path: &Path) -> bool {
+    fs::read_to_string(path.join(FORMAT))
+        .is_ok_and(|text| text == format_text(Kind::RocksDb, VERSION))
 }
 
 fn format_text(kind: Kind, version: u32) -> String {

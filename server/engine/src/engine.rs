@@ -87,6 +87,16 @@ pub trait ReadRows {
 /// drop it soon.
 pub trait EngineSnapshot: ReadRows + Send {}
 
+/// What is left of an engine that may be corrupt.
+pub struct SalvagedRows {
+    /// A read can fail although other rows are readable.
+    pub rows: Box<dyn EngineSnapshot>,
+    /// For each keyspace, whether a successful read returns exactly what the engine had.
+    pub is_complete: [bool; 3],
+    /// The first key in `Record` and `Meta` of a transaction whose last part is missing.
+    pub uncommitted_from: Option<Vec<u8>>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReclaimProgress {
     /// Number of key ranges that are complete.

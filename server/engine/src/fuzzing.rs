@@ -43,6 +43,7 @@ fn load(format: &[u8], dump: &[u8]) -> Result<(), Error> {
     for (name, content) in FILES.iter().zip([format, dump]) {
         fs::write(files.path().join(name), content).expect("the input can be written");
     }
+    crate::offline::salvage(Kind::Memory, files.path())?;
     let engine = open(files.path())?;
     count_rows(&*engine)?;
     let mut batch = Batch::new();

@@ -11,6 +11,7 @@ mod error;
 pub mod fuzzing;
 mod keyspace;
 mod memory;
+pub mod offline;
 #[cfg(feature = "rocksdb")]
 mod rocks;
 
@@ -19,7 +20,9 @@ use std::sync::Arc;
 
 pub use batch::{Batch, Operation, Operations};
 pub use directory::{parent_directory, replace_file, sync_parent};
-pub use engine::{Engine, EngineSnapshot, Kind, Options, ReadRows, ReclaimProgress, RowVisitor};
+pub use engine::{
+    Engine, EngineSnapshot, Kind, Options, ReadRows, ReclaimProgress, RowVisitor, SalvagedRows,
+};
 pub use error::Error;
 pub use keyspace::Keyspace;
 

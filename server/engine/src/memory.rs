@@ -18,6 +18,7 @@ use crate::directory::{self, Directory};
 use crate::{
     Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, ReadRows, ReclaimProgress, RowVisitor,
 };
+pub(crate) use dump::salvage;
 use tree::Tree;
 
 /// An engine in memory. The module documentation describes the cost of its calls.
@@ -41,6 +42,14 @@ struct Keyspaces {
 struct LastDump {
     generation: u64,
     batches: u64,
+}
+
+pub(crate) fn has_older_dumps(path: &Path) -> Result<bool, Error> {
+    Ok(dump::generations(path)?.len() > 1)
+}
+
+pub(crate) fn read(path: &Path) -> Result<Box<dyn EngineSnapshot>, Error> {
+    Ok(Box::new(dump::read_newest(path)?))
 }
 
 impl MemoryEngine {

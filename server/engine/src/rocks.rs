@@ -7,6 +7,7 @@
 //! every five seconds, and no data is lost. All other errors of a write or sync are final: every later `write` and
 //! `flush` fails, and only reads still work. The process must restart, because changes that were not flushed are lost.
 
+pub(crate) mod offline;
 mod options;
 mod parts;
 mod read;
@@ -78,7 +79,7 @@ impl RocksEngine {
             .into_iter()
             .chain([(DEFAULT_COLUMN_FAMILY_NAME, options::default_cf_options())]);
         let db = DB::open_cf_with_opts(&settings, &folder, families)
-            .map_err(|error| storage_error("open", &folder, error))?;
+            .map_err(|error| offline::open_error(&folder, error))?;
         // The subdirectory may be new, and RocksDB does not sync its parent.
         directory::sync(directory.path())?;
         parts::roll_back(&db, &directory)?;

@@ -9,7 +9,7 @@
 
 use std::ops::ControlFlow;
 
-use metastore_engine::{Batch, Keyspace, RowVisitor};
+use metastore_engine::{Batch, EngineSnapshot, Keyspace, RowVisitor};
 
 use crate::meta_row::MetaRow;
 use crate::record::{KeyValue, is_deletion};
@@ -55,6 +55,12 @@ impl ReadSystemRows for Snapshot {
 }
 
 impl Snapshot {
+    /// Returns the state in the rows of an engine.
+    pub fn of(view: Box<dyn EngineSnapshot>) -> Result<Self, Error> {
+        let applied = view.get(Keyspace::System, APPLIED_KEY)?;
+        Ok(Self { view, applied })
+    }
+
     /// Visits all records in the order of their revisions. A record is an encoded `mvccpb.KeyValue`. It contains only
     /// the key for a deletion, and is empty if a restore raised the revision.
     ///

@@ -27,6 +27,7 @@ mod recent_events;
 mod record;
 mod revision;
 mod revision_pins;
+pub mod salvage;
 mod shared;
 mod size;
 mod store;

@@ -305,6 +305,7 @@ async fn initial_consistency_check(
 
 async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine), StartError> {
     let path = options.state_directory.clone();
+    let log = options.log_directory.clone();
     let (kind, engine_options) = (options.engine, options.engine_options.clone());
     let limited = options.quota_rules.prefixes.iter();
     let store_options = metastore_mvcc::Options {
@@ -316,7 +317,7 @@ async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine)
         cluster_id: options.cluster_id,
     };
     let task = metastore_blocking::spawn_blocking(move || {
-        let (directory, engine) = StateDirectory::open(&path, kind, engine_options)?;
+        let (directory, engine) = StateDirectory::open(&path, &log, kind, engine_options)?;
         let (store, writer) = Store::open(engine, store_options)?;
         let machine = StateMachine::open(store.clone(), writer, identity)?;
         Ok((directory, store, machine))

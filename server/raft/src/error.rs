@@ -52,16 +52,14 @@ pub enum StartError {
     AlreadyBootstrapped(u64),
     /// The member has a state but no log. The log contains its vote and the entries that it has acknowledged.
     #[error(
-        "the log in {0} is empty, but the member's state is not: is --wal-dir as before, and its volume mounted? If the log is \
-         permanently lost, let the member rejoin its cluster with another data directory"
+        "the log in {0} is empty, but the member's state is not: is --wal-dir as before, and its volume mounted?"
     )]
     LogMissing(PathBuf),
     /// The log has purged entries that the state does not include.
-    #[error(
-        "the state of this member is missing or older than its log: let the member rejoin its cluster with an empty data \
-         directory, or restore a backup if it was alone"
-    )]
+    #[error("the state of this member is missing or older than its log")]
     StateMissing,
+    #[error("the log in {0} has lost its end: the state includes later entries")]
+    LogEndLost(PathBuf),
     #[error("member {0:x} has been permanently removed from the cluster")]
     Removed(u64),
     /// Another member uses another storage engine. Members send each other snapshots as rows of their engine, so all
@@ -96,7 +94,7 @@ impl StartError {
         match self {
             Self::Log(error) => error.is_corruption(),
             Self::Storage(failure) => failure.is_corruption,
-            Self::StateMissing => true,
+            Self::StateMissing | Self::LogEndLost(_) => true,
             _ => false,
         }
     }
@@ -107,6 +105,7 @@ impl StartError {
             Self::AlreadyBootstrapped(_) | Self::Removed(_) | Self::EngineMismatch { .. } => true,
             Self::Log(_)
             | Self::LogMissing(_)
+            | Self::LogEndLost(_)
             | Self::StateMissing
             | Self::Storage(_)
             | Self::Other(_) => false,

@@ -33,7 +33,7 @@ pub mod types;
 mod wire;
 
 pub use apply::adapter::IsSlowCommand;
-pub use apply::replay::apply_log;
+pub use apply::replay::{AtGap, Replayed, apply_log};
 pub use error::{Failure, ProposeError, ReadError, StartError};
 pub use feature_level::file::save as save_feature_level;
 pub use handle::{LogIndexes, Options, RaftHandle, Settings};

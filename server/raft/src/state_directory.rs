@@ -5,16 +5,25 @@
 //! state/<n>/      an engine
 //! ```
 //!
-//! A received state is written next to the one in use, and replaces it when `CURRENT` is renamed. At the start, all
-//! directories that are not in use are deleted.
+//! A received state is written next to the one in use, and replaces it when `CURRENT` is renamed.
+//!
+//! Guarantees that a start deletes other states, tables and dumps only after it has read the current state and the log that
+//! continues it. Otherwise they may be the only copy of the data.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metastore_engine::{Engine, Kind, Options, replace_file};
+use metastore_engine::{Engine, Kind, Options, offline, replace_file};
+use metastore_mvcc::Snapshot;
+use metastore_state_machine::{AppliedState, FatalError};
+use metastore_wal::Wal;
 use parking_lot::Mutex;
+
+use crate::error::StartError;
+use crate::log::continuity;
+use crate::log::store::LogEntry;
 
 const CURRENT: &str = "CURRENT";
 
@@ -24,10 +33,15 @@ pub enum StateError {
     #[error("state directory {}: {source}", path.display())]
     Directory { path: PathBuf, source: io::Error },
     /// `CURRENT` does not name a directory.
-    #[error("state directory {}: CURRENT is corrupt: {content:?}", path.display())]
+    #[error("state directory {}: CURRENT is corrupt, or its state is missing: {content:?}", path.display())]
     Corrupt { path: PathBuf, content: String },
     #[error(transparent)]
     Engine(#[from] metastore_engine::Error),
+    #[error(transparent)]
+    Rows(#[from] FatalError),
+    /// The log does not continue the state.
+    #[error(transparent)]
+    Log(#[from] StartError),
 }
 
 impl StateError {
@@ -38,6 +52,8 @@ impl StateError {
             Self::Directory { source, .. } => source.kind() == io::ErrorKind::InvalidData,
             Self::Corrupt { .. } => true,
             Self::Engine(error) => error.is_corruption(),
+            Self::Rows(error) => error.is_corruption(),
+            Self::Log(error) => error.is_corruption(),
         }
     }
 }
@@ -50,29 +66,29 @@ pub struct StateDirectory {
 }
 
 impl StateDirectory {
-    /// Opens the engine in use, or creates one.
+    /// Opens the engine in use, or creates one. `log` is the directory of the member's log, which must not be open.
     pub fn open(
         path: &Path,
+        log: &Path,
         kind: Kind,
         options: Options,
     ) -> Result<(Self, Arc<dyn Engine>), StateError> {
         fs::create_dir_all(path).map_err(io_error(path))?;
-        let number = match fs::read_to_string(path.join(CURRENT)) {
-            Ok(content) => content.trim().parse().map_err(|_| StateError::Corrupt {
-                path: path.to_owned(),
-                content: content.clone(),
-            })?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                write_current(path, 1).map_err(io_error(path))?;
-                1
-            }
-            Err(error) => return Err(io_error(path)(error)),
-        };
+        let numbers = list_states(path).map_err(io_error(path))?;
+        let current = read_current(path, &numbers)?;
+        let number = current.unwrap_or(1);
+        let state = path.join(number.to_string());
+        if offline::needs_recovery(kind, &state)? || numbers.len() > 1 {
+            check_complete(kind, &state, log)?;
+        }
+        if current.is_none() {
+            write_current(path, number).map_err(io_error(path))?;
+        }
         // If the writer of `CURRENT` was killed after the rename, the name may not be durable yet.
         let sync = |directory: File| directory.sync_all();
         File::open(path).and_then(sync).map_err(io_error(path))?;
         remove_others(path, number).map_err(io_error(path))?;
-        let engine = metastore_engine::open(kind, &path.join(number.to_string()), options.clone())?;
+        let engine = metastore_engine::open(kind, &state, options.clone())?;
         let directory = Self {
             path: path.to_owned(),
             kind,
@@ -80,6 +96,17 @@ impl StateDirectory {
             number: Mutex::new(number),
         };
         Ok((directory, engine))
+    }
+
+    /// Returns the directories that can contain the engine in use if any file may be corrupt, the most likely one first.
+    pub fn candidates(path: &Path) -> Vec<PathBuf> {
+        let mut numbers = list_states(path).unwrap_or_default();
+        let current = read_current(path, &numbers).ok().flatten();
+        numbers.sort_by_key(|number| (Some(*number) != current, *number));
+        numbers
+            .iter()
+            .map(|number| path.join(number.to_string()))
+            .collect()
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -131,16 +158,53 @@ fn write_current(path: &Path, number: u64) -> io::Result<()> {
     replace_file(&name, &new, number.to_string().as_bytes())
 }
 
-fn remove_others(path: &Path, keep: u64) -> io::Result<()> {
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let number = name.to_str().and_then(|name| name.parse::<u64>().ok());
-        if number.is_some_and(|number| number != keep) {
-            fs::remove_dir_all(entry.path())?;
+/// Returns the number in `CURRENT`, which must be one of `states` unless the member is new. Only the first state needs no
+/// such file.
+fn read_current(path: &Path, states: &[u64]) -> Result<Option<u64>, StateError> {
+    let content = match fs::read_to_string(path.join(CURRENT)) {
+        Ok(content) => content,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(path)(error)),
+        Err(_) if matches!(states, [] | [1]) => return Ok(None),
+        Err(_) => String::new(),
+    };
+    match content.trim().parse() {
+        Ok(number) if states.contains(&number) || (number == 1 && states.is_empty()) => {
+            Ok(Some(number))
         }
+        _ => Err(StateError::Corrupt {
+            path: path.to_owned(),
+            content,
+        }),
     }
-    Ok(())
+}
+
+/// Verifies that a state and the log together have all entries, so that they supersede any other file. Changes nothing.
+fn check_complete(kind: Kind, state: &Path, log: &Path) -> Result<(), StateError> {
+    let rows = offline::read(kind, state)?.map(Snapshot::of).transpose();
+    let applied = match rows.map_err(FatalError::from)? {
+        Some(rows) => AppliedState::read_from(&rows)?.applied,
+        None => None,
+    };
+    let next = applied.map_or(0, |last| last.index + 1);
+    let summary = Wal::<LogEntry>::verify(log, next).map_err(StartError::from)?;
+    Ok(continuity::check_start(&summary, log, applied)?)
+}
+
+fn list_states(path: &Path) -> io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let name = entry?.file_name();
+        let number = name.to_str().and_then(|name| name.parse::<u64>().ok());
+        numbers.extend(number.filter(|number| name == *number.to_string()));
+    }
+    Ok(numbers)
+}
+
+fn remove_others(path: &Path, keep: u64) -> io::Result<()> {
+    let mut others = list_states(path)?
+        .into_iter()
+        .filter(|number| *number != keep);
+    others.try_for_each(|number| fs::remove_dir_all(path.join(number.to_string())))
 }
 
 #[cfg(test)]
@@ -149,7 +213,27 @@ mod tests {
     use metastore_engine::{Batch, Keyspace};
 
     fn open(directory: &tempfile::TempDir) -> (StateDirectory, Arc<dyn Engine>) {
-        StateDirectory::open(directory.path(), Kind::Memory, Options::default()).expect("open")
+        try_open(directory.path()).expect("open")
+    }
+
+    fn try_open(path: &Path) -> Result<(StateDirectory, Arc<dyn Engine>), StateError> {
+        StateDirectory::open(path, &path.join("log"), Kind::Memory, Options::default())
+    }
+
+    #[test]
+    fn keeps_other_states_unless_the_log_continues_the_current_one() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path();
+        drop(open(&directory).0.stage().expect("stage"));
+        crate::log::initial::create_initial_log(path.join("log"), 7).expect("a purged log");
+        for current in [Some("1"), Some("2"), Some("3"), None] {
+            match current {
+                Some(number) => fs::write(path.join(CURRENT), number).expect("written"),
+                None => fs::remove_file(path.join(CURRENT)).expect("removed"),
+            }
+            assert!(try_open(path).is_err_and(|error| error.is_corruption()));
+            assert_eq!(list_states(path).expect("listed").len(), 2, "{current:?}");
+        }
     }
 
     #[test]

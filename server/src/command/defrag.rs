@@ -36,7 +36,12 @@ pub(super) fn execute(arguments: &Arguments, timeout: Option<GoDuration>) -> Exi
 
 fn defragment(data_dir: &Path, timeout: Option<GoDuration>) -> anyhow::Result<()> {
     let (directory, engine) = stopped_member::open(data_dir, timeout)?;
-    let (_state, engine) = StateDirectory::open(directory.state(), engine, Default::default())?;
+    let (_state, engine) = StateDirectory::open(
+        directory.state(),
+        directory.log(),
+        engine,
+        Default::default(),
+    )?;
     engine.reclaim_space(&|_| ControlFlow::Continue(()))?;
     Ok(engine.flush()?)
 }

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::{ArgAction, Args, Parser, Subcommand};
 use metastore_data_dir::snapshot::{RestoreStage, Restored, restore};
 use metastore_data_dir::{SavedMember, build_data_dir, save_member};
+use metastore_raft::AtGap;
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
 
 use super::auth_override::AuthOverrideArgs;
@@ -52,6 +53,12 @@ struct Save {
     /// The --wal-dir of the member. By default, the one that it has last used.
     #[arg(long)]
     wal_dir: Option<PathBuf>,
+    /// If files are corrupt, save all that can be read, and print what is lost.
+    #[arg(long)]
+    salvage: bool,
+    /// Apply no log entry after a lost one. This saves less, but gives the state at one point in time if only the log is corrupt.
+    #[arg(long, requires = "salvage")]
+    stop_at_gap: bool,
 }
 
 #[derive(Args)]
@@ -114,11 +121,24 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
     if let Some(wal_dir) = &options.wal_dir {
         member.set_log(wal_dir)?;
     }
+    // A salvage can read all tables at once. If the limit stays too low, the loss is reported.
+    let _ = crate::process::raise_file_limit();
+    let at_gap = if options.stop_at_gap {
+        AtGap::Stop
+    } else {
+        AtGap::Continue
+    };
+    let salvage = options.salvage.then_some(at_gap);
     let SavedMember {
         revision,
         unconfirmed_entries,
-    } = save_member(&member, engine, &options.filename)?;
-    let mut message = format!(
+        findings,
+        losses,
+    } = save_member(&member, engine, &options.filename, salvage)?;
+    let mut message = String::new();
+    message.extend(findings.iter().map(|finding| format!("found: {finding}\n")));
+    message.extend(losses.iter().map(|loss| format!("lost: {loss}\n")));
+    message += &format!(
         "saved revision {revision} to {}\n",
         options.filename.display()
     );
@@ -126,6 +146,10 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
         message += &format!(
             "the member did not know yet whether its last {unconfirmed_entries} log entries are committed; they are included\n"
         );
+    }
+    if !losses.is_empty() {
+        message += "writes after a loss can have other revisions and outcomes than their clients have seen: \
+                    restore this file with --bump-revision 1000000000 --mark-compacted\n";
     }
     write_line(io::stderr(), &message);
     Ok(())

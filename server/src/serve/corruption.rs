@@ -1,8 +1,10 @@
-//! Detects whether a member has stopped because its own data is corrupt.
+//! Selects the exit code and the advice for a member that stops because of its data.
 //!
-//! Reports only files that MetaStore has written and that have changed since. Then a restart does not help, and an
-//! operator may replace the data directory with an empty one. Not reported: a full, read-only or failing disk, missing
-//! permissions, inconsistent flags, a directory in use, and data of a later version or of another program.
+//! Corruption means only files that MetaStore has written and that have changed since. Then a restart does not help, and an
+//! operator may replace the data directory if the others have a quorum. Not corruption: a full, read-only or failing disk,
+//! missing permissions, inconsistent flags, a directory in use, and data of a later version or of another program.
+
+use std::path::Path;
 
 use metastore_data_dir as data_dir;
 use metastore_node::{Failure, StartError};
@@ -13,16 +15,43 @@ use super::identity;
 /// (`operator/src/observe/kubelet.rs`).
 pub const EXIT_DATA_CORRUPT: i32 = 65;
 
-/// Returns whether corruption has caused the error that stopped a member.
-pub(super) fn is_caused_by_corruption(error: &anyhow::Error) -> bool {
+/// Logs what to do about the error that stopped a member, and returns the exit code.
+///
+/// Corrupt files cannot tell whether the member is alone, so the advice covers both cases, and never is to delete them.
+pub(super) fn log_advice(error: &anyhow::Error, data_dir: &Path) -> i32 {
+    let (code, first_step) = match is_corruption(error) {
+        None => return 1,
+        Some(true) => (
+            EXIT_DATA_CORRUPT,
+            "the data of this member is corrupt or incomplete, and another start does not help",
+        ),
+        Some(false) => (
+            1,
+            "correct the cause of the following error, such as the disk, permissions, flags or version, and start \
+             again. Only if the files cannot be used any more",
+        ),
+    };
+    tracing::error!(
+        "{first_step}: keep the data directory, which may hold the only copy of a write. If the other members have a \
+         quorum, replace this member by one with a new directory. Otherwise recover from an intact member, or restore \
+         a backup or the result of `metastore snapshot save --salvage --data-dir {} FILE`",
+        data_dir.display()
+    );
+    code
+}
+
+/// Returns whether corruption has caused an error; none if the error is not about the member's data.
+fn is_corruption(error: &anyhow::Error) -> Option<bool> {
     if let Some(error) = error.downcast_ref::<data_dir::Error>() {
-        error.is_corruption()
-    } else if let Some(error) = error.downcast_ref::<identity::Error>() {
-        error.is_corruption()
+        Some(error.is_corruption())
+    } else if let Some(identity::Error::File(error)) = error.downcast_ref() {
+        Some(error.is_corruption())
+    } else if let Some(error) = error.downcast_ref::<data_dir::IdentityError>() {
+        Some(error.is_corruption())
     } else if let Some(error) = error.downcast_ref::<StartError>() {
-        error.is_corruption()
+        Some(error.is_corruption())
     } else {
         let failure = error.downcast_ref::<Failure>();
-        failure.is_some_and(|failure| failure.is_corruption)
+        failure.map(|failure| failure.is_corruption)
     }
 }

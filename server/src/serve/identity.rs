@@ -17,12 +17,6 @@ pub(crate) enum Error {
     File(#[from] IdentityError),
 }
 
-impl Error {
-    pub(super) fn is_corruption(&self) -> bool {
-        matches!(self, Self::File(error) if error.is_corruption())
-    }
-}
-
 /// Reads the stored identity, or determines it and stores it.
 pub(super) async fn load_or_create_identity(
     config: &Config,

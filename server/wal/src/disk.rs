@@ -13,6 +13,7 @@ use super::error::{Error, IoContext};
 
 const SUFFIX: &str = ".wal";
 const UNFINISHED_SUFFIX: &str = ".tmp";
+const MARK_SUFFIX: &str = ".newest";
 /// Bytes of zeros written between two syncs. More would delay the log's own syncs; less would take longer.
 const ZERO_FILL_SYNC_BYTES: usize = 256 << 10;
 
@@ -48,6 +49,35 @@ pub(super) struct Listing {
     pub(super) segments: Vec<u64>,
     /// Segments whose creation was interrupted.
     pub(super) unfinished: Vec<PathBuf>,
+    marks: Vec<SegmentMark>,
+}
+
+impl Listing {
+    /// Returns the newest mark of a log. An earlier version may have written more segments since.
+    pub(super) fn mark_of(&self, log: u64) -> Option<SegmentMark> {
+        let marks = self.marks.iter().filter(|mark| mark.log == log);
+        marks.max_by_key(|mark| mark.segment).copied()
+    }
+}
+
+/// Records that a segment has a durable record, so that it is not mistaken for a prepared one if it is lost. The mark is the
+/// name of an empty file: moving it needs no file descriptor, and it has no content that could be corrupt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SegmentMark {
+    pub(super) log: u64,
+    pub(super) segment: u64,
+}
+
+impl SegmentMark {
+    fn parse(name: &str) -> Option<Self> {
+        let (log, segment) = name.strip_suffix(MARK_SUFFIX)?.split_once('.')?;
+        let (log, segment) = (parse_id(log)?, parse_id(segment)?);
+        Some(Self { log, segment })
+    }
+
+    fn name(self) -> String {
+        format!("{:016x}.{:016x}{MARK_SUFFIX}", self.log, self.segment)
+    }
 }
 
 impl Directory {
@@ -87,6 +117,8 @@ impl Directory {
                 listing.segments.push(id);
             } else if id(UNFINISHED_SUFFIX).is_some() {
                 listing.unfinished.push(item.path());
+            } else {
+                listing.marks.extend(SegmentMark::parse(name));
             }
         }
         listing.segments.sort_unstable();
@@ -100,6 +132,21 @@ impl Directory {
     /// Makes creations and removals durable.
     pub(super) fn sync(&self) -> Result<(), Error> {
         self.handle.sync_all().context("sync", &self.path)
+    }
+
+    /// Replaces the `old` mark durably, or creates the first one.
+    pub(super) fn move_mark(
+        &self,
+        old: Option<SegmentMark>,
+        new: SegmentMark,
+    ) -> Result<(), Error> {
+        let path = self.path.join(new.name());
+        if old.is_none_or(|old| fs::rename(self.path.join(old.name()), &path).is_err()) {
+            let mut options = OpenOptions::new();
+            options.write(true).create(true).mode(0o600);
+            options.open(&path).context("create", &path)?;
+        }
+        self.sync()
     }
 
     /// Deletes a segment durably.

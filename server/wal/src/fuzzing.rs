@@ -65,6 +65,8 @@ fn read_log(segments: &[Vec<u8>]) -> Result<Vec<RawEntry>, Error> {
         let path = files.path().join(format!("{id:016x}.wal"));
         fs::write(path, content).expect("the input can be written");
     }
+    let salvaged = super::SalvagedLog::read(files.path())?;
+    salvaged.entries::<RawEntry>(0).for_each(drop);
     let directory = Directory::open(files.path())?;
     let DirectoryState::Log(log) = recover_read_only(&directory)? else {
         return Ok(Vec::new());

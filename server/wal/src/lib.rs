@@ -34,7 +34,7 @@ mod writer;
 
 use std::fmt;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -46,7 +46,7 @@ use parking_lot::{Mutex, RwLock};
 pub use error::Error;
 pub use log_summary::{LogSummary, Position, Vote};
 pub use metrics::Metrics;
-pub use recovery::{is_blank, log_id};
+pub use recovery::{SalvagedLog, is_blank, log_id};
 pub use segment_manager::LogSpace;
 
 use disk::{Directory, FillStep};
@@ -157,22 +157,70 @@ impl<E: Entry> Wal<E> {
     /// # Errors
     /// The log is corrupt ([`Error::Corrupt`]), has a later format ([`Error::NewerFormat`]) or is in use; then no file
     /// has been changed. Or an operation of the operating system failed.
-    pub fn open(mut options: Options) -> Result<Self, Error> {
+    pub fn open(options: Options) -> Result<Self, Error> {
+        Self::open_checked(options, |_| Ok(()))
+    }
+
+    /// As [`Self::open`], but `check` can reject the log before any file is changed or created.
+    pub fn open_checked<F: From<Error>>(
+        mut options: Options,
+        check: impl FnOnce(&LogSummary) -> Result<(), F>,
+    ) -> Result<Self, F> {
         options.segment_bytes = options
             .segment_bytes
             .clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES);
         let directory = Directory::open(&options.directory)?;
         let (cursor, view) = match recovery::recover_read_only(&directory)? {
-            DirectoryState::Log(log) => {
+            DirectoryState::Log(mut log) => {
+                check(&log.log_summary)?;
                 log.repair(&directory)?;
+                // The first segment has its record before it gets its name.
+                if log.cursor.segment.id > 1 {
+                    log.cursor.mark_segment(&directory);
+                }
                 log.into_view(options.cache_bytes)
             }
-            DirectoryState::Nothing => create_log(&directory, &options)?,
+            DirectoryState::Nothing => {
+                check(&LogSummary::default())?;
+                create_log(&directory, &options)?
+            }
         };
         for leftover in directory.list()?.unfinished {
             directory.remove_file(&leftover)?;
         }
-        Self::run(options, directory, cursor, view)
+        Ok(Self::run(options, directory, cursor, view)?)
+    }
+
+    /// Reads the entries of a log that is not open, from index `from` on, and returns its summary. Changes nothing.
+    ///
+    /// # Errors
+    /// As for [`Self::open`] and [`Self::read`].
+    pub fn verify(path: &Path, from: u64) -> Result<LogSummary, Error> {
+        const READ_BYTES: usize = 1 << 20;
+        if !path.exists() {
+            return Ok(LogSummary::default());
+        }
+        let directory = Directory::open(path)?;
+        let DirectoryState::Log(log) = recovery::recover_read_only(&directory)? else {
+            return Ok(LogSummary::default());
+        };
+        let (_, view) = log.into_view::<E>(0);
+        let Range { mut start, end } = clamp_range(&view.log_summary, &(from..u64::MAX));
+        while start < end {
+            let read = DiskRead::plan(&view, start, end, READ_BYTES / 4096);
+            let entries = read.map(|read| read.read::<E>(READ_BYTES)).transpose()?;
+            match entries.map_or(0, |entries| entries.len()) {
+                0 => {
+                    return Err(Error::corrupt(
+                        path,
+                        0,
+                        format!("entry {start} is in no segment"),
+                    ));
+                }
+                count => start += count as u64,
+            }
+        }
+        Ok(view.log_summary)
     }
 
     fn run(
@@ -477,6 +525,7 @@ fn create_log<E: Entry>(
         segment: file.clone(),
         offset: end,
         sequence: 1,
+        mark: None,
         log_summary: LogSummary::default(),
     };
     let view = LogView {

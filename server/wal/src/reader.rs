@@ -133,7 +133,7 @@ impl SegmentRegion {
     }
 }
 
-fn decode<E: Entry>(op: Vec<u8>) -> Result<E, String> {
+pub(super) fn decode<E: Entry>(op: Vec<u8>) -> Result<E, String> {
     let at = match ops::decode_op(&mut ByteReader::new(&op))? {
         Op::Entry(at, _) => at,
         _ => return Err("an op of an unexpected kind".into()),

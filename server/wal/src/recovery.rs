@@ -4,12 +4,14 @@
 //! follows. A power failure can leave such a record if its write was not synced. The write was never acknowledged then.
 //! Any other corruption is an error, and nothing is changed.
 
+mod salvage;
+
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::disk::{Directory, SegmentFile};
+use super::disk::{Directory, SegmentFile, SegmentMark};
 use super::entry_cache::EntryCache;
 use super::format::{
     self, ByteReader, HEADER_BYTES, RecordHeader, SECTOR, SectorKind, VerifiedRecord,
@@ -21,6 +23,7 @@ use super::shared::{LogView, Segment};
 use super::sparse_index::{EntryLocation, SparseIndex};
 use super::writer::Cursor;
 use super::{Entry, Error};
+pub use salvage::SalvagedLog;
 
 pub(super) struct RecoveredLog {
     pub(super) cursor: Cursor,
@@ -83,7 +86,8 @@ pub fn log_id(path: &Path) -> Option<u64> {
 
 /// Reads the log of `directory` and changes nothing.
 pub(super) fn recover_read_only(directory: &Directory) -> Result<DirectoryState, Error> {
-    let mut ids = directory.list()?.segments;
+    let listing = directory.list()?;
+    let mut ids = listing.segments.clone();
     if let Some(pair) = ids.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
         let missing = directory.path_of(pair[0] + 1);
         return Err(Error::corrupt(&missing, 0, "the segment is missing"));
@@ -94,7 +98,10 @@ pub(super) fn recover_read_only(directory: &Directory) -> Result<DirectoryState,
     let mut unused = Vec::new();
     while let Some(id) = ids.last().copied() {
         if let Some(scan) = SegmentScan::new(directory.open_segment(id)?).run()? {
-            let log = scan.finish(directory, &ids, unused)?;
+            let mark = listing.mark_of(scan.log);
+            check_mark(directory, mark, id)?;
+            let mut log = scan.finish(directory, &ids, unused)?;
+            log.cursor.mark = mark;
             return Ok(DirectoryState::Log(Box::new(log)));
         }
         unused.push(id);
@@ -106,6 +113,17 @@ pub(super) fn recover_read_only(directory: &Directory) -> Result<DirectoryState,
     // The first segment of a log has a record before it gets its final name.
     let message = "neither this segment nor the ones before it have a record";
     Err(Error::corrupt(&directory.path_of(newest), 0, message))
+}
+
+/// Verifies that no segment after `newest` has ever had a durable record.
+fn check_mark(directory: &Directory, mark: Option<SegmentMark>, newest: u64) -> Result<(), Error> {
+    match mark.filter(|mark| mark.segment > newest) {
+        None => Ok(()),
+        Some(mark) => {
+            let message = "the newest segment is missing, or has lost its records";
+            Err(Error::corrupt(&directory.path_of(mark.segment), 0, message))
+        }
+    }
 }
 
 /// The state of reading one segment from start to end.
@@ -313,6 +331,7 @@ impl SegmentScan {
             offset: self.offset,
             sequence: self.sequence.map_or(0, |last| last + 1),
             log_summary: self.log_summary.clone(),
+            mark: None,
         };
         let repair = Repair {
             unused,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use super::disk::SegmentFile;
+use super::disk::{Directory, SegmentFile, SegmentMark};
 use super::format::{HEADER_BYTES, MAX_BODY_BYTES, RecordPlace, finish_record, record_bytes};
 use super::log_summary::LogSummary;
 use super::ops::{self, ENTRY_HEADER_BYTES, MAX_SMALL_OP_BYTES, SegmentState, SegmentSummary};
@@ -31,6 +31,25 @@ pub(super) struct Cursor {
     pub(super) sequence: u64,
     /// The state that the files contain.
     pub(super) log_summary: LogSummary,
+    pub(super) mark: Option<SegmentMark>,
+}
+
+impl Cursor {
+    /// Marks the current segment, whose first record must be durable. The log also works without the mark, for example on a
+    /// full disk.
+    pub(super) fn mark_segment(&mut self, directory: &Directory) {
+        let (log, segment) = (self.log, self.segment.id);
+        let mark = SegmentMark { log, segment };
+        if self.mark == Some(mark) {
+            return;
+        }
+        match directory.move_mark(self.mark, mark) {
+            Ok(()) => self.mark = Some(mark),
+            Err(error) => {
+                tracing::warn!(%error, "failed to mark the newest segment of the raft log; its loss may go unnoticed");
+            }
+        }
+    }
 }
 
 pub(super) struct Writer<E> {
@@ -169,6 +188,9 @@ impl<E: Entry> Writer<E> {
         let body_end = self.cursor.offset + (HEADER_BYTES as u64) + u64::from(header.body_bytes);
         self.cursor.offset += self.buffer.len() as u64;
         self.cursor.sequence += 1;
+        if place.offset == 0 && self.shared.options.fsync {
+            self.cursor.mark_segment(&self.shared.directory);
+        }
         self.publish(to_u32(body_end), header.mask);
         Ok(())
     }

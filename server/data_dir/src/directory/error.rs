@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use metastore_transport::go_errors;
 
 use super::marker::FORMAT;
-use crate::identity;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -46,17 +45,17 @@ pub enum Error {
     )]
     Unfinished(PathBuf),
     #[error(
-        "{} holds no log, but the member had one: is --wal-dir as before, and its volume mounted? If the log is lost for \
-         good, let the member join its cluster anew with another data directory",
+        "{} holds no log, but the member had one: is --wal-dir as before, and its volume mounted?",
         .0.display()
     )]
     LogMissing(PathBuf),
     #[error(
-        "{} is gone, but the member's state is not: let it join its cluster anew with an empty data directory, or \
-         restore a backup if it was alone",
+        "{} is gone, but the member's state is not",
         .0.display()
     )]
     LogLost(PathBuf),
+    #[error("{} is missing, but the member has data", .0.display())]
+    IdentityLost(PathBuf),
     #[error(
         "the log of this member was last in {}, and there still is one: start with --wal-dir={}, or with --wal-dir={} if \
          the whole log has been brought there since",
@@ -100,11 +99,12 @@ impl Error {
     /// Returns whether the files of a member are corrupt, so that opening them again does not help. Data of another
     /// program, engine or version is intact and must not be deleted.
     pub fn is_corruption(&self) -> bool {
-        match self {
-            Self::CorruptMarker { .. } | Self::LogLost(_) | Self::ImportLost(_) => true,
-            // Only the marker file is missing.
-            Self::UnexpectedFiles { names, .. } => names.iter().any(|name| name == identity::FILE),
-            _ => false,
-        }
+        matches!(
+            self,
+            Self::CorruptMarker { .. }
+                | Self::LogLost(_)
+                | Self::IdentityLost(_)
+                | Self::ImportLost(_)
+        )
     }
 }

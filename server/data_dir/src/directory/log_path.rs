@@ -64,11 +64,11 @@ fn has_log_at_former_path(former: &Path, log: &Path) -> Result<bool, Error> {
 
 /// Returns whether a directory contains a log, even a corrupt one. An empty log does not count, because earlier
 /// versions created one when the flag was missing.
-fn contains_log(directory: &Path) -> Result<bool, Error> {
+pub(super) fn contains_log(directory: &Path) -> Result<bool, Error> {
     Ok(has_segment(directory)? && !wal::is_blank(directory).unwrap_or(false))
 }
 
-fn has_segment(directory: &Path) -> Result<bool, Error> {
+pub(super) fn has_segment(directory: &Path) -> Result<bool, Error> {
     Ok(names(directory)?.iter().any(|name| name.ends_with(".wal")))
 }
 

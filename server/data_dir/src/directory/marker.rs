@@ -1,14 +1,15 @@
 //! The marker file `METASTORE`, which identifies a member's data directory. It is the first file that is written there.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use metastore_engine::{Kind, replace_file};
+use metastore_raft::StateDirectory;
 use serde::{Deserialize, Serialize};
 
 use super::log_path::{self, DEFAULT_LOG_DIR};
 use super::{Error, LOCK, WRITE_TEST_FILE, failure, names};
+use crate::{checked_json, identity};
 
 /// The format that this build writes.
 pub(super) const FORMAT: u32 = 1;
@@ -26,19 +27,51 @@ pub(super) struct Marker {
     /// The random number of that log, in hexadecimal. Earlier versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log_id: Option<String>,
+    #[serde(skip)]
+    pub(super) is_guessed: bool,
 }
 
 impl Marker {
-    /// Marks the directory of a new member, whose log has not been opened yet.
-    pub(super) fn create(member: &Path, engine: Kind) -> Result<Self, Error> {
-        let marker = Self {
+    fn new(engine: Kind) -> Self {
+        Self {
             format: FORMAT,
             engine: engine.name().to_owned(),
             log: None,
             log_id: None,
-        };
+            is_guessed: false,
+        }
+    }
+
+    /// Marks the directory of a new member, whose log has not been opened yet.
+    pub(super) fn create(member: &Path, engine: Kind) -> Result<Self, Error> {
+        let marker = Self::new(engine);
         write_marker(member, &marker)?;
         Ok(marker)
+    }
+
+    /// As [`read_marker`], but infers the engine from its files if the marker file is corrupt.
+    pub(super) fn read_or_guess(member: &Path) -> Result<Option<Self>, Error> {
+        match read_marker(member) {
+            Err(Error::CorruptMarker { .. }) => {
+                let states = StateDirectory::candidates(&member.join("state"));
+                let is_rocksdb = states.iter().any(|state| state.join("rocksdb").exists());
+                let engine = if is_rocksdb {
+                    Kind::RocksDb
+                } else {
+                    Kind::Memory
+                };
+                Ok(Some(Self {
+                    is_guessed: true,
+                    ..Self::new(engine)
+                }))
+            }
+            marker => marker,
+        }
+    }
+
+    /// Returns whether the member has started before, or was restored.
+    pub(super) fn has_had_log(&self) -> bool {
+        self.log.is_some() || self.log_id.is_some()
     }
 
     pub(super) fn log(&self, member: &Path) -> Option<PathBuf> {
@@ -122,15 +155,20 @@ pub(super) fn read_matching(member: &Path, engine: Kind) -> Result<Option<Marker
 /// Reads the marker file, if there is one, and checks its format.
 pub(super) fn read_marker(member: &Path) -> Result<Option<Marker>, Error> {
     let path = member.join(MARKER);
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+    let marker: Marker = match checked_json::read(&path) {
+        Ok(Some(marker)) => marker,
+        // The identity is written later.
+        Ok(None) if member.join(identity::FILE).exists() => {
+            let reason = "the file is missing".to_owned();
+            return Err(Error::CorruptMarker { path, reason });
+        }
+        Ok(None) => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            let reason = error.to_string();
+            return Err(Error::CorruptMarker { path, reason });
+        }
         Err(error) => return Err(failure("open", &path)(error)),
     };
-    let marker: Marker = serde_json::from_str(&text).map_err(|error| Error::CorruptMarker {
-        path: path.clone(),
-        reason: error.to_string(),
-    })?;
     if marker.format > FORMAT {
         return Err(Error::NewerFormat {
             path: member.to_owned(),
@@ -142,8 +180,7 @@ pub(super) fn read_marker(member: &Path) -> Result<Option<Marker>, Error> {
 
 /// Writes the marker file atomically and durably.
 fn write_marker(member: &Path, marker: &Marker) -> Result<(), Error> {
-    let text =
-        serde_json::to_string(marker).map_err(|error| failure("write", member)(error.into()))?;
+    let text = checked_json::encode(marker).map_err(failure("write", member))?;
     let temporary = member.join(MARKER_TEMPORARY);
     replace_file(&member.join(MARKER), &temporary, text.as_bytes())
         .map_err(failure("write", &temporary))

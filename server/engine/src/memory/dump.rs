@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 use super::Keyspaces;
 use super::leaf::Leaf;
 use super::tree::Tree;
-use crate::{Error, Keyspace, directory};
+use crate::directory::{self, names};
+use crate::{Error, Keyspace, SalvagedRows};
 
 const MAGIC: &[u8; 8] = b"MSDUMP\0\x01";
 const HEADER_BYTES: usize = 20;
@@ -66,11 +67,88 @@ pub(super) fn read(directory: &Path) -> Result<(u64, Keyspaces), Error> {
     Ok((newest, spaces))
 }
 
+/// Loads the newest dump, and changes nothing.
+pub(super) fn read_newest(directory: &Path) -> Result<Keyspaces, Error> {
+    match generations(directory)?.into_iter().max() {
+        Some(newest) => read_file(&file_name(directory, newest), newest),
+        None => Ok(Keyspaces::default()),
+    }
+}
+
+/// Loads the blocks of the newest dump that have a correct checksum.
+pub(crate) fn salvage(directory: &Path) -> Result<SalvagedRows, Error> {
+    let dumps = names(directory)?
+        .into_iter()
+        .filter(|name| name.ends_with(SUFFIX));
+    let name = dumps
+        .max()
+        .ok_or_else(|| Error::corrupt(directory, "the dump is missing"))?;
+    let path = directory.join(name);
+    let content = fs::read(&path).map_err(Error::io("read", &path))?;
+    let mut rest = content.get(HEADER_BYTES..).unwrap_or_default();
+    let mut leaves: [Vec<Leaf>; 3] = Default::default();
+    let (mut is_complete, mut has_skipped, mut trailer) = ([false; 3], false, Vec::new());
+    while !rest.is_empty() {
+        let Some(block) = parse_block(rest) else {
+            (rest, has_skipped) = (&rest[1..], true);
+            continue;
+        };
+        rest = &rest[BLOCK_HEADER_BYTES + block.payload.len()..];
+        let space = usize::from(block.space);
+        let Some(leaves) = leaves.get_mut(space) else {
+            trailer = block.payload;
+            continue;
+        };
+        has_skipped |= push_leaf(leaves, block).is_err();
+        if !has_skipped {
+            is_complete[..space].fill(true);
+        }
+    }
+    let trees = leaves.map(Tree::from_leaves);
+    for (space, rows) in trailer.chunks(8).skip(1).take(trees.len()).enumerate() {
+        is_complete[space] = rows == (trees[space].size().rows as u64).to_le_bytes();
+    }
+    let rows = Box::new(Keyspaces { trees, batches: 0 });
+    Ok(SalvagedRows {
+        rows,
+        is_complete,
+        uncommitted_from: None,
+    })
+}
+
+/// Returns the block with which `bytes` start, if they do.
+fn parse_block(bytes: &[u8]) -> Option<Block> {
+    let (head, rest) = bytes.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
+    let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| head[at + byte]));
+    let (payload, rows, space) = (rest.get(..number(0) as usize)?, number(4) as usize, head[8]);
+    // Saves the checksum at nearly all other offsets.
+    let is_plausible = match space {
+        END_OF_DUMP => rows == 0,
+        _ => usize::from(space) < Keyspace::ALL.len() && (1..=payload.len() / 2).contains(&rows),
+    };
+    let is_valid = is_plausible && checksum(&head[..9], payload) == number(9);
+    is_valid.then(|| Block {
+        space,
+        rows,
+        payload: payload.to_vec(),
+    })
+}
+
+fn push_leaf(leaves: &mut Vec<Leaf>, block: Block) -> Result<(), &'static str> {
+    let leaf = Leaf::decode(block.payload, block.rows)?;
+    let follows = |last: &Leaf| last.key(last.rows() - 1) < leaf.key(0);
+    if leaf.rows() == 0 || !leaves.last().is_none_or(follows) {
+        return Err("keys do not ascend");
+    }
+    leaves.push(leaf);
+    Ok(())
+}
+
 fn file_name(directory: &Path, generation: u64) -> PathBuf {
     directory.join(format!("{generation:016x}{SUFFIX}"))
 }
 
-fn generations(directory: &Path) -> Result<Vec<u64>, Error> {
+pub(super) fn generations(directory: &Path) -> Result<Vec<u64>, Error> {
     let mut generations = Vec::new();
     for name in names(directory)? {
         if let Some(digits) = name.strip_suffix(SUFFIX) {
@@ -85,15 +163,6 @@ fn generations(directory: &Path) -> Result<Vec<u64>, Error> {
         }
     }
     Ok(generations)
-}
-
-fn names(directory: &Path) -> Result<Vec<String>, Error> {
-    let read = || -> io::Result<Vec<String>> {
-        fs::read_dir(directory)?
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-            .collect()
-    };
-    read().map_err(Error::io("read", directory))
 }
 
 fn remove_older_dumps(directory: &Path, generation: u64) -> Result<(), Error> {
@@ -218,13 +287,7 @@ fn read_file(path: &Path, generation: u64) -> Result<Keyspaces, Error> {
         let leaves = leaves
             .get_mut(usize::from(block.space))
             .ok_or_else(|| reader.corrupt("unknown space"))?;
-        let leaf =
-            Leaf::decode(block.payload, block.rows).map_err(|reason| reader.corrupt(reason))?;
-        let follows = |last: &Leaf| last.key(last.rows() - 1) < leaf.key(0);
-        if leaf.rows() == 0 || !leaves.last().is_none_or(follows) {
-            return Err(reader.corrupt("keys do not ascend"));
-        }
-        leaves.push(leaf);
+        push_leaf(leaves, block).map_err(|reason| reader.corrupt(reason))?;
     }
 }
 

@@ -1,44 +1,78 @@
 //! Applies the log of a member that does not run.
 
 use std::io;
-use std::path::PathBuf;
+use std::ops::Range;
 
-use metastore_state_machine::StateMachine;
-use metastore_wal::{self as wal, Wal};
+use metastore_state_machine::{LogPosition, StateMachine};
+use metastore_wal::SalvagedLog;
 use openraft::EntryPayload;
 
 use crate::apply::adapter::{apply_membership, log_position};
+use crate::log::continuity;
 use crate::log::store::LogEntry;
 use crate::types::Entry;
 
-/// Size of the entries that are read at once.
-const READ_BYTES: usize = 4 << 20;
+/// What happens to the entries after a missing one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AtGap {
+    Stop,
+    Continue,
+}
 
-/// Applies all entries of the log in `directory` that `machine` does not include. Opening the log can change its files.
+#[derive(Debug, Default)]
+pub struct Replayed {
+    /// Number of the last entries that were not known to be committed.
+    pub unconfirmed_entries: u64,
+    /// The indexes that were not applied, and the revision before each range of them.
+    pub gaps: Vec<(Range<u64>, i64)>,
+    /// Whether the state proves that the log has lost its end.
+    pub has_lost_end: bool,
+}
+
+/// Applies the entries of `log` that `machine` does not include. `member_id` is that of their owner, if it is known.
 ///
 /// The log learns up to a second late that an entry is committed. So the entries after that point are applied too, because
-/// their clients may have a response. Returns their number.
+/// their clients may have a response.
 ///
 /// # Errors
-/// The log is corrupt, or does not continue the state.
-pub fn apply_log(directory: PathBuf, machine: &mut StateMachine) -> io::Result<u64> {
-    let log: Wal<LogEntry> = Wal::open(wal::Options::new(directory))?;
-    let summary = log.log_summary();
-    let end = summary.last.map_or(0, |last| last.index + 1);
+/// The state is corrupt, or the log belongs to another one or to a later version.
+pub fn apply_log(
+    log: &SalvagedLog,
+    machine: &mut StateMachine,
+    member_id: Option<u64>,
+    at_gap: AtGap,
+) -> io::Result<Replayed> {
+    let voter = continuity::sole_voter(machine.raft_membership());
+    let is_alone = voter.is_some() && voter == member_id.or(voter);
+    let mut replayed = Replayed {
+        has_lost_end: continuity::has_lost_end(&log.summary, machine.applied(), is_alone),
+        ..Replayed::default()
+    };
     let next = |machine: &StateMachine| machine.applied().map_or(0, |last| last.index + 1);
-    let committed = summary.committed.map_or(0, |last| last.index + 1);
-    let unconfirmed = end.saturating_sub(committed.max(next(machine)));
-    while next(machine) < end {
-        let entries = log.read_limited(next(machine)..end, READ_BYTES)?;
-        if entries.is_empty() {
-            return Err(io::Error::other("the state is older than the log"));
+    let committed = log.summary.committed.map(|last| last.index);
+    for entry in log.entries::<LogEntry>(next(machine)) {
+        let entry = Entry::from(entry?);
+        let gap = next(machine)..entry.log_id.index;
+        if !gap.is_empty() {
+            if at_gap == AtGap::Stop {
+                break;
+            }
+            replayed
+                .gaps
+                .push((gap.clone(), machine.store().revision()));
+            if let Some(LogPosition { term, .. }) = machine.applied() {
+                gap.for_each(|index| machine.apply_empty_entry(LogPosition { term, index }));
+            }
         }
-        for entry in entries {
-            apply_entry(machine, &entry.into())?;
-        }
+        apply_entry(machine, &entry)?;
         machine.publish_events();
+        replayed.unconfirmed_entries += u64::from(Some(entry.log_id.index) > committed);
     }
-    Ok(unconfirmed)
+    let rest = next(machine)..log.summary.last.map_or(0, |last| last.index + 1);
+    if !rest.is_empty() {
+        replayed.gaps.push((rest, machine.store().revision()));
+    }
+    Ok(replayed)
 }
 
 pub(crate) fn apply_entry(machine: &mut StateMachine, entry: &Entry) -> io::Result<()> {

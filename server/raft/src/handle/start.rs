@@ -25,6 +25,7 @@ use crate::handle::bootstrap;
 use crate::handle::force_new::Survivor;
 use crate::history::marker;
 use crate::leadership;
+use crate::log::continuity;
 use crate::log::store::LogStore;
 use crate::membership::sync;
 use crate::proposal::proposer::Proposer;
@@ -206,16 +207,15 @@ async fn open_log(
     disk_space: &Arc<DiskSpace>,
 ) -> Result<LogStore, StartError> {
     let directory = &options.log_directory;
-    // A restored or received state always has a log with a vote. Opening the log would create a new one where it is
-    // missing.
-    if machine.applied().is_some() && wal::is_blank(directory)? {
-        return Err(StartError::LogMissing(directory.clone()));
-    }
-    let mut log = LogStore::open(log_options(options, disk_space))?;
-    // openraft would reject this, too, but without advice, and after `force_new` has changed the log.
-    if log.purged() > machine.applied().map(|position| position.index) {
-        return Err(StartError::StateMissing);
-    }
+    let mut log = LogStore::open_checked(log_options(options, disk_space), |log| {
+        continuity::check_start(log, directory, machine.applied())?;
+        let accepts_loss = options.force_new.is_some() || !options.settings.fsync;
+        let is_alone = continuity::sole_voter(machine.raft_membership()) == Some(options.member_id);
+        if !accepts_loss && continuity::has_lost_end(log, machine.applied(), is_alone) {
+            return Err(StartError::LogEndLost(directory.clone()));
+        }
+        Ok(())
+    })?;
     let mut survivor = Survivor {
         id: options.member_id,
         log: &mut log,

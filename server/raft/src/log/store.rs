@@ -77,8 +77,16 @@ impl LogStore {
     /// # Errors
     /// As for [`Wal::open`]: a corrupt log is an error and stays unchanged.
     pub fn open(options: wal::Options) -> Result<Self, wal::Error> {
+        Self::open_checked(options, |_| Ok(()))
+    }
+
+    /// As [`Wal::open_checked`].
+    pub(crate) fn open_checked<F: From<wal::Error>>(
+        options: wal::Options,
+        check: impl FnOnce(&wal::LogSummary) -> Result<(), F>,
+    ) -> Result<Self, F> {
         Ok(Self {
-            wal: Wal::open(options)?,
+            wal: Wal::open_checked(options, check)?,
             membership_end: Arc::default(),
             purge_limit: Arc::new(PurgeLimit(AtomicU64::new(u64::MAX))),
         })

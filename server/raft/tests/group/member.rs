@@ -82,7 +82,12 @@ impl Group {
             .build()
             .expect("a runtime");
         let engine = metastore_engine::Options::default();
-        let state = StateDirectory::open(&directory.join("state"), Kind::Memory, engine);
+        let state = StateDirectory::open(
+            &directory.join("state"),
+            &options.log_directory,
+            Kind::Memory,
+            engine,
+        );
         let (state, engine) = state.expect("a state");
         let store = Store::open(engine, metastore_mvcc::Options::default());
         let (store, writer) = store.expect("a store");

@@ -4,12 +4,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use metastore_wal::{Error, Options, is_blank};
+use metastore_wal::{Error, Options, SalvagedLog, is_blank};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::support::{
-    Log, TestEntry, append, copy, directory, item_or_zeros, items, open, options, read_all,
+    Log, TestEntry, append, at, copy, directory, item_or_zeros, items, open, options, read_all,
     segments, temporary, vote,
 };
 
@@ -385,6 +385,69 @@ fn segment_with_a_torn_first_record_is_removed() {
         fs::write(&file, &damaged).unwrap();
         assert!(matches!(reopen(&torn), Err(Error::Corrupt { .. })));
     }
+}
+
+#[test]
+fn a_lost_newest_segment_is_corruption() {
+    let (_directory, options, count) = long();
+    let file = used_segments(&options).pop().unwrap();
+    let bytes = fs::read(&file).unwrap();
+    fs::write(&file, vec![0; bytes.len()]).unwrap();
+    let damaged = Damaged { options, file };
+    damaged.expect_corruption();
+    let Damaged { options, file } = damaged;
+    for newer in segments(&options).iter().filter(|other| **other >= file) {
+        fs::remove_file(newer).unwrap();
+    }
+    assert!(matches!(reopen(&options), Err(Error::Corrupt { .. })));
+    assert!(salvage(&options).1);
+    fs::write(&file, bytes).unwrap();
+    assert_eq!(reopen(&options).unwrap(), items(1, 0..count, 1000));
+}
+
+/// Returns the readable entries, and whether the end of the log is lost.
+fn salvage(options: &Options) -> (Vec<TestEntry>, bool) {
+    let log = SalvagedLog::read(&options.directory).unwrap();
+    (
+        log.entries(0).map(Result::unwrap).collect(),
+        log.lost_end.is_some(),
+    )
+}
+
+#[test]
+fn a_salvage_loses_only_the_corrupt_record() {
+    let sample = Sample::new();
+    for (record, lost) in [0..0, 0..1, 1..4, 4..5, 5..7].into_iter().enumerate() {
+        let mut bytes = sample.bytes();
+        bytes[sample.ends[record] - 1] ^= 1;
+        let mut expected = sample.items.clone();
+        expected.drain(lost);
+        assert_eq!(
+            salvage(&sample.with(&bytes).options),
+            (expected, record == 4)
+        );
+    }
+}
+
+#[test]
+fn a_salvage_drops_entries_that_a_lost_record_may_have_replaced() {
+    let (_directory, options) = temporary();
+    let log = open(&options);
+    append(&log, items(1, 0..1, 10));
+    log.save_committed(at(1, 0)).unwrap();
+    append(&log, items(1, 1..2, 10));
+    let start = log.retained_bytes() as usize;
+    log.truncate_after(Some(at(1, 0))).unwrap();
+    append(&log, items(2, 1..2, 10));
+    let end = log.retained_bytes() as usize;
+    append(&log, items(2, 2..3, 10));
+    drop(log);
+    let file = &segments(&options)[0];
+    let mut bytes = fs::read(file).unwrap();
+    bytes[start..end].fill(0);
+    fs::write(file, bytes).unwrap();
+    let expected = [items(1, 0..1, 10), items(2, 2..3, 10)].concat();
+    assert_eq!(salvage(&options), (expected, false));
 }
 
 #[test]

@@ -6,6 +6,7 @@
 mod change_archive;
 mod cluster;
 mod control_planes;
+mod corrupt_files;
 mod crashes;
 mod descriptors;
 mod etcd_directory;

@@ -38,7 +38,12 @@ fn continued_state(name: &str) -> anyhow::Result<String> {
     let location = directory.location();
     let identity = Identity::load(&location.directory)?.context("an identity")?;
     let member = DataDirectory::open(location)?;
-    let (_state, engine) = StateDirectory::open(member.state(), Kind::Memory, Options::default())?;
+    let (_state, engine) = StateDirectory::open(
+        member.state(),
+        member.log(),
+        Kind::Memory,
+        Options::default(),
+    )?;
     let (store, writer) = Store::open(engine, metastore_mvcc::Options::default())?;
     let options = metastore_state_machine::Options {
         member_id: identity.member_id,

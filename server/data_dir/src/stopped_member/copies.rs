@@ -1,0 +1,103 @@
+//! Temporary copies of a member's files.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+use crate::directory::create_private_dir;
+
+/// The error number of a bad sector.
+const EIO: i32 = 5;
+const PAGE_BYTES: usize = 4096;
+
+/// A directory that is deleted when this is dropped.
+pub(super) struct Copies(PathBuf);
+
+impl Copies {
+    /// Creates the directory for a snapshot file. Replaces that of a process that was killed.
+    pub(super) fn create(snapshot: &Path) -> anyhow::Result<Self> {
+        let directory = snapshot.with_added_extension("metastore-copy");
+        if directory.exists() {
+            fs::remove_dir_all(&directory)
+                .with_context(|| format!("clear {}", directory.display()))?;
+        }
+        create_private_dir(&directory)?;
+        Ok(Self(directory))
+    }
+
+    /// Returns an empty directory, which replaces any with this name.
+    pub(super) fn empty(&self, name: &str) -> anyhow::Result<PathBuf> {
+        let path = self.0.join(name);
+        if path.exists() {
+            fs::remove_dir_all(&path).with_context(|| format!("clear {}", path.display()))?;
+        }
+        fs::create_dir(&path).with_context(|| format!("create {}", path.display()))?;
+        Ok(path)
+    }
+
+    /// Copies a directory. Returns the copy, and the files in which zeros replace what the disk cannot read.
+    pub(super) fn copy(&self, from: &Path, name: &str) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
+        let (to, mut unreadable) = (self.empty(name)?, Vec::new());
+        copy_directory(from, &to, &mut unreadable)
+            .with_context(|| format!("copy {} to {}", from.display(), to.display()))?;
+        Ok((to, unreadable))
+    }
+
+    /// Returns the text of an error with the paths of the original instead of those of its copy.
+    pub(super) fn describe(
+        &self,
+        error: &impl std::fmt::Display,
+        name: &str,
+        original: &Path,
+    ) -> String {
+        let copy = self.0.join(name);
+        format!("{error}").replace(&*copy.to_string_lossy(), &original.to_string_lossy())
+    }
+}
+
+impl Drop for Copies {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            tracing::warn!(%error, directory = %self.0.display(), "failed to delete the copy of the member");
+        }
+    }
+}
+
+/// RocksDB never changes its tables, so they are only linked if the file system allows it.
+fn copy_directory(from: &Path, to: &Path, unreadable: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        let is_table = from.extension().is_some_and(|extension| extension == "sst");
+        if from.is_file() {
+            let is_linked = is_table && fs::hard_link(&from, &to).is_ok();
+            if !is_linked && !copy_file(&from, &to)? {
+                unreadable.push(from);
+            }
+        } else if from.is_dir() && name != "lost+found" {
+            fs::create_dir(&to)?;
+            copy_directory(&from, &to, unreadable)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the whole file was readable.
+fn copy_file(from: &Path, to: &Path) -> io::Result<bool> {
+    let mut source = File::open(from)?;
+    // `fs::copy` would also copy the permissions of a read-only file.
+    match io::copy(&mut source, &mut File::create(to)?) {
+        Err(error) if error.raw_os_error() == Some(EIO) => {}
+        copied => return copied.map(|_| true),
+    }
+    let (mut target, bytes, mut is_whole) = (File::create(to)?, source.metadata()?.len(), true);
+    for offset in (0..bytes).step_by(PAGE_BYTES) {
+        let page = &mut [0; PAGE_BYTES][..(bytes - offset).min(PAGE_BYTES as u64) as usize];
+        is_whole &= source.read_exact_at(page, offset).is_ok();
+        target.write_all(page)?;
+    }
+    Ok(is_whole)
+}
