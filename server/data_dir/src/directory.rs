@@ -254,22 +254,27 @@ pub(crate) fn names(directory: &Path) -> Result<Vec<String>, Error> {
 /// Rejects the data of etcd: it uses `member/snap` and `member/wal`, its v2 proxy `proxy`, and a separate log directory
 /// contains `<sequence>-<index>.wal`. The segments of MetaStore's log have only one number.
 fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
-    let in_member = names(member)?;
-    let etcd = in_member.iter().any(|name| name == "snap" || name == "wal")
-        || names(&location.directory)?
-            .iter()
-            .any(|name| name == "proxy");
-    if etcd {
-        return Err(Error::Etcd(location.directory.clone()));
+    let mut found = Vec::new();
+    let mut collect = |directory: &Path, is_of_etcd: fn(&str) -> bool| {
+        let names = names(directory)?
+            .into_iter()
+            .filter(|name| is_of_etcd(name));
+        found.extend(names.map(|name| directory.join(name)));
+        Ok::<_, Error>(())
+    };
+    collect(member, |name| name == "snap" || name == "wal")?;
+    collect(&location.directory, |name| name == "proxy")?;
+    if let Some(log) = &location.log_directory {
+        collect(log, |name| name.ends_with(".wal") && name.contains('-'))?;
     }
-    if let Some(log) = &location.log_directory
-        && names(log)?
-            .iter()
-            .any(|name| name.ends_with(".wal") && name.contains('-'))
-    {
-        return Err(Error::Etcd(log.clone()));
+    match found.first() {
+        None => Ok(()),
+        Some(first) if first.starts_with(member) && DataDirectory::exists(&location.directory) => {
+            Err(Error::TwoStores(location.directory.clone(), found))
+        }
+        Some(first) if first.starts_with(member) => Err(Error::Etcd(location.directory.clone())),
+        Some(first) => Err(Error::Etcd(parent_directory(first).to_owned())),
     }
-    Ok(())
 }
 
 /// Makes the entry of a directory in its parent durable.

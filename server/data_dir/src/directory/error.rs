@@ -16,6 +16,13 @@ pub enum Error {
     )]
     Etcd(PathBuf),
     #[error(
+        "{} holds a member of MetaStore, and also files of etcd, which does not read that member's data. If etcd was started \
+         by mistake, move {:?} elsewhere, and start again; writes that etcd has accepted are only in those files",
+        .0.display(),
+        .1
+    )]
+    TwoStores(PathBuf, Vec<PathBuf>),
+    #[error(
         "{} was made with --storage-engine={recorded} and cannot be used with --storage-engine={requested}: start with \
          the same engine, or bring the data over with `metastore snapshot restore` or `metastore migrate`",
         .path.display()

@@ -80,6 +80,17 @@ fn directory_of_etcd_is_rejected_unchanged() {
 }
 
 #[test]
+fn files_of_etcd_beside_a_member_are_named() {
+    let (_root, data) = new_location();
+    drop(DataDirectory::open(&data).expect("a data directory"));
+    let paths = ["member/snap", "member/wal"].map(|name| data.directory.join(name));
+    paths.iter().try_for_each(fs::create_dir).expect("created");
+    assert!(open_error(&data).contains(&format!("move {paths:?} elsewhere")));
+    paths.iter().try_for_each(fs::remove_dir).expect("deleted");
+    DataDirectory::open(&data).expect("a data directory");
+}
+
+#[test]
 fn log_directory_of_etcd_is_rejected() {
     let (root, data) = new_location_with_log();
     let log = root.path().join("log");
