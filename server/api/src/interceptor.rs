@@ -16,7 +16,7 @@ use hyper::body::Incoming;
 use metastore_grpc::{
     self as grpc, Body, Code, ConnectionBudget, Encoding, RequestStream, ResponseSink,
 };
-use metastore_node::Status;
+use metastore_node::{Node, Severity, Status};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -168,8 +168,11 @@ impl Interceptor {
         self.metrics
             .count_version(method.kind(), metadata.client_version);
         connection.count_request(metadata.token, |token| self.authorizer.known_user(token));
-        if metadata.requires_leader && !status.has_leader() {
-            return Err(error::NO_LEADER);
+        if !status.has_leader() {
+            if metadata.requires_leader {
+                return Err(error::NO_LEADER);
+            }
+            check_damage(&self.authorizer.node, method)?;
         }
         Ok(CallMetadata {
             timeout: metadata.timeout,
@@ -265,6 +268,24 @@ impl Interceptor {
         request_metrics.finish(result.as_ref().map_or_else(RpcError::code, |()| Code::Ok));
         result
     }
+}
+
+/// Rejects a call that a member cannot serve because of its files. Such a member reports no leader. The caller is not
+/// authenticated yet, so the error names no path.
+#[cold]
+fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> {
+    let text = match (node.damage().map(|damage| damage.severity), method) {
+        (_, Method::Status | Method::MemberList) | (Some(Severity::Gone), Method::Snapshot) => {
+            return Ok(());
+        }
+        (_, Method::Authenticate) if node.is_last_copy() => return Ok(()),
+        (Some(Severity::Halted), _) => "metastore: data files are damaged; use another member",
+        (Some(Severity::Gone), _) => {
+            "metastore: data files are gone; read the log of this member before you stop it"
+        }
+        _ => return Ok(()),
+    };
+    Err(RpcError::new(Code::Unavailable, text))
 }
 
 /// Waits until `timeout` after `since`; forever if there is no timeout.

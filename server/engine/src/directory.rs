@@ -6,6 +6,7 @@
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::num::NonZeroU32;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::{Error, Kind};
@@ -30,6 +31,8 @@ const PARTIAL_VERSION: u32 = 2;
 pub(crate) struct Directory {
     path: PathBuf,
     lock: File,
+    /// The open directory, whose inode cannot be used for another one.
+    handle: File,
 }
 
 impl Directory {
@@ -51,11 +54,24 @@ impl Directory {
         Ok(Self {
             path: path.to_owned(),
             lock,
+            handle: File::open(path).map_err(Error::io("open", path))?,
         })
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns whether the path no longer leads to this directory. An error of the disk proves nothing.
+    pub(crate) fn is_gone(&self) -> bool {
+        let inode = |file: fs::Metadata| (file.dev(), file.ino());
+        match fs::metadata(&self.path).map(inode) {
+            Ok(named) => self
+                .handle
+                .metadata()
+                .is_ok_and(|open| inode(open) != named),
+            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        }
     }
 
     /// Returns whether the files may contain a part of a transaction.

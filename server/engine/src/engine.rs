@@ -143,6 +143,29 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
         progress: &dyn Fn(ReclaimProgress) -> ControlFlow<()>,
     ) -> Result<(), Error>;
 
+    /// Verifies the checksums of about `max_bytes` of the files, without filling a cache. Returns whether it has reached their
+    /// end. `position` is empty at first and advances; any value is valid, also for another engine.
+    ///
+    /// # Errors
+    /// After [`Error::Corrupt`], the same call fails as long as the damaged file is in use. The memory engine replaces that file
+    /// at its next flush.
+    fn scrub(&self, position: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error>;
+
+    /// If a read has found corruption since the last call, returns a position from which one [`Engine::scrub`] without a limit
+    /// finds it, too.
+    fn take_corrupt_read(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Opens the files that no read has needed yet, up to [`Options::open_files`], so that they stay readable if they are deleted.
+    fn open_files(&self) {}
+
+    /// Returns whether the directory was deleted, moved or replaced. A flush could then overwrite the files of another engine.
+    fn is_gone(&self) -> bool;
+
+    /// Stops the engine's own work on a directory that is gone. Reads continue; the engine may stay open until the process ends.
+    fn abandon_directory(&self) {}
+
     /// Returns the total size of the engine's files.
     fn disk_bytes(&self) -> u64;
 

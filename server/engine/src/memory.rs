@@ -39,9 +39,13 @@ struct Keyspaces {
 }
 
 /// The generation of the newest dump, and the number of batches in it.
+#[derive(Default)]
 struct LastDump {
     generation: u64,
     batches: u64,
+    /// The offset at which the scrub continues.
+    scrubbed: u64,
+    is_corrupt: bool,
 }
 
 pub(crate) fn has_older_dumps(path: &Path) -> Result<bool, Error> {
@@ -63,7 +67,7 @@ impl MemoryEngine {
             committed: Mutex::new(None),
             flushed: Mutex::new(LastDump {
                 generation,
-                batches: 0,
+                ..LastDump::default()
             }),
         })
     }
@@ -177,12 +181,15 @@ impl Engine for MemoryEngine {
     fn flush(&self) -> Result<(), Error> {
         let mut flushed = self.flushed.lock();
         let spaces = self.snapshot_committed_spaces();
-        if spaces.batches == flushed.batches {
+        if spaces.batches == flushed.batches && !flushed.is_corrupt {
             return Ok(());
         }
         dump::write(self.directory.path(), flushed.generation + 1, &spaces)?;
-        flushed.generation += 1;
-        flushed.batches = spaces.batches;
+        *flushed = LastDump {
+            generation: flushed.generation + 1,
+            batches: spaces.batches,
+            ..LastDump::default()
+        };
         Ok(())
     }
 
@@ -205,6 +212,26 @@ impl Engine for MemoryEngine {
         self.flush()?;
         let _ = progress(ReclaimProgress { done: 1, total: 1 });
         Ok(())
+    }
+
+    /// The engine keeps the position itself, because an offset is valid only in one dump.
+    fn scrub(&self, _: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error> {
+        // A flush in progress replaces the dump.
+        let Some(mut last) = self.flushed.try_lock().filter(|last| last.generation > 0) else {
+            return Ok(true);
+        };
+        let result = dump::verify(
+            self.directory.path(),
+            last.generation,
+            &mut last.scrubbed,
+            max_bytes,
+        );
+        last.is_corrupt |= result.as_ref().is_err_and(Error::is_corruption);
+        result
+    }
+
+    fn is_gone(&self) -> bool {
+        self.directory.is_gone()
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -12,14 +12,16 @@ mod options;
 mod parts;
 mod read;
 mod reclaim;
+mod scrub;
 mod sst_merger;
 
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rocksdb::{
     Cache, ColumnFamily, DB, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, FlushOptions, WriteBatch,
     WriteBufferManager, WriteOptions, properties,
@@ -52,6 +54,7 @@ pub(crate) struct RocksEngine {
     waited_nanos: AtomicU64,
     merger: SstMerger,
     parts: Parts,
+    is_abandoned: AtomicBool,
 }
 
 /// An open database and its directory. Snapshots share them with the engine.
@@ -59,6 +62,8 @@ struct Database {
     // Must be dropped before `directory`, which releases the lock.
     db: DB,
     directory: Directory,
+    /// See [`Engine::take_corrupt_read`].
+    corrupt_read: Mutex<Option<Vec<u8>>>,
 }
 
 impl RocksEngine {
@@ -85,7 +90,11 @@ impl RocksEngine {
         parts::roll_back(&db, &directory)?;
         let mut write_options = WriteOptions::default();
         write_options.disable_wal(true);
-        let database = Arc::new(Database { db, directory });
+        let database = Arc::new(Database {
+            db,
+            directory,
+            corrupt_read: Mutex::default(),
+        });
         let merger = SstMerger::new(Arc::clone(&database));
         Ok(Self {
             database,
@@ -97,6 +106,7 @@ impl RocksEngine {
             waited_nanos: AtomicU64::new(0),
             merger,
             parts: Parts::default(),
+            is_abandoned: AtomicBool::new(false),
         })
     }
 
@@ -107,6 +117,7 @@ impl RocksEngine {
     fn reader(&self) -> RocksReader<'_> {
         RocksReader {
             db: self.db(),
+            corrupt_read: Some(&self.database.corrupt_read),
             snapshot: None,
         }
     }
@@ -274,6 +285,15 @@ impl Engine for RocksEngine {
     }
 
     fn snapshot(&self) -> Result<Box<dyn EngineSnapshot>, Error> {
+        if self.is_abandoned.load(Ordering::Relaxed) {
+            // The end of a snapshot can start a compaction. The option is set only now, because RocksDB tries to write an
+            // OPTIONS file, which would make a deletion in progress fail.
+            for family in Keyspace::ALL.map(|space| column_family(self.db(), space)) {
+                let _ = self
+                    .db()
+                    .set_options_cf(family, &[("disable_auto_compactions", "true")]);
+            }
+        }
         Ok(Box::new(RocksSnapshot::of(&self.database)))
     }
 
@@ -292,6 +312,29 @@ impl Engine for RocksEngine {
         reclaim::reclaim(self.db(), progress)?;
         sst_merger::merge_small_ssts(self.db(), &|| false);
         Ok(())
+    }
+
+    fn scrub(&self, position: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error> {
+        scrub::verify(self.db(), position, max_bytes)
+    }
+
+    fn take_corrupt_read(&self) -> Option<Vec<u8>> {
+        self.database.corrupt_read.lock().take()
+    }
+
+    fn open_files(&self) {
+        self.reader().open_tables(self.options.open_files as usize);
+    }
+
+    fn is_gone(&self) -> bool {
+        self.database.directory.is_gone()
+    }
+
+    fn abandon_directory(&self) {
+        let _ = self.db().disable_file_deletions();
+        self.is_abandoned.store(true, Ordering::Relaxed);
+        // RocksDB flushes when it is closed.
+        std::mem::forget(Arc::clone(&self.database));
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -14,6 +14,7 @@
 //! Transactions are written in the order of their commits. A failed write loses no data.
 
 mod rows;
+pub(crate) mod unwritten;
 
 use std::time::Instant;
 
@@ -61,7 +62,7 @@ pub(crate) fn run(shared: &StoreInner) {
                 Some(_) => shared.engine.write(&batch),
             };
             if !write_with_retries(shared, &write) {
-                return;
+                return shared.persister.set_ended(Some(checkpoint));
             }
             has_parts = applied.is_none();
             if is_end {
@@ -78,6 +79,7 @@ pub(crate) fn run(shared: &StoreInner) {
             batch = Batch::new();
         }
     }
+    shared.persister.set_ended(None);
 }
 
 /// Evicts recent changes until they fit into their budget, and frees the memory outside of the lock. Also frees the

@@ -12,6 +12,7 @@ use metastore_engine::{Engine, EngineSnapshot, Keyspace, RowVisitor};
 use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::{KeyRange, RangeEnd};
 
+use crate::persister::unwritten;
 use crate::read::count::count_from_index;
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
@@ -231,6 +232,18 @@ impl Store {
         shared.persister.wait_until_persisted()?;
         drop(shared);
         self.persisted_snapshot()
+    }
+
+    /// As [`Store::snapshot`], but also after the store has stopped or its engine has failed. The snapshot then has a copy of
+    /// the changes that the engine lacks.
+    pub fn snapshot_for_backup(&self) -> Result<Snapshot, Error> {
+        self.snapshot().or_else(|error| {
+            let shared = self.slot.load_full();
+            let checkpoint = shared.persister.unwritten().ok_or(error)?;
+            let view = unwritten::view_after(&shared, checkpoint)?;
+            let applied = view.get(Keyspace::System, APPLIED_KEY)?;
+            Ok(Snapshot { view, applied })
+        })
     }
 
     /// Returns whether [`Store::snapshot`] would wait long for the engine.

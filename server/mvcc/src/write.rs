@@ -341,6 +341,12 @@ impl Txn<'_> {
         self.revision()
     }
 
+    /// Ends a transaction that cannot be completed, so that no reader or watch sees a part of it. The writer must not be used
+    /// afterwards.
+    pub fn abandon(mut self) {
+        self.committed = true;
+    }
+
     fn next_revision(&mut self) -> Revision {
         let sub = self.writes;
         self.writes += 1;

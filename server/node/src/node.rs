@@ -15,7 +15,7 @@ use metastore_proto::etcdserverpb::{
 };
 use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
 use metastore_proto::requests::command;
-use metastore_raft::{Failure, PeerQuery, ProposalFlow, RaftHandle, Routes};
+use metastore_raft::{Damage, Failure, PeerQuery, ProposalFlow, RaftHandle, Routes, Severity};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
 use metastore_watch::WatchableStore;
@@ -61,6 +61,8 @@ pub(crate) struct NodeInner {
     pub(crate) min_lease_ttl: i64,
     pub(crate) next_id: AtomicI64,
     pub(crate) stopped: AtomicBool,
+    /// Whether [`Node::wait_ready`] has returned.
+    pub(crate) was_ready: AtomicBool,
     pub(crate) peer_query: PeerQuery,
     /// Locked during a defragmentation, so that there is only one.
     pub(crate) defragmenting: tokio::sync::Mutex<()>,
@@ -124,6 +126,28 @@ impl Node {
     /// Returns whether a sync of the raft log hangs while the other members keep up.
     pub fn is_log_stalled(&self) -> bool {
         self.inner.raft.is_log_stalled()
+    }
+
+    /// Returns the damage of this member's files, unless the member is about to repair it.
+    pub fn damage(&self) -> Option<Damage> {
+        self.inner
+            .raft
+            .damage()
+            .filter(|damage| damage.severity > Severity::Repairing)
+    }
+
+    /// Returns whether the files are gone and no other member has a vote, so that the state can never change again.
+    pub fn is_last_copy(&self) -> bool {
+        self.has_damage(Severity::Gone) && self.is_sole_voter()
+    }
+
+    pub(crate) fn has_damage(&self, severity: Severity) -> bool {
+        self.damage()
+            .is_some_and(|damage| damage.severity == severity)
+    }
+
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.inner.raft.voters() == [self.inner.member_id]
     }
 
     /// Returns whether a linearizable read can use the current state without [`Self::read_barrier`].
@@ -359,7 +383,7 @@ impl Node {
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Export, metastore_snapshot::Error> {
         let store = &self.inner.store;
-        let snapshot = store.snapshot().or_else(|error| {
+        let snapshot = store.snapshot_for_backup().or_else(|error| {
             // Users make backups especially when the disk is full. The data that is already in the engine is consistent
             // too.
             tracing::warn!(%error, "failed to flush the newest writes; this snapshot does not contain them");
@@ -382,9 +406,15 @@ impl Node {
         &self.inner.metrics
     }
 
-    /// Resolves with the reason when the member cannot continue.
+    /// Resolves with the reason when the process must exit. A member that has served clients and loses its files is only
+    /// stopped, because the process may have the last copy of the data.
     pub async fn wait_failed(&self) -> Failure {
-        self.inner.raft.wait_failed().await
+        let failure = self.inner.raft.wait_failed().await;
+        if self.inner.raft.has_lost_files() && self.inner.was_ready.load(Ordering::Relaxed) {
+            self.stop().await;
+            return std::future::pending().await;
+        }
+        failure
     }
 
     /// Transfers leadership to another member, if this one is the leader and another one is suitable.
@@ -400,14 +430,18 @@ impl Node {
         }
         // The store's writer is dropped with raft. Entries that are applied after this are applied again at the next
         // start.
-        let store = self.inner.store.clone();
-        let flushed = metastore_blocking::spawn_blocking(move || store.flush()).await;
-        if !matches!(flushed, Ok(Ok(_))) {
-            tracing::warn!("failed to flush the state; the next start replays the log");
+        if !self.inner.raft.has_lost_files() {
+            let store = self.inner.store.clone();
+            let flushed = metastore_blocking::spawn_blocking(move || store.flush()).await;
+            if !matches!(flushed, Ok(Ok(_))) {
+                tracing::warn!("failed to flush the state; the next start replays the log");
+            }
         }
         self.inner.raft.stop().await;
         let tokens = self.inner.tokens.save(&self.view().auth());
-        if let Err(error) = self.inner.token_file.write(&tokens) {
+        if !self.inner.raft.has_lost_files()
+            && let Err(error) = self.inner.token_file.write(&tokens)
+        {
             tracing::warn!(%error, "failed to save the simple tokens; their clients must authenticate again after the next start");
         }
         if let Some(runtime) = self.inner.raft_runtime.lock().take() {

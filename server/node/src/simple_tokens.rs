@@ -141,6 +141,11 @@ impl SimpleTokens {
         }
     }
 
+    /// Adds a token with the index 0, which is not in the log. Only this process accepts it.
+    pub fn insert_local(&self, auth: &Auth, user: &str, hash: &TokenHash) {
+        self.insert_applied(auth, user, hash, 0, self.ttl_millis());
+    }
+
     /// Adds a token that expires in `remaining` milliseconds.
     fn insert_applied(
         &self,

@@ -1,7 +1,7 @@
 //! Starts a member: engine, store, state machine, raft and background tasks, in this order.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use metastore_blocking::TaskThread;
@@ -9,7 +9,7 @@ use metastore_mvcc::Store;
 use metastore_proto::commandpb::{MemberAttributes, command::Request};
 use metastore_proto::requests::command;
 use metastore_raft::{
-    Leadership, LocalMemberInfo, PeerQuery, RaftHandle, StateDirectory, types::PeerNode,
+    Leadership, LocalMemberInfo, PeerQuery, RaftHandle, Severity, StateDirectory, types::PeerNode,
 };
 use metastore_state_machine::{ApplyEvents, StateMachine, StateView};
 use metastore_watch::WatchableStore;
@@ -147,6 +147,7 @@ impl Node {
                 min_lease_ttl: min_lease_ttl(options.raft.heartbeat, options.raft.election),
                 next_id: AtomicI64::new(first_request_id(options.member_id)),
                 stopped: AtomicBool::new(false),
+                was_ready: AtomicBool::new(false),
                 peer_query,
                 defragmenting: tokio::sync::Mutex::default(),
                 raft_runtime: parking_lot::Mutex::new(Some(runtime)),
@@ -158,9 +159,20 @@ impl Node {
     }
 
     /// Waits until clients can be served: there is a leader, everything that was committed before is applied on this
-    /// member, and the cluster knows this member's client URLs.
+    /// member, and the cluster knows this member's client URLs. A halted member only tells its clients about the damage.
     pub async fn wait_ready(&self, name: &str, client_urls: &[String]) {
-        while !self.is_stopped() {
+        self.catch_up_and_publish(name, client_urls).await;
+        self.inner.was_ready.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns false for a member that is stopped, or halted and rejects requests. A halted sole voter is stopped soon.
+    fn can_catch_up(&self) -> bool {
+        let is_halted = self.has_damage(Severity::Halted) && !self.status().has_leader();
+        !self.is_stopped() && (!is_halted || self.is_sole_voter())
+    }
+
+    async fn catch_up_and_publish(&self, name: &str, client_urls: &[String]) {
+        while self.can_catch_up() {
             if self.read_barrier().await.is_ok() && self.inner.raft.confirm_history().await {
                 break;
             }
@@ -174,7 +186,7 @@ impl Node {
             name: name.to_owned(),
             client_urls: client_urls.to_vec(),
         };
-        while !self.is_stopped() {
+        while self.can_catch_up() {
             let members = self.view().members();
             let member = members.get(self.inner.member_id);
             if member.is_some_and(|member| member.name == name && member.client_urls == client_urls)
@@ -399,7 +411,7 @@ async fn follow_status(node: Node, status: watch::Sender<Status>) {
             is_learner,
             ..Status::default()
         });
-        if node.is_stopped() || leadership.changed().await.is_err() {
+        if (node.is_stopped() && leader == 0) || leadership.changed().await.is_err() {
             return;
         }
     }

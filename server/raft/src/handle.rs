@@ -17,6 +17,8 @@ use metastore_state_machine::Outcome;
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
+use crate::damage::{Damage, Severity};
+use crate::disk::file_check::FileCheck;
 use crate::error::{Failure, ProposeError, ReadError};
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
@@ -34,6 +36,9 @@ use crate::shared_state::waiters::Waiter;
 
 pub use options::{Options, Settings};
 
+/// How long the exit after a failure of the engine is delayed. The cause may be a deletion that has not reached its directory yet.
+const DELETION_GRACE_PERIOD: Duration = Duration::from_millis(200);
+
 /// Positions in the log, counted from 1 as in etcd.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogIndexes {
@@ -48,6 +53,7 @@ pub struct LogIndexes {
 pub struct RaftHandle {
     replica: Arc<Replica>,
     queue: Arc<Queue>,
+    files: Arc<FileCheck>,
     reads: ReadIndexBatcher,
     runtime: Handle,
     service: Arc<PeerService>,
@@ -70,6 +76,7 @@ impl Collect for RaftHandle {
             Gauge "metastore_raft_last_index" = last.map_or(0, |id| id.index + 1), "Index of the last entry of the raft log, committed or not.";
             Gauge "metastore_raft_last_term" = last.map_or(0, |id| id.committed_leader_id().term), "Term of the last entry of the raft log.";
             Gauge "metastore_raft_log_bytes" = replica.log.retained_bytes(), "Bytes of the raft log that are kept.";
+            Gauge "metastore_storage_damage" = replica.shared.damage.severity() as u64, "Damage of the data files: 0 none, 1 being repaired, 2 reads fail, 3 entries are not applied, 4 the files are gone.";
             Gauge "metastore_raft_voters" = replica.shared.voters(), "Members whose votes count; one that was added gets its vote when it has caught up.";
         }
     }
@@ -202,6 +209,16 @@ impl RaftHandle {
         self.replica.is_log_stalled.load(Relaxed)
     }
 
+    /// Returns the worst known damage of this member's files.
+    pub fn damage(&self) -> Option<Damage> {
+        self.replica.shared.damage.worst()
+    }
+
+    /// Looks whether the files of this member were deleted, moved or replaced. Then nothing may be written under their paths.
+    pub fn has_lost_files(&self) -> bool {
+        self.files.is_gone()
+    }
+
     /// Returns the number of commands that have not been applied yet.
     pub fn pending_commands(&self) -> usize {
         self.queue.len() + self.replica.shared.waiters.len()
@@ -298,13 +315,28 @@ impl RaftHandle {
         if let Err(error) = self.replica.raft.try_shutdown().await {
             tracing::warn!(error = %error, "raft did not stop cleanly");
         }
+        // The tasks that do this may not run again.
+        let shared = &self.replica.shared;
+        shared.set_leadership(0, 0);
+        shared.sole_member.clear();
+        self.reads.stop();
+        shared.waiters.fail_all(ProposeError::Stopped);
+        self.queue
+            .expire(Instant::now(), Duration::ZERO, |_| ProposeError::Stopped);
     }
 
-    /// Resolves when the process must exit, because raft's core, the log or the engine has failed.
+    /// Resolves when raft must be stopped, because its core, the log or the engine has failed, or their files are gone.
     pub async fn wait_failed(&self) -> Failure {
         tokio::select! {
             failure = self.core_failed() => failure,
-            failure = self.replica.disk_space.wait_failed() => failure,
+            failure = self.replica.disk_space.wait_failed() => {
+                tokio::time::sleep(DELETION_GRACE_PERIOD).await;
+                failure
+            }
+            () = self.replica.shared.damage.wait_for(Severity::Gone) => Failure {
+                reason: "the data files are gone".to_owned(),
+                is_corruption: true,
+            },
             failure = self.replica.history.wait_failed() => failure,
         }
     }

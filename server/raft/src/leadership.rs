@@ -13,6 +13,7 @@ pub(crate) mod tests;
 
 use std::time::{Duration, Instant};
 
+use crate::damage::Severity;
 use crate::timeouts::Timeouts;
 use crate::types::Vote;
 
@@ -228,6 +229,8 @@ impl LeadershipMachine {
         }
         // A stalled follower applies no more entries. Clients that require a leader should move their watches.
         let is_hidden = observed.is_log_stalled && self.leader != self.options.member_id;
+        // A halted leader only replicates its log. It must not expire leases or change members by its outdated state.
+        let is_hidden = is_hidden || observed.damage >= Severity::Halted;
         let leader = if is_hidden { 0 } else { self.leader };
         let term = observed.raft.vote.leader_id.term;
         if self.published.replace((leader, term)) != Some((leader, term)) {

@@ -9,6 +9,7 @@
 //! that openraft calls cannot refer to that instance, so they use `SharedState`.
 
 mod apply;
+mod damage;
 mod disk;
 mod error;
 mod feature_level;
@@ -34,6 +35,7 @@ mod wire;
 
 pub use apply::adapter::IsSlowCommand;
 pub use apply::replay::{AtGap, Replayed, apply_log};
+pub use damage::{Damage, Severity};
 pub use error::{Failure, ProposeError, ReadError, StartError};
 pub use feature_level::file::save as save_feature_level;
 pub use handle::{LogIndexes, Options, RaftHandle, Settings};

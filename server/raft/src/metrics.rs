@@ -12,6 +12,8 @@ metastore_metrics::metrics! {
         slow_read_indexes: Counter = "etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.";
         failed_read_indexes: Counter = "etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen.";
         late_heartbeats: Counter = "etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk).";
+        damage_findings: Counter = "metastore_storage_damage_found_total", "How often a second read has confirmed that a data file is corrupt.";
+        scrubs: Counter = "metastore_storage_scrubs_total", "Finished passes of the scrub over the state and the raft log.";
         installing: Gauge = "etcd_server_snapshot_apply_in_progress_total", "1 if the server is applying the incoming snapshot. 0 if none.";
         state_sending: Histogram(0.01, 2.0, 17) = "etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of backend snapshots.";
         state_sync: Histogram(0.001, 2.0, 14) = "etcd_snap_db_fsync_duration_seconds", "The latency distributions of fsyncing .snap.db file";

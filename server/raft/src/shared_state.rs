@@ -11,6 +11,7 @@ use metastore_state_machine::Members;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
+use crate::damage::DamageState;
 use crate::leadership::{self, Event, LeadershipMachine};
 use crate::metrics::GroupMetrics;
 use crate::shared_state::sole_member::SoleMember;
@@ -31,6 +32,7 @@ pub(crate) struct SharedState {
     pub(crate) waiters: ProposalWaiters,
     pub(crate) group_metrics: GroupMetrics,
     pub(crate) sole_member: SoleMember,
+    pub(crate) damage: DamageState,
     leadership_machine: Mutex<LeadershipMachine>,
     /// Notified when the next tick of that machine becomes due earlier.
     tick_advanced: Notify,
@@ -57,6 +59,7 @@ impl SharedState {
             waiters: ProposalWaiters::default(),
             group_metrics: GroupMetrics::default(),
             sole_member: SoleMember::default(),
+            damage: DamageState::default(),
             leadership_machine: Mutex::new(LeadershipMachine::new(options, Instant::now())),
             tick_advanced: Notify::new(),
             leadership: watch::Sender::default(),

@@ -86,6 +86,7 @@ impl StateMachine {
         self.store = store;
         self.writer = writer;
         self.unpublished.clear();
+        self.fatal_error = None;
         self.load()?;
         self.events.drop_and_mark_lost();
         for observer in &mut self.observers {

@@ -4,10 +4,11 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{AtFlags, CWD, FallocateFlags, StatxFlags, statx};
 
 use super::error::{Error, IoContext};
 
@@ -180,6 +181,7 @@ impl Directory {
             id,
             path,
             file,
+            inode: OnceLock::new(),
             bytes,
         })
     }
@@ -207,6 +209,7 @@ impl Directory {
             id,
             path,
             file,
+            inode: OnceLock::new(),
             bytes,
         }))
     }
@@ -265,6 +268,8 @@ pub(super) struct SegmentFile {
     pub(super) id: u64,
     pub(super) path: PathBuf,
     file: File,
+    /// The numbers of its device and its inode.
+    inode: OnceLock<(u32, u32, u64)>,
     /// Its length, which never changes.
     pub(super) bytes: u64,
 }
@@ -274,10 +279,39 @@ impl SegmentFile {
         Error::corrupt(&self.path, offset, what)
     }
 
+    /// Returns whether the path no longer leads to this file. An error of the disk proves nothing.
+    ///
+    /// Usually this is one system call. It asks for no timestamps, because Linux would then update them at the next write.
+    pub(super) fn is_gone(&self) -> bool {
+        let named = statx(CWD, &self.path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO).ok();
+        let named = named.map(|file| (file.stx_dev_major, file.stx_dev_minor, file.stx_ino));
+        if named.is_some() && named.as_ref() == self.inode.get() {
+            return false;
+        }
+        let inode = |file: fs::Metadata| (file.dev(), file.ino());
+        match (
+            fs::metadata(&self.path).map(inode),
+            self.file.metadata().map(inode),
+        ) {
+            (Ok(found), Ok(open)) if found == open => {
+                let _ = named.map(|named| self.inode.set(named));
+                false
+            }
+            (Ok(_), open) => open.is_ok(),
+            (Err(error), _) => matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ),
+        }
+    }
+
     pub(super) fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
         self.file
             .read_exact_at(out, offset)
-            .context("read", &self.path)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::UnexpectedEof => self.corrupt(offset, "the file is truncated"),
+                _ => Error::io("read", &self.path, error),
+            })
     }
 
     /// Writes `bytes` at `offset`; durable only after [`Self::sync`].

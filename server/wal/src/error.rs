@@ -31,6 +31,9 @@ pub enum Error {
         path: PathBuf,
         source: Arc<io::Error>,
     },
+    /// The next start would not find what is written to this segment.
+    #[error("{} was deleted, moved or replaced", .0.display())]
+    Gone(PathBuf),
     /// An appended entry does not follow the last one.
     #[error("entry {found} appended to a log whose next index is {expected}")]
     Gap { expected: u64, found: u64 },
@@ -97,6 +100,7 @@ impl From<Error> for io::Error {
             Error::Gap { .. } | Error::TooLarge(_) => io::ErrorKind::InvalidInput,
             Error::Io { source, .. } => source.kind(),
             Error::Locked(_) => io::ErrorKind::ResourceBusy,
+            Error::Gone(_) => io::ErrorKind::NotFound,
             Error::Closed => io::ErrorKind::BrokenPipe,
         };
         io::Error::new(kind, error)

@@ -8,6 +8,7 @@
 //!   last record; any other corruption is an error, and the files stay unchanged.
 //! - A disk that is almost full is reported ([`LogSpace::Full`]) while there is still space for some entries. After a
 //!   failed write or sync the log stops and does not retry.
+//! - Nothing is reported durable in a segment that was deleted, moved or replaced before the end of its sync.
 //! - A change that raft forbids panics before it is written: a lower term, a second vote in a term, the loss of a
 //!   committed entry.
 //!
@@ -26,6 +27,7 @@ mod metrics;
 mod ops;
 mod reader;
 mod recovery;
+mod scrub;
 mod segment_manager;
 mod segment_reader;
 mod shared;
@@ -47,6 +49,7 @@ pub use error::Error;
 pub use log_summary::{LogSummary, Position, Vote};
 pub use metrics::Metrics;
 pub use recovery::{SalvagedLog, is_blank, log_id};
+pub use scrub::ScrubPosition;
 pub use segment_manager::LogSpace;
 
 use disk::{Directory, FillStep};
@@ -240,6 +243,8 @@ impl<E: Entry> Wal<E> {
             segment_manager,
             counters: Metrics::default(),
             pending: 0.into(),
+            corrupt_read: Mutex::default(),
+            retired_segment: 0.into(),
         });
         let spawn_error = |error| Error::io("start the threads of", &path, error);
         let writer = Writer::new(shared.clone(), cursor);
@@ -380,7 +385,7 @@ impl<E: Entry> Wal<E> {
         let Some(disk_read) = disk_read else {
             return Ok(newest);
         };
-        let mut entries = disk_read.read(usize::MAX)?;
+        let mut entries = self.read_from_disk(&disk_read, usize::MAX)?;
         entries.append(&mut newest);
         Ok(entries)
     }
@@ -404,7 +409,7 @@ impl<E: Entry> Wal<E> {
             }
             self.plan_disk_read(&view, start, end.min(first), max_bytes / 4096 + 2)?
         };
-        disk_read.read(max_bytes)
+        self.read_from_disk(&disk_read, max_bytes)
     }
 
     /// Returns the index from which on reads need no I/O.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 use metastore_blocking::Condvar;
@@ -28,6 +28,10 @@ pub(super) struct WalInner<E> {
     pub(super) counters: Metrics,
     /// Size of the entries that are queued or being written.
     pub(super) pending: AtomicUsize,
+    /// The last segment in which a read has found corruption.
+    pub(super) corrupt_read: Mutex<Option<u64>>,
+    /// A segment that gets no further record; 0 if there is none.
+    pub(super) retired_segment: AtomicU64,
 }
 
 pub(super) struct LogView<E> {

@@ -156,7 +156,9 @@ impl<E: Entry> Writer<E> {
             .iter()
             .map(|queued| queued.bytes + MAX_SMALL_OP_BYTES)
             .sum();
-        if self.cursor.offset + record_bytes(bytes) as u64 > self.cursor.segment.bytes {
+        let is_retired = self.shared.retired_segment.load(Relaxed) == self.cursor.segment.id;
+        if is_retired || self.cursor.offset + record_bytes(bytes) as u64 > self.cursor.segment.bytes
+        {
             self.begin_segment(bytes)?;
         }
         for queued in batch {
@@ -185,6 +187,9 @@ impl<E: Entry> Writer<E> {
         let counters = &self.shared.counters;
         counters.written(bytes, entries, before.elapsed());
         self.sync()?;
+        if self.cursor.segment.is_gone() {
+            return Err(Error::Gone(self.cursor.segment.path.clone()));
+        }
         let body_end = self.cursor.offset + (HEADER_BYTES as u64) + u64::from(header.body_bytes);
         self.cursor.offset += self.buffer.len() as u64;
         self.cursor.sequence += 1;

@@ -186,6 +186,20 @@ const ALERTS: &[Alert] = &[
         summary: "the storage engine of {{ $labels.pod }} cannot write",
     },
     Alert {
+        name: "metastoreDataFilesDamaged",
+        severity: Warning,
+        minutes: 1,
+        condition: "increase(metastore_storage_damage_found_total{$job}[1h]) > 0",
+        summary: "{{ $labels.pod }} has found a corrupt file within the last hour",
+    },
+    Alert {
+        name: "metastoreDataFilesDamaged",
+        severity: Critical,
+        minutes: 1,
+        condition: "metastore_storage_damage{$job} > 1",
+        summary: "data files of {{ $labels.pod }} are damaged or gone; read its log before you restart it",
+    },
+    Alert {
         name: "metastoreStorageStalls",
         severity: Warning,
         minutes: 10,

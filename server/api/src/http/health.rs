@@ -3,6 +3,7 @@
 use http::{Response, StatusCode};
 use metastore_grpc::Body;
 use metastore_mvcc::Query;
+use metastore_node::Damage;
 use metastore_proto::etcdserverpb::AlarmType;
 use metastore_transport::http_response::{PLAIN, document, http_error, plain};
 use metastore_transport::query;
@@ -33,6 +34,8 @@ impl Check {
 
 /// A check of `/readyz` that etcd lacks, so the report lists it only if it fails.
 const LOG_SYNC: &str = "log_sync";
+/// Another such check. Probes of liveness ignore it, because a restart would cost a vote, or the last copy of the data.
+const DATA_FILES: &str = "data_files";
 
 const LIVEZ: &[Check] = &[Check::SerializableRead];
 const READYZ: &[Check] = &[
@@ -78,6 +81,11 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
         query_values(query, "exclude")
     };
     warn_of_unknown(&excluded, checks.list);
+    if checks.list == READYZ
+        && let Some(damage) = damage(endpoints, &excluded)
+    {
+        return failure(checks, &format!("[-]{DATA_FILES} failed: {damage}\n"));
+    }
     // The linearizable read of such a member could only time out.
     if checks.list == READYZ
         && endpoints.node.is_log_stalled()
@@ -109,6 +117,11 @@ pub(super) async fn run(endpoints: &Endpoints, checks: Checks, query: &str) -> R
     }
     report.push_str("ok\n");
     plain(report)
+}
+
+fn damage(endpoints: &Endpoints, excluded: &[String]) -> Option<Damage> {
+    let is_checked = !excluded.iter().any(|name| name == DATA_FILES);
+    endpoints.node.damage().filter(|_| is_checked)
 }
 
 fn failure(checks: Checks, report: &str) -> Response<Body> {
@@ -157,7 +170,8 @@ fn record_result(endpoints: &Endpoints, kind: &str, name: &str, success: bool) {
 
 fn warn_of_unknown(excluded: &[String], list: &[Check]) {
     let unknown = |name: &&String| {
-        *name != LOG_SYNC && !list.iter().any(|check| check.name() == name.as_str())
+        ![LOG_SYNC, DATA_FILES].contains(&name.as_str())
+            && !list.iter().any(|check| check.name() == name.as_str())
     };
     let missing: Vec<_> = excluded.iter().filter(unknown).collect();
     if !missing.is_empty() {
@@ -212,6 +226,9 @@ async fn first_failure(
             AlarmType::None => "ALARM UNKNOWN".to_owned(),
             _ => format!("ALARM {name}"),
         });
+    }
+    if !serializable && let Some(damage) = damage(endpoints, excluded) {
+        return Some(damage.to_string());
     }
     if !serializable && !endpoints.status.borrow().has_leader() {
         tracing::warn!("serving /health false; no leader");

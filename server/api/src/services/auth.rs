@@ -276,7 +276,9 @@ impl AuthService {
     /// the same time.
     pub(super) async fn authenticate(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let AuthenticateRequest { name, password } = decode(message)?;
-        self.node.read_barrier().await?;
+        if !self.node.is_last_copy() {
+            self.node.read_barrier().await?;
+        }
         for _ in 0..MAX_AUTH_RETRIES {
             let auth = self.node.view().auth();
             if !auth.is_enabled() {
@@ -334,6 +336,16 @@ impl AuthService {
             }
             TokenProvider::None => return Err(error::AUTH_FAILED),
         };
+        if self.node.is_last_copy() {
+            let auth = self.node.view().auth();
+            if auth.revision() != auth_revision {
+                return Err(error::AUTH_OLD_REVISION);
+            }
+            self.node
+                .simple_tokens()
+                .insert_local(&auth, &user, &secret.hash());
+            return Ok(secret.into_token(0));
+        }
         let request = SimpleTokens::new_authentication(user, &secret.hash(), auth_revision);
         let request = Request::Authentication(request);
         let anonymous = Credentials {

@@ -52,6 +52,7 @@ impl MaintenanceService {
         }
         let alarms = self.node.view().alarms(AlarmType::None);
         errors.extend(alarms.iter().map(describe));
+        errors.extend(self.node.damage().as_ref().map(ToString::to_string));
         Ok(EncodedMessage::encode(&StatusResponse {
             header: Some(self.node.header(indexes.revision)),
             version: versions.server.clone(),

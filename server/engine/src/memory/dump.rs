@@ -11,7 +11,7 @@
 //! name is complete and durable; reading a corrupt file returns an error that names the cause.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use super::Keyspaces;
@@ -142,6 +142,40 @@ fn push_leaf(leaves: &mut Vec<Leaf>, block: Block) -> Result<(), &'static str> {
     }
     leaves.push(leaf);
     Ok(())
+}
+
+/// Verifies about `max_bytes` of a dump, and advances `offset`. At the end it returns true, and `offset` is 0 again.
+pub(super) fn verify(
+    directory: &Path,
+    generation: u64,
+    offset: &mut u64,
+    max_bytes: u64,
+) -> Result<bool, Error> {
+    let path = &file_name(directory, generation);
+    let mut file = File::open(path).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => Error::corrupt(path, "the file is missing"),
+        _ => Error::io("open", path)(error),
+    })?;
+    let size = file.metadata().map_err(Error::io("read", path))?.len();
+    let start = file
+        .seek(SeekFrom::Start(*offset))
+        .map_err(Error::io("read", path))?;
+    let mut reader = Reader {
+        input: BufReader::new(file),
+        remaining: size.saturating_sub(start),
+        path,
+    };
+    if start == 0 {
+        reader.header(generation)?;
+    }
+    while reader.block()?.space != END_OF_DUMP {
+        *offset = size - reader.remaining;
+        if *offset - start >= max_bytes {
+            return Ok(false);
+        }
+    }
+    *offset = 0;
+    Ok(true)
 }
 
 fn file_name(directory: &Path, generation: u64) -> PathBuf {

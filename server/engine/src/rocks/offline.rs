@@ -141,6 +141,7 @@ impl OfflineRows {
     fn reader(&self) -> RocksReader<'_> {
         RocksReader {
             db: &self.0,
+            corrupt_read: None,
             snapshot: None,
         }
     }

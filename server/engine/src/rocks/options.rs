@@ -84,6 +84,8 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
 
     rocks.set_write_buffer_manager(memtables);
     rocks.set_max_open_files(i32::try_from(options.open_files).unwrap_or(i32::MAX));
+    // Each shard closes files at its own share of the limit.
+    rocks.set_table_cache_num_shard_bits(1);
     rocks.set_skip_stats_update_on_db_open(true);
     // RocksDB aborts the process if it cannot start a thread, and a running member opens a database for each snapshot.
     rocks.set_max_file_opening_threads(1);

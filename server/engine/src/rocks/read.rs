@@ -3,12 +3,14 @@
 //! Guarantees: every read verifies the checksums of the blocks. A scan does not evict the blocks of single reads from
 //! the cache.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, Snapshot};
 use self_cell::self_cell;
 
-use super::{Database, column_family, storage_error};
+use super::{Database, column_family, column_family_name, scrub, storage_error};
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor};
 
 /// Number of keys between two checks whether the keys are adjacent.
@@ -19,6 +21,7 @@ const MAX_NEXT_CALLS: usize = 4;
 
 pub(super) struct RocksReader<'a> {
     pub(super) db: &'a DB,
+    pub(super) corrupt_read: Option<&'a Mutex<Option<Vec<u8>>>>,
     pub(super) snapshot: Option<&'a Snapshot<'a>>,
 }
 
@@ -56,7 +59,7 @@ impl RocksReader<'_> {
         for (number, &key) in keys.iter().enumerate() {
             if number % ADJACENCY_CHECK_INTERVAL == 0 {
                 if seeks > ADJACENCY_CHECK_INTERVAL / 4 {
-                    return Ok(());
+                    break;
                 }
                 seeks = 0;
             }
@@ -66,18 +69,40 @@ impl RocksReader<'_> {
                 steps += 1;
             }
             if rows.key().is_none_or(|current| current < key) {
-                rows.status().map_err(|error| self.storage_error(error))?;
+                rows.status()
+                    .map_err(|error| self.read_error(space, keys[0], error))?;
                 rows.seek(key);
                 seeks += 1;
             }
             let row = rows.item().filter(|(current, _)| *current == key);
             values.push(row.map(|(_, value)| value.to_vec()));
         }
-        rows.status().map_err(|error| self.storage_error(error))
+        rows.status()
+            .map_err(|error| self.read_error(space, keys[0], error))
     }
 
-    fn storage_error(&self, error: rocksdb::Error) -> Error {
-        storage_error("read", self.db.path(), error)
+    /// Reads the first key of up to `max_tables` SST files of records. A store reads the other keyspaces when it is opened.
+    pub(super) fn open_tables(&self, max_tables: usize) {
+        let space = Keyspace::Record;
+        let tables = self.db.live_files().into_iter().flatten();
+        let tables = tables.filter(|table| table.column_family_name == column_family_name(space));
+        for key in tables.filter_map(|table| table.start_key).take(max_tables) {
+            let end = [&key[..], &[0]].concat();
+            // The scan records corruption, and the next read of that file gets any other error.
+            let _ = self.scan(space, &key, Some(&end), &mut |_, _| ControlFlow::Break(()));
+        }
+    }
+
+    /// Wraps the error of a read that began at `key`, and records corruption.
+    #[cold]
+    fn read_error(&self, space: Keyspace, key: &[u8], error: rocksdb::Error) -> Error {
+        let error = storage_error("read", self.db.path(), error);
+        if error.is_corruption()
+            && let Some(position) = self.corrupt_read
+        {
+            *position.lock() = Some(scrub::position_of(space, key));
+        }
+        error
     }
 }
 
@@ -86,7 +111,7 @@ impl ReadRows for RocksReader<'_> {
         let value = self
             .db
             .get_pinned_cf_opt(column_family(self.db, space), key, &self.options())
-            .map_err(|error| self.storage_error(error))?;
+            .map_err(|error| self.read_error(space, key, error))?;
         Ok(value.map(|value| value.to_vec()))
     }
 
@@ -103,7 +128,7 @@ impl ReadRows for RocksReader<'_> {
             &self.options(),
         );
         for value in results {
-            let value = value.map_err(|error| self.storage_error(error))?;
+            let value = value.map_err(|error| self.read_error(space, keys[values.len()], error))?;
             values.push(value.map(|value| value.to_vec()));
         }
         Ok(values)
@@ -134,7 +159,8 @@ impl ReadRows for RocksReader<'_> {
             }
             rows.next();
         }
-        rows.status().map_err(|error| self.storage_error(error))
+        rows.status()
+            .map_err(|error| self.read_error(space, from, error))
     }
 }
 
@@ -148,6 +174,7 @@ impl RocksSnapshot {
     fn reader(&self) -> RocksReader<'_> {
         RocksReader {
             db: &self.borrow_owner().db,
+            corrupt_read: Some(&self.borrow_owner().corrupt_read),
             snapshot: Some(self.borrow_dependent()),
         }
     }

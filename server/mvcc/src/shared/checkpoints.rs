@@ -78,6 +78,8 @@ struct PersisterState {
     /// Whether a caller waits, so that writes must not be delayed.
     urgent: bool,
     stop: bool,
+    /// Whether the thread has ended, so that `checkpoints` has all that the engine lacks.
+    has_ended: bool,
     attempts: u64,
     failure: Option<Error>,
     health: Health,
@@ -326,14 +328,40 @@ impl Persister {
         changed
     }
 
+    /// Records the end of the thread, and the checkpoint that it could not write.
+    pub(crate) fn set_ended(&self, unwritten: Option<Checkpoint>) {
+        let mut state = self.state.lock();
+        if let Some(checkpoint) = unwritten {
+            state.checkpoints.push_front(checkpoint);
+        }
+        state.has_ended = true;
+        self.progress.notify_all();
+    }
+
+    /// Returns the complete checkpoints that will never be written, merged into one. Returns `None` if the thread continues.
+    pub(crate) fn unwritten(&self) -> Option<Checkpoint> {
+        let mut state = self.state.lock();
+        if !state.stop && !state.health_failed() {
+            return None;
+        }
+        while !state.has_ended {
+            self.progress.wait(&mut state);
+        }
+        let mut merged = Checkpoint::default();
+        for next in &state.checkpoints {
+            if let Some(applied) = &next.applied {
+                merged.merge(next.number, next.end, 0, &mut next.system.clone(), applied);
+            }
+        }
+        Some(merged)
+    }
+
     /// Waits before the next attempt. Returns false if there is none.
     pub(crate) fn wait_to_retry(&self) -> bool {
         let mut state = self.state.lock();
         let deadline = Instant::now() + RETRY_INTERVAL;
-        while !state.stop {
-            if state.health_failed() {
-                self.wakeup.wait(&mut state);
-            } else if self.wakeup.wait_until(&mut state, deadline).timed_out() {
+        while !state.stop && !state.health_failed() {
+            if self.wakeup.wait_until(&mut state, deadline).timed_out() {
                 return true;
             }
         }

@@ -1,11 +1,12 @@
 //! If the engine cannot write, commits and reads continue up to the limit, and no data is lost.
 
 use std::io::ErrorKind;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use metastore_engine::{Batch, Engine};
+use metastore_engine::{Batch, Engine, Keyspace};
 use metastore_metrics::Collect;
 use metastore_mvcc::{
     CompactionState, Error, Health, Options, Query, Store, Writer, put_compaction_state,
@@ -93,6 +94,40 @@ fn permanent_engine_failure_is_reported_and_does_not_block_writes() {
     }
     assert!(matches!(store.flush(), Err(Error::Engine(_))));
     assert_eq!(store.range(&Query::range("k", "l")).unwrap().kv_count, 10);
+}
+
+#[test]
+fn a_backup_has_the_changes_that_a_failed_engine_lacks() {
+    let rows_after = |failure| {
+        let engine = Arc::new(Recording::new());
+        let (store, mut writer) = Store::open(engine.clone(), Options::default()).unwrap();
+        for name in [b"b", b"c", b"d"] {
+            writer.begin().put_system(name, b"old");
+        }
+        put(&mut writer, 0);
+        store.flush().unwrap();
+        engine.fail(failure);
+        for (number, name) in (1..).zip([b"a", b"c", b"z"]) {
+            writer.begin().put_system(name, b"new");
+            writer.begin().delete_system(b"d");
+            put(&mut writer, number);
+            assert_eq!(store.flush().is_err(), failure.is_some());
+        }
+        let mut incomplete = writer.begin();
+        incomplete.put("k9", "half", 0);
+        incomplete.abandon();
+        assert_eq!(store.range(&Query::range("k", "l")).unwrap().kv_count, 4);
+        let (snapshot, mut rows) = (store.snapshot_for_backup().unwrap(), Vec::new());
+        for space in Keyspace::ALL {
+            let scanned = snapshot.view.scan(space, &[], None, &mut |key, value| {
+                rows.push((key.to_vec(), value.to_vec()));
+                ControlFlow::Continue(())
+            });
+            scanned.unwrap();
+        }
+        (snapshot.applied, rows)
+    };
+    assert_eq!(rows_after(Some(ErrorKind::NotFound)), rows_after(None));
 }
 
 #[test]

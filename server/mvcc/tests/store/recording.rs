@@ -149,6 +149,14 @@ impl Engine for Recording {
         self.engine.reclaim_space(progress)
     }
 
+    fn scrub(&self, position: &mut Vec<u8>, max_bytes: u64) -> Result<bool, Error> {
+        self.engine.scrub(position, max_bytes)
+    }
+
+    fn is_gone(&self) -> bool {
+        self.engine.is_gone()
+    }
+
     fn disk_bytes(&self) -> u64 {
         0
     }

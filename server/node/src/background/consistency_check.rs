@@ -193,7 +193,16 @@ pub(crate) async fn initial_check(
     tracing::info!(timeout = ?peer_query.hash_timeout, "starting initial corruption check");
     let store = store.clone();
     let result = metastore_blocking::spawn_blocking(move || store.hash_kv(0)).await;
-    let local_hash = result.map_err(|error| metastore_mvcc::Error::Thread(error.to_string()))??;
+    let local_hash = match result
+        .map_err(|error| metastore_mvcc::Error::Thread(error.to_string()))?
+    {
+        // The running member reports the bad block, and the quorum may need its vote.
+        Err(metastore_mvcc::Error::Engine(error)) if error.is_corruption() => {
+            tracing::warn!(%error, "skipped the initial corruption check; a data file is damaged");
+            return Ok(true);
+        }
+        result => result?,
+    };
     let peer_hashes = peer_query
         .hashes(members.iter(), local_hash.hash_revision)
         .await;

@@ -21,11 +21,13 @@ use prost::Message;
 use crate::apply::flush::StateFlusher;
 use crate::apply::history_recorder::HistoryRecorder;
 use crate::apply::visible_state::{VisibleState, changes_only_keys};
+use crate::damage::Severity;
 use crate::error::ProposeError;
 use crate::log::store::{EntryStream, LogStore};
 use crate::shared_state::SharedState;
 use crate::snapshot::{PinnedSnapshot, SnapshotCache, SnapshotData, SnapshotOf};
 use crate::state_directory::StateDirectory;
+use crate::types::error_cause::is_corruption;
 use crate::types::{self, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 type C = TypeConfig;
@@ -105,6 +107,16 @@ impl StateMachineAdapter {
         Ok(())
     }
 
+    /// Halts the member if its own files are the cause of an error. Returns any other error, which stops raft.
+    #[cold]
+    fn halt_if_corrupt(&self, error: io::Error) -> io::Result<()> {
+        if !is_corruption(&error) {
+            return Err(error);
+        }
+        self.shared.damage.set(Severity::Halted, &error);
+        Ok(())
+    }
+
     /// Publishes the effects of the entries up to `last`, and responds to their clients.
     fn publish(
         &mut self,
@@ -160,6 +172,14 @@ impl StateMachineAdapter {
         let pinned = PinnedSnapshot::new(meta, self.directory.kind().name(), snapshot.view);
         self.snapshot_cache.set(pinned.clone());
         Ok(pinned)
+    }
+}
+
+/// Lets raft continue without the effects of an entry. The log retains the entry, because the flushed position stays behind.
+#[cold]
+fn skip_entry(responder: Option<ApplyResponder<C>>) {
+    if let Some(responder) = responder {
+        responder.send(());
     }
 }
 
@@ -251,6 +271,10 @@ impl RaftStateMachine<C> for StateMachineAdapter {
                 slice_start = Instant::now();
             }
             let (mut entry, responder) = item?;
+            if self.shared.damage.is_halted() {
+                skip_entry(responder);
+                continue;
+            }
             if matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.is_placeholder())
             {
                 let first = entry.log_id.index;
@@ -278,10 +302,15 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             // An entry that takes long or may wait for the engine must not block raft's thread.
             let blocks = is_slow || self.store.is_engine_lagging();
             let mut apply = || self.apply_entry(&entry, batch.as_ref(), &mut pending_outcomes);
-            if blocks {
-                metastore_blocking::block_in_place(&mut apply)?
+            let applied = if blocks {
+                metastore_blocking::block_in_place(&mut apply)
             } else {
-                apply()?
+                apply()
+            };
+            if let Err(error) = applied {
+                self.halt_if_corrupt(error)?;
+                skip_entry(responder);
+                continue;
             }
             self.visible.entry_applied(entry.log_id.index);
             unpublished = Some(entry.log_id);
@@ -339,6 +368,7 @@ impl RaftStateMachine<C> for StateMachineAdapter {
         })?;
         self.assert_installed(meta, previous_revision);
         self.flusher.set_durable(meta.clone());
+        self.shared.damage.clear(Severity::Halted);
         self.shared.set_members(self.view.members());
         self.shared.set_applied(incoming_leader_snapshot_index);
         // The installed state does not contain the outcomes of its commands.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::damage::Severity;
 use crate::leadership::Event;
 use crate::replica::Replica;
 
@@ -50,6 +51,8 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
 
 /// Returns the voter with the longest log, of those with free disk space.
 async fn voter_with_disk_space(replica: &Replica) -> Option<u64> {
-    let candidates = replica.find_voters(|hello| hello.has_room).await;
+    let candidates = replica
+        .find_voters(|hello| hello.has_room && hello.damage < Severity::Halted as u32)
+        .await;
     replica.most_up_to_date_voter(|id| candidates.contains(&id))
 }

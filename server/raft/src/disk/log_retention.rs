@@ -15,7 +15,8 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{LogIdOptionExt, LogIndexOptionExt};
 
 use crate::apply::flush::StateFlusher;
-use crate::log::store::LogStore;
+use crate::damage::Severity;
+use crate::disk::file_check::{FileCheck, Repair};
 use crate::replica::Replica;
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::SnapshotCache;
@@ -35,8 +36,8 @@ const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::f
 
 pub(crate) struct LogRetention {
     pub(crate) replica: Arc<Replica>,
-    pub(crate) log: LogStore,
     pub(crate) store: Store,
+    pub(crate) files: Arc<FileCheck>,
     pub(crate) flusher: Arc<StateFlusher>,
     pub(crate) receiver: Arc<SnapshotReceiver>,
     pub(crate) snapshot_cache: Arc<SnapshotCache>,
@@ -62,6 +63,10 @@ impl LogRetention {
         let mut requested = RequestedPurge::default();
         while !self.replica.shared.is_stopped() {
             tick.tick().await;
+            if self.files.is_gone() {
+                return;
+            }
+            self.files.collect_corrupt_reads();
             self.release_stalled_followers(&mut requested);
             self.snapshot_cache.expire();
             if self.receiver.may_have_partial() {
@@ -73,14 +78,25 @@ impl LogRetention {
                 continue;
             }
             let now = self.now();
-            if self.is_due(&flushed, &now) {
+            let repair = self.files.repair.lock().take();
+            let damaged_end = match repair {
+                Some(Repair::Purge(end)) => Some(end),
+                Some(Repair::Flush) | None => None,
+            };
+            let is_unflushed =
+                |end| self.flusher.durable().last_log_id.next_index() < end && end <= now.applied;
+            purge_due |= damaged_end.is_some();
+            if self.is_due(&flushed, &now)
+                || repair == Some(Repair::Flush)
+                || damaged_end.is_some_and(is_unflushed)
+            {
                 if self.flush().await {
                     purge_due = true;
                 }
                 flushed = now;
             }
             if (purge_due || self.replica.disk_space.is_full()) && !self.receiver.is_busy() {
-                requested.end = requested.end.max(self.purge().await);
+                requested.end = requested.end.max(self.purge(damaged_end).await);
                 purge_due = false;
             }
         }
@@ -88,7 +104,7 @@ impl LogRetention {
 
     fn now(&self) -> FlushPoint {
         FlushPoint {
-            bytes: self.log.bytes_appended(),
+            bytes: self.replica.log.bytes_appended(),
             applied: self.replica.shared.applied(),
             at: Instant::now(),
         }
@@ -115,11 +131,12 @@ impl LogRetention {
                 error.kind(),
                 io::ErrorKind::StorageFull | io::ErrorKind::Interrupted
             );
-            if !is_transient && !self.replica.shared.is_stopped() {
-                let is_corruption = is_corruption(&error);
+            if is_corruption(&error) {
+                self.replica.shared.damage.set(Severity::Halted, &error);
+            } else if !is_transient && !self.replica.shared.is_stopped() {
                 self.replica
                     .disk_space
-                    .set_failed(&error.to_string(), is_corruption);
+                    .set_failed(&error.to_string(), false);
             }
             return false;
         }
@@ -135,7 +152,7 @@ impl LogRetention {
     /// openraft postpones a purge while a follower has not acknowledged the entries. This ends the wait for a follower that
     /// is connected, but stores nothing.
     fn release_stalled_followers(&self, requested: &mut RequestedPurge) {
-        if self.log.purged().next_index() >= requested.end {
+        if self.replica.log.purged().next_index() >= requested.end {
             return;
         }
         for id in requested.stalled_followers(follower_progress(&self.replica), Instant::now()) {
@@ -150,7 +167,11 @@ impl LogRetention {
     }
 
     /// Requests a purge of the entries that are durable and no longer needed. Returns the index after the last of them.
-    async fn purge(&self) -> u64 {
+    /// Those before `damaged_end` are not retained for followers.
+    async fn purge(&self, damaged_end: Option<u64>) -> u64 {
+        if self.files.is_gone() {
+            return 0;
+        }
         let max_bytes = if self.replica.disk_space.is_full() {
             RETAINED_BYTES_WHEN_FULL.min(self.max_log_bytes)
         } else {
@@ -160,7 +181,12 @@ impl LogRetention {
         let retained = RetentionNeeds {
             durable: durable.next_index(),
             followers: follower_progress(&self.replica).into_values().min(),
-            too_many_bytes: self.log.purge_index_for(max_bytes).map(|index| index + 1),
+            too_many_bytes: self
+                .replica
+                .log
+                .purge_index_for(max_bytes)
+                .map(|index| index + 1)
+                .max(damaged_end),
             transfer: self.snapshot_cache.first_needed_index(),
             full: self.replica.disk_space.is_full(),
         };

@@ -16,6 +16,8 @@ use crate::apply::adapter::StateMachineAdapter;
 use crate::apply::flush::StateFlusher;
 use crate::apply::history_recorder::HistoryRecorder;
 use crate::apply::visible_state::VisibleState;
+use crate::disk::damage_transfer::transfer_leadership_when_damaged;
+use crate::disk::file_check::FileCheck;
 use crate::disk::full_disk_transfer;
 use crate::disk::log_retention::LogRetention;
 use crate::disk::slow_sync;
@@ -75,10 +77,11 @@ impl RaftHandle {
         let queue = spawn_proposer(&runtime, &replica, options.settings.max_queued_bytes);
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
+        let files = FileCheck::start(&replica, &store, directory.path(), &options.log_directory);
         let receiver = Arc::new(SnapshotReceiver::new(directory));
         let retention = LogRetention {
             replica: replica.clone(),
-            log: replica.log.clone(),
+            files: files.clone(),
             store: store.clone(),
             flusher,
             receiver: receiver.clone(),
@@ -98,6 +101,7 @@ impl RaftHandle {
         let this = Self {
             replica,
             queue,
+            files,
             reads: ReadIndexBatcher::default(),
             runtime,
             service,
@@ -275,6 +279,7 @@ fn spawn_background_tasks(runtime: &Handle, replica: &Arc<Replica>) {
     runtime.spawn(full_disk_transfer::transfer_leadership_when_full(
         replica.clone(),
     ));
+    runtime.spawn(transfer_leadership_when_damaged(replica.clone()));
     runtime.spawn(sync::sync_membership(replica.clone()));
     runtime.spawn(slow_sync::watch_syncs(replica.clone()));
 }

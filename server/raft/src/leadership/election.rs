@@ -15,6 +15,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Action, Observation, Options};
+use crate::damage::Severity;
 use crate::types::{LogId, Vote};
 
 /// How often each voter is polled per heartbeat interval, while an election is likely.
@@ -274,6 +275,9 @@ impl PreVote {
                 .is_some_and(|answer| !answer.knows_leader && goes_first(answer))
         });
         let turns: Duration = earlier.map(|_| turn).sum();
+        // A damaged member goes after all others, although they may wait a turn for it.
+        let round: Duration = rivals().map(|_| turn).sum();
+        let turns = turns + (round + turn) * u32::from(observed.damage > Severity::Intact);
         if is_starting {
             turns + heartbeat * RESTART_HEARTBEAT_INTERVALS + round_trip
         } else if rivals().any(|(_, voter)| voter.round_trip.is_none()) {

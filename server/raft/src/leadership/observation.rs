@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::metrics::RaftServerMetrics;
 
+use crate::damage::Severity;
 use crate::types::{StoredMembership, TypeConfig, Vote};
 
 #[derive(Debug, Clone)]
@@ -22,6 +23,7 @@ pub(crate) struct Observation {
     pub(crate) sync_time: Duration,
     /// Whether a sync of the log hangs while the other members keep up.
     pub(crate) is_log_stalled: bool,
+    pub(crate) damage: Severity,
     /// Whether this member was restored, and has neither voted nor followed a leader since.
     pub(crate) is_newly_restored: bool,
 }

@@ -56,6 +56,7 @@ impl Member {
             round_trip: Duration::ZERO,
             sync_time: Duration::ZERO,
             is_log_stalled: false,
+            damage: Default::default(),
             is_newly_restored: false,
         };
         let started = Instant::now();

@@ -10,6 +10,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
@@ -18,6 +19,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
+use crate::types::error_cause::is_corruption;
 use crate::types::{self, Entry, LogId, Proposal, TypeConfig, Vote};
 
 pub use stream::EntryStream;
@@ -26,6 +28,8 @@ pub use stream::EntryStream;
 const MAX_READ_BYTES: usize = 1 << 20;
 /// Maximum size of the entries that wait for the disk. With more, openraft waits, too.
 const MAX_PENDING_BYTES: usize = 64 << 20;
+/// Pause after a corrupt read.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An entry as the log stores it.
 #[derive(Debug, Clone)]
@@ -171,6 +175,10 @@ impl LogStore {
     /// Returns the entries of a range. Only a chunk of them is in memory at a time.
     pub fn entries(&self, range: Range<u64>) -> EntryStream {
         EntryStream::new(self.wal.clone(), range)
+    }
+
+    pub(crate) fn wal(&self) -> &Wal<LogEntry> {
+        &self.wal
     }
 
     pub fn metrics(&self) -> &wal::Metrics {
@@ -336,10 +344,19 @@ impl RaftLogReader<TypeConfig> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, move |wal| {
+        let read = self.read(start, move |wal| {
             wal.read_limited(start..end, MAX_READ_BYTES)
-        })
-        .await
+        });
+        match read.await {
+            // Only replication reads here. An error would stop raft; without entries it tries again, until another member leads
+            // or the damaged segment is purged.
+            Err(error) if is_corruption(&error) => {
+                tracing::warn!(%error, "failed to read entries for a follower; retrying");
+                Box::pin(tokio::time::sleep(RETRY_INTERVAL)).await;
+                Ok(Vec::new())
+            }
+            result => result,
+        }
     }
 
     async fn get_key_log_ids(

@@ -24,6 +24,7 @@ const MAX_BATCH_WAIT: Duration = Duration::from_millis(1);
 struct WaitingReaders {
     next: Vec<Waiter>,
     running: bool,
+    is_stopped: bool,
     /// The number of readers at which a waiting round starts; 0 if none waits.
     awaited: usize,
 }
@@ -52,6 +53,9 @@ impl ReadIndexBatcher {
         let (sender, receiver) = oneshot::channel();
         let start = {
             let mut state = self.state.lock();
+            if state.is_stopped {
+                return Err(ReadError::Stopped);
+            }
             state.next.push(sender);
             if state.next.len() == state.awaited {
                 self.gathered.notify_one();
@@ -62,6 +66,13 @@ impl ReadIndexBatcher {
             runtime.spawn(self.clone().run(is_expensive, round));
         }
         receiver.await.unwrap_or(Err(ReadError::Stopped))
+    }
+
+    /// Fails the waiting readers and all later ones, because the runtime may run no further round.
+    pub(crate) fn stop(&self) {
+        let mut state = self.state.lock();
+        state.is_stopped = true;
+        state.next.clear();
     }
 
     async fn run<R, F>(self, is_expensive: bool, round: R)

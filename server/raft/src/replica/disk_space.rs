@@ -71,8 +71,8 @@ impl DiskSpace {
         self.set_full(&self.engine_full, matches!(health, Health::NoSpace(_)));
         match health {
             Health::Failed(reason) => self.set_failed(reason, false),
-            Health::Corrupt(reason) => self.set_failed(reason, true),
-            Health::Healthy | Health::NoSpace(_) => {}
+            // After corruption the member is halted, and keeps its vote.
+            Health::Corrupt(_) | Health::Healthy | Health::NoSpace(_) => {}
         }
     }
 
@@ -234,7 +234,7 @@ mod tests {
         disk_space.update_engine_health(&Health::Failed("on fire".into()));
         let failure = disk_space.wait_failed().await;
         assert!(failure.reason.ends_with("on fire") && !failure.is_corruption);
-        disk_space.update_engine_health(&Health::Corrupt("wrong checksum".into()));
+        disk_space.set_failed("wrong checksum", true);
         assert!(disk_space.wait_failed().await.is_corruption);
     }
 }

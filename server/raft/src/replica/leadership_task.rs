@@ -75,6 +75,7 @@ fn observe(replica: &Replica) -> Observation {
         leader_unanswered_for: replica.peers.leader_unanswered_for(),
         round_trip: replica.peers.longest_round_trip(),
         sync_time: replica.log.metrics().last_sync_time(),
+        damage: replica.shared.damage.severity(),
         is_log_stalled: replica.is_log_stalled.load(Relaxed),
         is_newly_restored: replica.is_newly_restored(),
     }

@@ -11,8 +11,9 @@ use crate::replica::Replica;
 impl Replica {
     /// Returns whether this member has lost its leader, so that it may vote for another one.
     pub(crate) fn is_without_leader(&self) -> bool {
-        // When raft has ended, the state machine keeps its last leader.
-        self.shared.leadership().leader == 0 || self.shared.leadership_machine().is_without_leader()
+        // When raft has ended, the state machine keeps its last leader. A halted member hides its leader only from clients.
+        (self.shared.leadership().leader == 0 && !self.shared.damage.is_halted())
+            || self.shared.leadership_machine().is_without_leader()
     }
 
     /// Called when a connection with `from` has ended. If `from` leads and is unreachable, it is lost.

@@ -71,6 +71,7 @@ impl Peer for PeerService {
             version: self.identity.version().to_owned(),
             asker_known: self.identity.has_published(peer_id),
             knows_leader: !self.replica.is_without_leader(),
+            damage: self.replica.shared.damage.severity() as u32,
             has_room: !self.replica.disk_space.is_full(),
             asker_removed: self.replica.shared.members().is_removed(peer_id),
             asker_votes: self.replica.may_vote(peer_id),
@@ -199,6 +200,12 @@ impl Peer for PeerService {
         &self,
         _request: Request<peerpb::MembersRequest>,
     ) -> Result<Response<peerpb::MembersResponse>, Status> {
+        // A joining member would take the id of the one that it replaces.
+        if self.replica.shared.damage.is_halted() {
+            return Err(Status::unavailable(
+                "the member applies no entries, so its list of members is outdated",
+            ));
+        }
         // The leader knows a newly added member first.
         let replica = &self.replica;
         let limit = replica.timeouts.call_timeout / 2 + replica.peers.longest_round_trip() * 4;

@@ -44,8 +44,10 @@ pub(super) fn apply(
     txn.finish_compare_phase();
     let mut body = with_outcomes.then(Vec::new);
     // Errors from here on are not caused by the request, and some of its writes may be done.
-    execute(&mut txn, tables, request, &mut path.iter(), body.as_mut())
-        .map_err(|error| ApplyError::Fatal(FatalError::Store(error)))?;
+    if let Err(error) = execute(&mut txn, tables, request, &mut path.iter(), body.as_mut()) {
+        txn.abandon();
+        return Err(ApplyError::Fatal(FatalError::Store(error)));
+    }
     Ok(AppliedCommand {
         revision: txn.commit(),
         response: Response::Txn {

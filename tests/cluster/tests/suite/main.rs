@@ -8,6 +8,7 @@ mod cluster;
 mod control_planes;
 mod corrupt_files;
 mod crashes;
+mod damage_while_running;
 mod descriptors;
 mod etcd_directory;
 mod failover;

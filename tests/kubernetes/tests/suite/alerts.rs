@@ -54,6 +54,10 @@ metastore_quota_rejections_total,quota="store" 0+1x60
 metastoreStorageErrors 1
 metastore_store_write_errors_total 0+1x60
 
+metastoreDataFilesDamaged 2
+metastore_storage_damage_found_total 0+1x60
+metastore_storage_damage 2+0x60
+
 metastoreStorageStalls 1
 metastore_engine_write_stall_seconds_total 0+30x60
 

@@ -1,0 +1,56 @@
+//! Transfers leadership from a member with damaged files to one with less damage.
+//!
+//! Guarantees that the member keeps leading while no such voter has its log, and that equally damaged members do not pass
+//! leadership around.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metastore_proto::peerpb::HelloResponse;
+
+use crate::damage::Severity;
+use crate::leadership::Event;
+use crate::replica::Replica;
+use crate::wire;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs until the group is stopped.
+pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
+    let shared = &replica.shared;
+    // A halted member publishes no leader.
+    let is_leading = || replica.view().leader == Some(shared.member_id);
+    while !shared.is_stopped() {
+        tokio::select! {
+            biased;
+            () = shared.damage.wait_for(Severity::Repairing) => {}
+            () = shared.wait_stopped() => return,
+        }
+        let committed = replica.log.committed();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let Some(damage) = shared.damage.worst().filter(|_| is_leading()) else {
+            continue;
+        };
+        let is_halted = damage.severity == Severity::Halted;
+        if is_halted && replica.is_sole_voter() {
+            // No quorum needs this process, and the next one may get past the entry.
+            return replica.disk_space.set_failed(&damage.cause, true);
+        }
+        let is_better = |hello: &HelloResponse| {
+            hello.damage < damage.severity as u32
+                && (hello.has_room || is_halted)
+                && hello.last.map(wire::from_log_id) >= committed
+        };
+        let candidates = replica.find_voters(is_better).await;
+        if let Some(target) = replica.most_up_to_date_voter(|id| candidates.contains(&id)) {
+            let member = format!("{target:x}");
+            tracing::warn!(member, "data files are damaged; transferring leadership");
+            shared.record(Event::TransferRequested(target));
+            tokio::time::sleep(replica.timeouts.max_election_time).await;
+            // A failed transfer costs an election, so writes get some time before the next one.
+            if is_leading() && !is_halted {
+                tokio::time::sleep(replica.timeouts.request_timeout).await;
+            }
+        }
+    }
+}

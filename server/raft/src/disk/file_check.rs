@@ -1,0 +1,98 @@
+//! Notices that the files of a running member are gone, and passes each corrupt read on to the task that confirms it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use metastore_mvcc::{Health, Store};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::findings::{Findings, Place};
+use super::scrub;
+use crate::damage::Severity;
+use crate::replica::Replica;
+
+pub(crate) struct FileCheck {
+    pub(super) replica: Arc<Replica>,
+    pub(super) store: Store,
+    pub(super) state_directory: PathBuf,
+    log_directory: PathBuf,
+    /// Where the last corrupt reads began.
+    pub(super) corrupt_reads: Mutex<Vec<Place>>,
+    pub(super) read_failed: Notify,
+    /// What the retention of the log should do next.
+    pub(super) repair: Mutex<Option<Repair>>,
+}
+
+/// How the member gets rid of a damaged file whose content it has elsewhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repair {
+    Flush,
+    /// The log is purged before this index.
+    Purge(u64),
+}
+
+impl FileCheck {
+    /// Confirms the findings of the last run, and starts the scrub.
+    pub(crate) fn start(
+        replica: &Arc<Replica>,
+        store: &Store,
+        state_directory: &Path,
+        log_directory: &Path,
+    ) -> Arc<Self> {
+        let shared = replica.shared.clone();
+        let halt_if_corrupt = move |health: &Health| {
+            if let Health::Corrupt(cause) = health {
+                shared.damage.set(Severity::Halted, cause);
+            }
+        };
+        store.on_health(Arc::new(halt_if_corrupt.clone()));
+        halt_if_corrupt(&store.health());
+        let this = Arc::new(Self {
+            replica: replica.clone(),
+            store: store.clone(),
+            state_directory: state_directory.to_owned(),
+            log_directory: log_directory.to_owned(),
+            corrupt_reads: Mutex::default(),
+            read_failed: Notify::new(),
+            repair: Mutex::default(),
+        });
+        tokio::spawn(scrub::run(this.clone(), Findings::load(this.clone())));
+        this
+    }
+
+    /// Returns whether the member has lost its files, which is final. Call it before anything is written under their paths.
+    pub(crate) fn is_gone(&self) -> bool {
+        let (damage, log) = (&self.replica.shared.damage, self.replica.log.wal());
+        if damage.severity() == Severity::Gone {
+            return true;
+        }
+        let engine = self.store.engine();
+        // A received snapshot replaces the engine before it deletes the directory.
+        let directory = if engine.is_gone() && Arc::ptr_eq(&engine, &self.store.engine()) {
+            &self.state_directory
+        } else if log.is_gone() {
+            &self.log_directory
+        } else {
+            return false;
+        };
+        log.abandon_directory();
+        engine.abandon_directory();
+        let cause = format!(
+            "files in {} were deleted, moved or replaced",
+            directory.display()
+        );
+        damage.set(Severity::Gone, &cause);
+        true
+    }
+
+    /// Collects the corrupt reads of the engine and of the log. To be called regularly.
+    pub(super) fn collect_corrupt_reads(&self) {
+        let state = self.store.engine().take_corrupt_read().map(Place::State);
+        let log = self.replica.log.wal().take_corrupt_read().map(Place::Log);
+        if state.is_some() || log.is_some() {
+            *self.corrupt_reads.lock() = state.into_iter().chain(log).collect();
+            self.read_failed.notify_one();
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The task that slowly reads the state and the log, and keeps the findings up to date. It sleeps between two passes.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use metastore_wal::ScrubPosition;
+
+use super::file_check::FileCheck;
+use super::findings::{Findings, Place, STEP_BYTES, Verdict};
+use crate::damage::Severity;
+
+const STEP_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause after a pass is this many times as long as the pass.
+const PAUSE_FACTOR: u32 = 50;
+/// Also the time before the first pass.
+const MIN_PAUSE: Duration = Duration::from_secs(5 * 60);
+const MAX_PAUSE: Duration = Duration::from_secs(24 * 3600);
+
+struct Scrub {
+    files: Arc<FileCheck>,
+    findings: Findings,
+    /// When the current pass has begun, or the next one begins.
+    start: Instant,
+    /// Where the current pass continues.
+    place: Option<Place>,
+    /// The last segment of the current pass. The log can grow faster than it is read.
+    last_segment: u64,
+}
+
+/// Runs until the group is stopped.
+pub(super) async fn run(files: Arc<FileCheck>, findings: Findings) {
+    let shared = &files.replica.shared;
+    let engine = files.store.engine();
+    // This fails only when the runtime is shut down.
+    let _ = metastore_blocking::spawn_blocking(move || engine.open_files()).await;
+    let mut scrub = Scrub {
+        files: files.clone(),
+        findings,
+        start: Instant::now() + MIN_PAUSE,
+        place: None,
+        last_segment: 0,
+    };
+    let mut was_halted = false;
+    loop {
+        let pause = if scrub.findings.is_pending() || scrub.findings.needs_scrub {
+            STEP_INTERVAL
+        } else {
+            STEP_INTERVAL.max(scrub.start.saturating_duration_since(Instant::now()))
+        };
+        was_halted &= shared.damage.is_halted();
+        tokio::select! {
+            biased;
+            () = shared.wait_stopped() => return,
+            () = shared.damage.wait_for(Severity::Halted), if !was_halted => {
+                was_halted = true;
+                // A compaction of RocksDB does not tell which key it could not read.
+                scrub.findings.needs_scrub = true;
+            }
+            () = files.read_failed.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+        }
+        match metastore_blocking::spawn_blocking(move || scrub.step()).await {
+            Ok(next) => scrub = next,
+            Err(_) => return,
+        }
+    }
+}
+
+impl Scrub {
+    fn step(mut self) -> Self {
+        let corrupt_reads = std::mem::take(&mut *self.files.corrupt_reads.lock());
+        for place in corrupt_reads {
+            self.findings.confirm(place, u64::MAX);
+        }
+        let now = Instant::now();
+        if self.place.is_none()
+            && (std::mem::take(&mut self.findings.needs_scrub) || self.start <= now)
+        {
+            (self.start, self.place) = (now, Some(Place::State(Vec::new())));
+        }
+        self.place = self.place.take().and_then(|place| self.advance(place));
+        self.findings.update();
+        self
+    }
+
+    /// Reads one step. Returns the next place; none at the end of the pass.
+    fn advance(&mut self, mut place: Place) -> Option<Place> {
+        match self.findings.verify(&mut place, STEP_BYTES) {
+            Verdict::Intact { is_end } => {
+                let is_newer = matches!(place, Place::Log(at) if at.segment() > self.last_segment);
+                if !is_end && !is_newer {
+                    return Some(place);
+                }
+            }
+            Verdict::Corrupt(_) => self.findings.confirm(place.clone(), STEP_BYTES),
+            Verdict::Unreadable(error) => tracing::warn!(
+                error,
+                "the scrub failed to read a data file; check the disk"
+            ),
+        }
+        let replica = &self.files.replica;
+        if let Place::State(_) = place {
+            self.last_segment = replica.log.wal().current_segment();
+            return Some(Place::Log(ScrubPosition::default()));
+        }
+        replica.shared.group_metrics.scrubs.inc();
+        self.start =
+            Instant::now() + (self.start.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
+        None
+    }
+}
