@@ -311,7 +311,7 @@ impl RaftHandle {
     /// Stops raft. Everything that was acknowledged is already on disk.
     pub async fn stop(&self) {
         self.replica.shared.set_stopped();
-        self.queue.wake();
+        self.queue.close();
         if let Err(error) = self.replica.raft.try_shutdown().await {
             tracing::warn!(error = %error, "raft did not stop cleanly");
         }
@@ -321,8 +321,6 @@ impl RaftHandle {
         shared.sole_member.clear();
         self.reads.stop();
         shared.waiters.fail_all(ProposeError::Stopped);
-        self.queue
-            .expire(Instant::now(), Duration::ZERO, |_| ProposeError::Stopped);
     }
 
     /// Resolves when raft must be stopped, because its core, the log or the engine has failed, or their files are gone.

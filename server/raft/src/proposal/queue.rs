@@ -119,6 +119,7 @@ struct Lanes {
     bytes: usize,
     /// Whether the last batch of clients was cheap.
     is_expensive_next: bool,
+    is_closed: bool,
 }
 
 impl Lanes {
@@ -172,7 +173,7 @@ impl Queue {
         }
     }
 
-    /// Adds a command, or returns an error if the queue is full.
+    /// Adds a command, or returns an error if the queue is full or closed.
     pub(crate) fn push(
         &self,
         command: Command,
@@ -192,6 +193,9 @@ impl Queue {
         };
         let end = flow.map(|flow| &flow.ends[lane]);
         let mut queued = self.queued.lock();
+        if queued.is_closed {
+            return Err(ProposeError::Stopped);
+        }
         let (count, now) = (queued.len(), queued.lanes[lane].now);
         let start = end.map_or(0, |end| end.load(Relaxed).max(now));
         let may_use_reserve = start.saturating_sub(now) < MAX_RESERVE_BACKLOG;
@@ -226,6 +230,9 @@ impl Queue {
     pub(crate) fn put_back(&self, batch: Batch) {
         let cost = batch.cost / batch.commands.len().max(1) as u64;
         let mut queued = self.queued.lock();
+        if queued.is_closed {
+            return;
+        }
         for (command, waiter) in batch.commands.into_iter().zip(batch.waiters).rev() {
             let bytes = command.encoded_len();
             queued.bytes += bytes;
@@ -241,6 +248,15 @@ impl Queue {
             });
         }
         drop(queued);
+        self.wake();
+    }
+
+    /// Drops all commands, and rejects later ones. Their callers get [`ProposeError::Stopped`].
+    pub(crate) fn close(&self) {
+        *self.queued.lock() = Lanes {
+            is_closed: true,
+            ..Lanes::default()
+        };
         self.wake();
     }
 

@@ -214,13 +214,9 @@ async fn a_member_acknowledges_nothing_in_a_replaced_directory_and_leaves_it_alo
                 .success()
         );
         let files = files_in(&directory)?;
-        ensure!(
-            lazy_clients(member.client_url())?
-                .kv
-                .put(put("late", ""))
-                .await
-                .is_err()
-        );
+        let mut clients = lazy_clients(member.client_url())?;
+        let late = tokio::time::timeout(WAIT, clients.kv.put(put("late", "")));
+        ensure!(late.await?.is_err());
         wait_for_metric(member, DAMAGE, 4.0).await?;
         expect_report(member, "metastore: data files are gone").await?;
         member.stop().await?;
