@@ -118,7 +118,9 @@ fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodP
         .map(exit_error)
         .unwrap_or_default();
     if let Some(start) = DIVERGED_ERRORS.iter().find_map(|text| error.find(text)) {
-        return Some(PodProblem::Diverged(shorten(&error[start..])));
+        // The advice after the first sentence is for members without an operator.
+        let fact = error[start..].split(". ").next().unwrap_or_default();
+        return Some(PodProblem::Diverged(shorten(fact)));
     }
     let reason = waits_for(container);
     let missing =

@@ -80,12 +80,12 @@ fn a_member_with_another_history_is_kept_until_a_user_replaces_it() -> Result<()
     for ordinal in [0, 1] {
         run_in_volume(&cluster.member(ordinal), "rm -r data; mv earlier data")?;
     }
-    run_in_volume(&name, "rm data/member/LOCK; mkdir data/member/LOCK")?;
+    run_in_volume(&name, "rm data/member/LOCK; ln -s LOCK data/member/LOCK")?;
     cluster.change(&json!({ "hibernated": false }))?;
     wait_until("a write", TIMEOUT, || {
         Ok(cluster.etcdctl(&["put", "history", "second"]).ok())
     })?;
-    run_in_volume(&name, "rmdir data/member/LOCK")?;
+    run_in_volume(&name, "rm data/member/LOCK")?;
 
     cluster.wait_for_reason("Degraded", "HistoryDiverged", TIMEOUT)?;
     ensure!(cluster.members()? == before, "a member was replaced");
