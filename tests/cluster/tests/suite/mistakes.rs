@@ -4,7 +4,35 @@ use std::env;
 use std::num::NonZeroUsize;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::{mistakes, soak};
+use metastore_cluster_tests::mistakes::{self, Motif};
+use metastore_cluster_tests::soak;
+
+/// Release 0d5b666 fails each of these sequences, in the motif beside it. None of them starts the previous release.
+const SEEDS: [(u64, Motif); 6] = [
+    // An emptied member elects a lagging one.
+    (12, Motif::LossBesideLaggingMember),
+    // Revisions are used again.
+    (51, Motif::ForcedCluster),
+    // etcd serves its outdated files.
+    (26, Motif::EtcdAfterSwitch),
+    // A flipped bit is restored.
+    (69, Motif::BadArchive),
+    // A flipped bit in `CURRENT` makes the start delete the state.
+    (183, Motif::RandomSteps),
+    // A newest segment of zeros is dropped.
+    (372, Motif::DamagedFile),
+];
+
+#[test]
+fn serves_the_right_data_or_none() -> Result<()> {
+    for (seed, motif) in SEEDS {
+        ensure!(
+            mistakes::motifs(seed).contains(&motif),
+            "seed {seed} no longer has {motif:?}: select one that fails with 0d5b666"
+        );
+    }
+    mistakes::run(&SEEDS.map(|(seed, _)| seed), SEEDS.len())
+}
 
 /// `METASTORE_MISTAKES` selects seeds, such as `1..1001` or `7,12`, and `METASTORE_MISTAKES_PARALLEL` how many run at a time.
 #[test]

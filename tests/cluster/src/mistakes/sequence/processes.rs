@@ -121,6 +121,8 @@ impl Sequence {
             if let Some(binary) = self.checker.binary(node)
                 && !process.is_running()
             {
+                // The last lines can still be in the pipe.
+                let _ = process.wait_for_line(|_| false, TIMEOUT).await;
                 let exit = process.wait(TIMEOUT).await?;
                 let lines = process.lines();
                 let last = lines
