@@ -73,10 +73,7 @@ impl Checker {
     /// Judges a member that has exited by itself, before [`Self::check_end`].
     pub(crate) fn check_refusal(&mut self, node: Node, has_reason: bool) -> Verdict {
         let is_tested = self.binary(node) == Some(Binary::Tested);
-        require(
-            has_reason || !is_tested || self.is_tainted,
-            Violation::NoReason(node),
-        )?;
+        require(has_reason || !is_tested, Violation::NoReason(node))?;
         require(!self.must_run(node), Violation::FalseAlarm(node))?;
         if self.is_founder_in_contact(node) && !self.disks[node].has(Mark::Emptied) {
             self.mark(node, Mark::Contacted);

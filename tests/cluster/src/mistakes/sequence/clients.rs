@@ -41,8 +41,13 @@ impl Sequence {
         let mut views = BTreeMap::new();
         loop {
             let responses = join_all(nodes.iter().map(|node| self.request_view(*node))).await;
-            // A member that has exited meanwhile can no longer object to a loss.
-            self.reap().await?;
+            // A member that has exited meanwhile can no longer object to a loss. But its own response came first.
+            let answered = nodes
+                .iter()
+                .zip(&responses)
+                .filter(|(_, response)| response.is_ok());
+            self.reap_except(&Vec::from_iter(answered.map(|(node, _)| *node)))
+                .await?;
             for (node, response) in std::mem::take(&mut nodes).into_iter().zip(responses) {
                 let limit = if self.checker.must_serve(node) {
                     TIMEOUT
@@ -67,6 +72,7 @@ impl Sequence {
                 }
             }
             if nodes.is_empty() {
+                self.reap().await?;
                 views.retain(|node, _| self.checker.binary(*node).is_some());
                 return Ok(views);
             }

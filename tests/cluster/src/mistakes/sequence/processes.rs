@@ -116,7 +116,12 @@ impl Sequence {
 
     /// Judges the members that have exited by themselves.
     pub(super) async fn reap(&mut self) -> Result<()> {
-        for node in self.checker.running_nodes() {
+        self.reap_except(&[]).await
+    }
+
+    pub(super) async fn reap_except(&mut self, spared: &[Node]) -> Result<()> {
+        let running = self.checker.running_nodes().into_iter();
+        for node in running.filter(|node| !spared.contains(node)) {
             let process = self.cluster.member(node).process()?;
             if let Some(binary) = self.checker.binary(node)
                 && !process.is_running()
