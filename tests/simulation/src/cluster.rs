@@ -101,6 +101,13 @@ impl Cluster {
         self.world.kill(address, has_power_failure)
     }
 
+    /// Gives a member the configuration of one that has founded the cluster alone.
+    pub(crate) fn forget_other_founders(&mut self, address: Address) {
+        if let Some(config) = self.configs.get_mut(&address) {
+            config.members.retain(|at, _| *at == address);
+        }
+    }
+
     /// Starts the member that was added as `id`.
     pub(crate) fn start_added_member(&mut self, address: Address, id: u64) -> Result<()> {
         let others = self.configs.iter().map(|(at, other)| (*at, other.id));

@@ -21,8 +21,8 @@ use rand::seq::IndexedRandom as _;
 use rustix::io::Errno;
 
 use crate::{clock, trace};
-pub(crate) use files::FileChange;
 use files::Files;
+pub(crate) use files::{Accident, FileChange};
 
 /// The maximum time that a sync takes on a disk that is not slow. After this time, each sync notices a failure.
 pub(crate) const MAX_SYNC_TIME: Duration = Duration::from_millis(20);
@@ -103,6 +103,19 @@ pub(crate) fn end_process(process: &'static str, has_power_failure: bool) -> Res
         disk.files.lose(loss.unwrap_or(Loss::Random))?;
     }
     disk.faults.steps_until_failure = None;
+    DISKS.with_borrow_mut(|disks| disks.insert(process, disk));
+    Ok(())
+}
+
+pub(crate) fn copy(process: &str) -> Accident {
+    with_disk(process, |disk| disk.files.copy()).unwrap_or(Accident::Emptied)
+}
+
+pub(crate) fn damage(process: &'static str, accident: Accident) -> Result<()> {
+    let mut disk = DISKS
+        .with_borrow_mut(|disks| disks.remove(process))
+        .context("the process has no disk")?;
+    disk.files.damage(accident)?;
     DISKS.with_borrow_mut(|disks| disks.insert(process, disk));
     Ok(())
 }

@@ -175,6 +175,16 @@ impl World {
         disk::create(NAMES[address])
     }
 
+    /// Returns the accident that brings back the current files of a process.
+    pub(crate) fn copy_disk(&self, address: Address) -> disk::Accident {
+        disk::copy(NAMES[address])
+    }
+
+    /// Changes the files of a process that does not run.
+    pub(crate) fn damage_disk(&self, address: Address, accident: disk::Accident) -> Result<()> {
+        disk::damage(NAMES[address], accident)
+    }
+
     /// Returns the faults of the disk of a process.
     pub(crate) fn disk(&self, address: Address) -> DiskFaults {
         disk::faults(NAMES[address])

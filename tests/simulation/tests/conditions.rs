@@ -5,15 +5,17 @@ use std::process::Command;
 /// Simulates three and five members. The leader of the first is killed, and that of the second loses its power.
 fn endures(conditions: &str) {
     for (seed, members) in [(1, 3), (2, 5)] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_metastore-simulation"));
-        command.args([format!("--seed={seed}"), format!("--members={members}")]);
-        let ended = command
-            .args(["--seconds=30", "--conditions", conditions])
-            .output();
-        let ended = ended.expect("started");
-        let error = String::from_utf8_lossy(&ended.stderr);
-        assert!(ended.status.success(), "{conditions}: {error}");
+        simulate(seed, members, 30, conditions);
     }
+}
+
+fn simulate(seed: u64, members: usize, seconds: u32, conditions: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_metastore-simulation"));
+    command.args([format!("--seed={seed}"), format!("--members={members}")]);
+    command.args([&format!("--seconds={seconds}"), "--conditions", conditions]);
+    let ended = command.output().expect("started");
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.success(), "{conditions}: {error}");
 }
 
 #[test]
@@ -49,6 +51,19 @@ fn no_new_connections() {
 fn hanging_syncs() {
     endures("hanging-sync:2");
     endures("hanging-sync:5");
+}
+
+#[test]
+fn lost_data() {
+    for kind in [
+        "emptied",
+        "emptied-founder",
+        "flipped-bit",
+        "rolled-back",
+        "two-histories",
+    ] {
+        simulate(1, 3, 2, &format!("{kind}:2000"));
+    }
 }
 
 #[test]

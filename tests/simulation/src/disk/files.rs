@@ -7,11 +7,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use metastore_disk_model::{Content, Disk, Event, Loss, Number, ROOT};
 use metastore_engine::parent_directory;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use rand::seq::IteratorRandom as _;
 use rustix::fs::{AtFlags, CWD, fstat, statat};
 
 /// A change that a system call has made.
@@ -38,6 +39,14 @@ pub(crate) enum FileChange<'a> {
     Synced(BorrowedFd<'a>),
 }
 
+/// A change of durable data.
+pub(crate) enum Accident {
+    Emptied,
+    /// In a byte that is not zero, because most of a log segment is unused.
+    FlippedBit,
+    RolledBack(Disk),
+}
+
 pub(super) struct Files {
     root: PathBuf,
     model: Disk,
@@ -62,6 +71,43 @@ impl Files {
         let mut random = StdRng::seed_from_u64(rand::random());
         self.model = self.model.cut(loss, &mut random);
         self.write_model()
+    }
+
+    pub(super) fn copy(&self) -> Accident {
+        Accident::RolledBack(self.model.clone())
+    }
+
+    pub(super) fn damage(&mut self, accident: Accident) -> Result<()> {
+        match accident {
+            Accident::Emptied => self.model = Disk::default(),
+            Accident::RolledBack(copy) => self.model = copy,
+            Accident::FlippedBit => self.flip_bit()?,
+        }
+        self.write_model()
+    }
+
+    fn flip_bit(&mut self) -> Result<()> {
+        let places = self.paths().into_iter().filter_map(|(_, number)| {
+            let content = self.model.content(number)?;
+            let bytes = (0..).zip(content.read(0, content.bytes() as usize));
+            Some((
+                number,
+                bytes
+                    .filter(|(_, byte)| *byte != 0)
+                    .choose(&mut rand::rng())?,
+            ))
+        });
+        let (number, (offset, byte)) = places
+            .choose(&mut rand::rng())
+            .context("the disk has no data")?;
+        let data = [byte ^ (1_u8 << rand::random_range(0..8_u8))].into();
+        self.model.apply(&Event::Write {
+            number,
+            offset,
+            data,
+        });
+        self.model.apply(&Event::SyncFile(number));
+        Ok(())
     }
 
     fn write_model(&mut self) -> Result<()> {

@@ -2,6 +2,7 @@
 //! connections. They are no faults, so the cluster must keep its leader and execute every request meanwhile.
 
 mod hanging_sync;
+mod lost_data;
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,6 +42,30 @@ enum Kind {
     NoNewConnections,
     /// For a while, no sync returns on so many members, the leader first. The leader may change.
     HangingSync,
+    /// One member has an empty disk. With this kind and the following ones, all members restart at most so many
+    /// milliseconds apart.
+    Emptied,
+    /// One member has an empty disk, and founds the cluster alone.
+    EmptiedFounder,
+    /// One bit of a member's files changes.
+    FlippedBit,
+    /// One member has an older copy of its disk.
+    RolledBack,
+    /// Such a member elects a lagging one before the intact ones return.
+    TwoHistories,
+}
+
+impl Kind {
+    fn loses_data(self) -> bool {
+        matches!(
+            self,
+            Self::Emptied
+                | Self::EmptiedFounder
+                | Self::FlippedBit
+                | Self::RolledBack
+                | Self::TwoHistories
+        )
+    }
 }
 
 /// A condition of all members.
@@ -82,8 +107,6 @@ impl Condition {
                 .network
                 .set_bandwidth(self.value.saturating_mul(1_000)),
             Kind::Throttle => cluster.world.set_throttle(time),
-            // The members have to connect first.
-            Kind::NoNewConnections | Kind::HangingSync => {}
             Kind::Sync => {
                 for address in cluster.addresses() {
                     cluster
@@ -91,6 +114,8 @@ impl Condition {
                         .change_disk(address, |disk| disk.min_sync_time = time);
                 }
             }
+            // The members have to connect first.
+            _ => {}
         }
     }
 
@@ -119,6 +144,17 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     if let Some(condition) = find(Kind::HangingSync) {
         hanging_sync::check(&mut cluster, condition.value as usize)?;
     }
+    let loss = plan
+        .conditions
+        .iter()
+        .find(|condition| condition.kind.loses_data());
+    if let Some(loss) = loss {
+        lost_data::check(
+            &mut cluster,
+            loss.kind,
+            Duration::from_millis(loss.value.into()),
+        )?;
+    }
     let no_connections = find(Kind::NoNewConnections);
     if let Some(condition) = no_connections {
         // The links that end with a restart have to be opened again, too.
@@ -131,7 +167,7 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
         cluster.world.network.reject_new_connections();
     }
     let (leader, mut responses) = check_service(&mut cluster, plan)?;
-    if plan.members > 2 {
+    if plan.members > 2 && loss.is_none() {
         let lagging = no_connections
             .map(|_| leave_follower_behind(&mut cluster, leader))
             .transpose()?;
