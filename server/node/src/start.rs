@@ -173,8 +173,10 @@ impl Node {
 
     async fn catch_up_and_publish(&self, name: &str, client_urls: &[String]) {
         while self.can_catch_up() {
-            if self.read_barrier().await.is_ok() && self.inner.raft.confirm_history().await {
-                break;
+            match self.read_barrier().await {
+                Ok(_) if self.inner.raft.confirm_history().await => break,
+                Ok(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+                Err(_) => {}
             }
         }
         self.simple_tokens().caught_up();

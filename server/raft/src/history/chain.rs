@@ -61,7 +61,10 @@ pub(crate) fn extend(history: &mut History, link: Link<'_>) -> HistoryRun {
     run.checksum = crc32c::crc32c_append(run.checksum, &link.revision.to_le_bytes());
     if let Some(proposal) = link.proposal {
         run.checksum = crc32c::crc32c_append(run.checksum, proposal);
-        run.first_proposal = run.first_proposal.or(Some(end_of(run)));
+        run.first_proposal.get_or_insert_with(|| Checkpoint {
+            end: index + 1,
+            checksum: crc32c::crc32c(proposal),
+        });
     }
     if run.end.is_multiple_of(CHECKPOINT_INTERVAL) {
         // A multiple of 2^n stays for 4 * 2^n entries, so a member that lags has some of the same checkpoints.

@@ -14,6 +14,11 @@ pub(crate) enum Difference {
     /// The entries below this index are not all equal.
     #[error("they have committed different entries at or before index {0}")]
     Entries(u64),
+    /// Unlike `Entries`, this can be a fault of either member's apply.
+    #[error("their checksums differ at index {0}")]
+    Checksum(u64),
+    #[error("one still leads in term {0}, and the other has committed entries of a later term")]
+    Term(u64),
     #[error("they have had different leaders in term {0}")]
     Leaders(u64),
     #[error("only one of them knows the other as a member")]
@@ -31,12 +36,14 @@ pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Differe
     if (both_ways.clone()).any(|(one, other)| one.is_imported && began_empty(other)) {
         return Some(Difference::Import);
     }
-    let ends = both_ways.filter_map(|(one, other)| {
-        one.runs.iter().find_map(|run| {
-            find_other_checksum(run, one, other).or_else(|| find_later_term(run, other))
-        })
+    let forks = both_ways.filter_map(|(one, other)| {
+        let find = |run| find_other_proposal(run, other).or_else(|| find_later_term(run, other));
+        one.runs.iter().find_map(find)
     });
-    ends.min().map(Difference::Entries)
+    forks.min().map(Difference::Entries).or_else(|| {
+        let find = |run| find_other_checksum(run, one, other);
+        one.runs.iter().find_map(find).map(Difference::Checksum)
+    })
 }
 
 /// A member without a state has no origin yet, and the first release reports none.
@@ -80,16 +87,21 @@ fn find_later_term(run: &HistoryRun, other: &History) -> Option<u64> {
     (index < run.end).then(|| index + 1)
 }
 
-/// Compares a run of `history` with the run of `other` that begins at the same entry.
-fn find_other_checksum(run: &HistoryRun, history: &History, other: &History) -> Option<u64> {
+/// Returns the run of `other` that begins at the same entry.
+fn twin_of<'a>(run: &HistoryRun, other: &'a History) -> Option<&'a HistoryRun> {
     let key = |run: &HistoryRun| (run.term, run.start);
-    let twin = &other.runs[other.runs.binary_search_by_key(&key(run), key).ok()?];
-    if let Some(first) = run.first_proposal
-        && first.end <= twin.end
-        && twin.first_proposal != Some(first)
-    {
-        return Some(first.end);
-    }
+    other
+        .runs
+        .get(other.runs.binary_search_by_key(&key(run), key).ok()?)
+}
+
+fn find_other_proposal(run: &HistoryRun, other: &History) -> Option<u64> {
+    let (first, twin) = (run.first_proposal?, twin_of(run, other)?);
+    (first.end <= twin.end && twin.first_proposal != Some(first)).then_some(first.end)
+}
+
+fn find_other_checksum(run: &HistoryRun, history: &History, other: &History) -> Option<u64> {
+    let twin = twin_of(run, other)?;
     let differs = |own: &Checkpoint| {
         checkpoints(twin, other).any(|other| other.end == own.end && other != *own)
     };

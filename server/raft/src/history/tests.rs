@@ -87,16 +87,24 @@ fn verdicts(local: &Local, vote: Option<Vote>, report: &HistoryReport) -> [Verdi
 #[test]
 fn different_entries_are_found_although_the_numbers_are_equal() {
     let long = |middle, length| format!("|{}{middle}{}", "a".repeat(100), "a".repeat(length));
-    for (one, other, index) in [
-        (applied("|abc"), applied("|a|bcd"), 3),
-        (applied("|a|b"), applied("|a|cde|f"), 4),
-        (applied("|.a"), applied("|abc"), 2),
-        (applied("|abc"), applied("|abd"), 4),
-        (applied(&long('x', 1000)), applied(&long('y', 1500)), 512),
-        (upgraded("|abcde", 6), upgraded("|a|b", 4), 4),
+    for (one, other, difference) in [
+        (applied("|abc"), applied("|a|bcd"), Difference::Entries(3)),
+        (applied("|a|b"), applied("|a|cde|f"), Difference::Entries(4)),
+        (applied("|.a"), applied("|abc"), Difference::Entries(2)),
+        (
+            upgraded("|abcde", 6),
+            upgraded("|a|b", 4),
+            Difference::Entries(4),
+        ),
+        (applied("|abc"), applied("|abd"), Difference::Checksum(4)),
+        (
+            applied(&long('x', 1000)),
+            applied(&long('y', 1500)),
+            Difference::Checksum(512),
+        ),
     ] {
-        assert_eq!(find(&one, &other), Some(Difference::Entries(index)));
-        assert_eq!(find(&other, &one), Some(Difference::Entries(index)));
+        assert_eq!(find(&one, &other), Some(difference));
+        assert_eq!(find(&other, &one), Some(difference));
     }
 }
 
@@ -112,7 +120,7 @@ fn the_same_entries_on_different_stores_are_a_difference() {
             },
         );
     }
-    assert!(find(&report_of(history), &applied("|abc")).is_some());
+    assert!(find(&report_of(history), &applied("|a")).is_some());
 }
 
 #[test]
@@ -262,15 +270,37 @@ fn a_sole_voter_stops_for_its_grown_cluster_unless_an_administrator_has_separate
         ..founder("|a")
     };
     assert!(!stops(&starting, applied("|abc")));
-    let mut with_learner = founder("|a|");
+    let mut with_learner = founder("|ab|");
     with_learner.report.members.push(2);
-    assert!(!stops(
-        &with_learner,
-        HistoryReport {
+    for (learner, is_proof) in [
+        ("|ab", false),
+        ("|ax", false),
+        ("|abc", true),
+        ("|ab|c", true),
+    ] {
+        let report = HistoryReport {
             voters: 1,
-            ..applied("|abc")
-        }
-    ));
+            ..applied(learner)
+        };
+        assert_eq!(stops(&with_learner, report), is_proof, "{learner}");
+    }
+}
+
+#[test]
+fn an_upgraded_member_does_not_depose_a_quorum_that_has_begun_again() {
+    let local = Local {
+        report: upgraded("|abc|d", 6),
+        ..member("|abc|d")
+    };
+    let (vote, found) = (Some(Vote::new_committed(1, 2)), Difference::Term(1));
+    assert_eq!(
+        verdicts(&local, vote, &leading("|x")),
+        [Verdict::Reject(found), Verdict::Diverged(found)]
+    );
+    let mut reports = PeerReports::new(CONFIRMATION_TIME);
+    let [_, without_quorum] = [leading("|a"), applied("|a")]
+        .map(|report| reports.judge(Instant::now(), &local, (2, vote), report));
+    assert_eq!(without_quorum, Verdict::Accept);
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(crate) enum Verdict {
     Reject(Difference),
     /// This member stops: it has no data, but has run before.
     Emptied,
-    /// This member stops: it is the only voter in its own data, but the cluster has grown since.
+    /// This member stops: it is the only voter in its own data, which is not the newest of its cluster.
     Outdated(Difference),
     /// This member stops: the sender leads a quorum with another history.
     Diverged(Difference),
@@ -90,11 +90,15 @@ impl PeerReports {
             *peer = Peer::default();
         }
         // The checkpoint that has proved a difference expires, but the difference stays as long as both states do.
-        let known = peer.difference.filter(|_| report.applied.is_some());
+        let known = peer.difference.filter(|known| match known {
+            // A former leader of this history soon notices that it has no quorum.
+            Difference::Term(_) => report.is_leader && vote.is_none(),
+            _ => report.applied.is_some(),
+        });
         let found = difference::find(&local.report, &report)
             .or(known)
             .or_else(|| check_leader(local, vote?, &report))
-            .or_else(|| is_stranger(local, id, &report).then_some(Difference::Members));
+            .or_else(|| check_sole_voter(local, id, &report));
         let leads = found.is_some() && !local.has_leader && leads_this_cluster(local, &report);
         *peer = Peer {
             report,
@@ -106,7 +110,7 @@ impl PeerReports {
         let is_confirmed = |since| now - since >= self.confirmation_time;
         match found {
             None => Verdict::Accept,
-            Some(found) if is_outdated(local, id, &peer.report) => Verdict::Outdated(found),
+            Some(found) if is_outdated(local, id, &peer.report, found) => Verdict::Outdated(found),
             Some(found) if peer.leads_since.is_some_and(is_confirmed) => Verdict::Diverged(found),
             Some(found) => Verdict::Reject(found),
         }
@@ -133,7 +137,11 @@ impl PeerReports {
     /// Returns a member of this history that has applied an entry which the candidate lacks.
     pub(crate) fn find_witness(&self, local: &Local, candidate: &HistoryReport) -> Option<u64> {
         let others = self.peers.iter().filter(|(id, peer)| {
+            // A founder that was rolled back commits entries by itself.
+            let is_fork =
+                peer.report.voters == 1 && difference::find(candidate, &peer.report).is_some();
             local.report.members.contains(id)
+                && !is_fork
                 && peer.difference.is_none()
                 && difference::find(&local.report, &peer.report).is_none()
         });
@@ -147,6 +155,9 @@ impl PeerReports {
 /// were committed before. A new leader has not applied anything yet that could show a difference.
 fn check_leader(local: &Local, vote: Vote, report: &HistoryReport) -> Option<Difference> {
     let term = vote.leader_id.term;
+    if report.is_leader && local.committed.is_some_and(|entry| entry.term > term) {
+        return Some(Difference::Term(term));
+    }
     let own = local.vote.filter(|own| own.leader_id.term <= term)?;
     if own.committed && own.leader_id.term == term && own != vote {
         return Some(Difference::Leaders(term));
@@ -155,20 +166,35 @@ fn check_leader(local: &Local, vote: Vote, report: &HistoryReport) -> Option<Dif
     lacks(report, committed).then_some(Difference::Entries(committed.index + 1))
 }
 
+/// Checks that the sender has nothing that the only voter lacks.
+fn check_sole_voter(local: &Local, id: u64, report: &HistoryReport) -> Option<Difference> {
+    if is_stranger(local, id, report) {
+        return Some(Difference::Members);
+    }
+    let last = last_applied(report).filter(|_| local.voters == [local.id])?;
+    lacks(&local.report, last).then_some(Difference::Entries(last.index + 1))
+}
+
 /// Returns whether the sender has data of this cluster, although its only voter has never added it.
 fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
     let is_known = local.report.members.contains(&id) || local.removed.contains(&id);
     local.voters == [local.id] && local.has_replayed && !is_known && report.origin.is_some()
 }
 
-/// Returns whether a sender with another history proves that this member is not the only voter that it takes itself for.
+/// Returns whether a sender with another history proves that this member, the only voter in its own data, has lost data.
 /// It does not if an administrator has separated them, by a restore or by removing members.
-fn is_outdated(local: &Local, id: u64, report: &HistoryReport) -> bool {
+fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference) -> bool {
     let own_origin = local.report.origin.filter(|origin| *origin != 0);
     let is_separated = !difference::is_same_origin(own_origin, report.origin)
         || (report.members.iter().chain([&id])).any(|id| local.removed.contains(id));
-    let has_grown = report.voters > 1 || is_stranger(local, id, report);
-    local.voters == [local.id] && report.members.contains(&local.id) && has_grown && !is_separated
+    let is_proof = is_stranger(local, id, report)
+        || match found {
+            Difference::Entries(_) => true,
+            Difference::Term(_) => false,
+            // A learner can differ by its own fault.
+            _ => report.voters > 1,
+        };
+    local.voters == [local.id] && report.members.contains(&local.id) && is_proof && !is_separated
 }
 
 /// A founder that has lost its data leads, too, but only itself.

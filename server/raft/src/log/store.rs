@@ -153,6 +153,13 @@ impl LogStore {
         })
     }
 
+    /// Returns whether another entry is known to be committed at the index of this one.
+    pub(crate) fn has_committed_other(&self, id: LogId) -> bool {
+        self.committed().is_some_and(|committed| {
+            id.index <= committed.index && (id > committed || !self.covers(id))
+        })
+    }
+
     fn contains(&self, id: LogId) -> bool {
         self.wal.with_summary(|log| log.term_at(id.index)) == Some(position(id).term)
     }

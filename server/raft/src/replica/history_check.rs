@@ -24,12 +24,14 @@ use crate::timeouts::Timeouts;
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
 
+/// The operator looks for this text.
+const DIVERGED_MESSAGE: &str = "this member differs from a quorum";
 const RESTORE_ADVICE: &str = "To restore the cluster, stop all members, and restore each from the same snapshot with the \
     same tool. To repair only this member, remove it from the cluster, delete its data, and add it again";
 const DIVERGED_ADVICE: &str = "The files of this member are unchanged, and may have the only copy of acknowledged writes: \
     save them with `metastore snapshot save --data-dir`. To keep the data of the others, remove this member from the \
-    cluster, move its data away, and add it again. To keep this data, stop the others, and start this member with \
-    --force-new-cluster";
+    cluster, move its data away, and add it again. To keep this data, stop the others, move their data away, and start \
+    this member with --force-new-cluster";
 
 /// The result of a check. The error is the reason with which a request is rejected.
 pub(crate) type Checked = Result<(), String>;
@@ -197,6 +199,33 @@ impl Replica {
         self.history.fail_permanently(reason, Some(lost.index))
     }
 
+    /// Checks the entries that a leader of an earlier version names, which sends no report.
+    pub(crate) fn check_entries(&self, request: &AppendEntriesRequest<TypeConfig>) -> Checked {
+        let mut ids = request
+            .prev_log_id
+            .into_iter()
+            .chain(request.entries.iter().map(|entry| entry.log_id));
+        let other = ids.find(|id| self.log.has_committed_other(*id));
+        let Some(other) = other.filter(|_| Some(request.vote) >= self.log.vote()) else {
+            return Ok(());
+        };
+        let leader = request.vote.leader_id.voted_for;
+        let fact = format!(
+            "member {:x}{} and its leader {leader:x} have different data, because {}",
+            self.shared.member_id,
+            describe(&self.history.recorder.report()),
+            Difference::Entries(other.index + 1)
+        );
+        let has_other_leader = ![0, leader].contains(&self.shared.leadership().leader);
+        if has_other_leader || request.leader_commit < Some(other) {
+            return Err(fact);
+        }
+        self.history.fail(
+            format!("{DIVERGED_MESSAGE}: {fact}. {DIVERGED_ADVICE}"),
+            false,
+        )
+    }
+
     /// Returns whether the entries that this member has applied are those of its leader, as far as it can tell. Without a
     /// leader, it must agree with all members.
     pub(crate) fn has_history_of_cluster(&self) -> bool {
@@ -259,7 +288,7 @@ impl Replica {
                     _ => DIVERGED_ADVICE,
                 };
                 let fact = fact(difference);
-                let reason = format!("this member differs from a quorum: {fact}. {advice}");
+                let reason = format!("{DIVERGED_MESSAGE}: {fact}. {advice}");
                 history.fail(reason, false)
             }
         }

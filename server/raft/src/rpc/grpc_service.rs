@@ -124,8 +124,8 @@ impl Peer for PeerService {
     ) -> Result<Response<peerpb::HashKvResponse>, Status> {
         let revision = request.into_inner().revision;
         let response = query::hash_kv_response(self.store.clone(), revision).await?;
-        // This member is about to stop, and an alarm would stop the writes of the others.
-        if !self.replica.has_history_of_cluster() {
+        // This member is the one to stop. Its hash would raise an alarm on the others, or keep them from starting.
+        if self.replica.has_always_been_alone() || !self.replica.has_history_of_cluster() {
             return Err(Status::failed_precondition(
                 "the member has another history",
             ));

@@ -97,10 +97,14 @@ impl PeerRequestHandler {
                 Box::pin(replica.call_hello(leader)).await;
                 return Err(rejection(Reason::Unavailable, JUST_RESTORED_MESSAGE));
             }
+            let has_report = !matches!(evidence, Evidence::Origin(_));
             let unavailable = |reason| rejection(Reason::Unavailable, reason);
             replica
                 .check_leader(request.vote, evidence)
                 .map_err(unavailable)?;
+            if !has_report {
+                replica.check_entries(&request).map_err(unavailable)?;
+            }
             if is_heartbeat && !is_question {
                 replica.check_acknowledged(&request).map_err(unavailable)?;
             }
