@@ -132,6 +132,11 @@ impl<'e> HistoryCheck<'e> {
     /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns whether anything has
     /// connected the archive with the snapshot.
     pub(super) fn finish(&self, newest: i64) -> anyhow::Result<bool> {
+        // A member that is past the snapshot has applied its compaction.
+        let lacks_compaction = self.hashes.iter().any(|hash| {
+            hash.hash_revision > self.snapshot && hash.compact_revision.max(0) < self.compacted
+        });
+        ensure!(!lacks_compaction, self.mismatch(self.compacted));
         let comparable = self.hashes.iter().filter(|hash| {
             (1..=newest).contains(&hash.hash_revision)
                 && (self.compacted..=hash.hash_revision).contains(&hash.compact_revision)

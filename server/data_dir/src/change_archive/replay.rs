@@ -198,7 +198,9 @@ impl<'e> ChangeReplay<'e> {
             self.end = self.last;
         }
         self.timeline.add_changes(&piece, self.end);
-        self.compact_revision = self.compact_revision.max(piece.compact_revision);
+        if !matches!(self.target, RecoveryTarget::Time(time) if piece.heard_ms > time) {
+            self.compact_revision = self.compact_revision.max(piece.compact_revision);
+        }
         if let Some(response) = piece.changes {
             self.apply_changes(response)?;
         }

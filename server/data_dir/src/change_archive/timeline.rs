@@ -127,7 +127,7 @@ impl Timeline {
             _ if time_ms <= self.covered_ms => Ok(()),
             Some(next) if !self.is_late(next) => Ok(()),
             Some(next) => bail!(
-                "{} is in a gap of the archive, from {covered} to {}: the changes after revision {revision} are kept, but not their times; name a time outside the gap, or a revision",
+                "{} is in a gap of the archive, from {covered} to {}: the changes after revision {revision} are kept, but not their times; name a time outside the gap, or a revision, or take an earlier snapshot and its archive",
                 format_time(time_ms),
                 format_time(next.heard_ms)
             ),
