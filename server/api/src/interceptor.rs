@@ -261,12 +261,25 @@ impl Interceptor {
         let result = tokio::select! {
             biased;
             () = self.stopping.cancelled() => Err(error::STOPPED),
-            () = leader_monitor::wait_leader_lost(self.leader_lost.clone()), if call_metadata.requires_leader => Err(error::NO_LEADER),
+            rpc_error = self.wait_unavailable(method, call_metadata.requires_leader) => Err(rpc_error),
             () = wait_timeout(call_metadata.timeout, request_metrics.since()) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
             result = stream => result,
         };
         request_metrics.finish(result.as_ref().map_or_else(RpcError::code, |()| Code::Ok));
         result
+    }
+
+    /// Resolves when a stream must end, so that its client moves to another member.
+    async fn wait_unavailable(&self, method: Method, requires_leader: bool) -> RpcError {
+        loop {
+            leader_monitor::wait_leader_lost(self.leader_lost.clone()).await;
+            if requires_leader {
+                return error::NO_LEADER;
+            }
+            if let Err(rpc_error) = check_damage(&self.authorizer.node, method) {
+                return rpc_error;
+            }
+        }
     }
 }
 

@@ -10,14 +10,15 @@
 mod copies;
 mod loss;
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use metastore_engine::{self as engine, Engine, Kind, Options, SalvagedRows, offline};
+use metastore_engine::{self as engine, Engine, Keyspace, Kind, Options, SalvagedRows, offline};
 use metastore_mvcc::salvage::{Completeness, copy_rows, remove_lost_values};
 use metastore_mvcc::{Snapshot, Store};
-use metastore_raft::{AtGap, StateDirectory, apply_log};
+use metastore_raft::{AtGap, StateDirectory, apply_log, has_lost_entries};
 use metastore_state_machine::{AppliedState, StateMachine};
 use metastore_wal::SalvagedLog;
 
@@ -111,6 +112,12 @@ impl Saver<'_> {
         let (copy, unreadable) = self.copies.copy(original, LOG)?;
         self.log = SalvagedLog::read(&copy)?;
         self.has_log_end = self.log.lost_end.is_none() && unreadable.is_empty();
+        let length = self.log.summary.last.map_or(0, |last| last.index + 1);
+        if has_lost_entries(member.state(), length) {
+            self.has_log_end = false;
+            self.findings
+                .push("a leader has shown that the log lacks acknowledged entries".to_owned());
+        }
         for error in &self.log.errors {
             self.findings
                 .push(self.copies.describe(error, LOG, original));
@@ -169,6 +176,19 @@ impl Saver<'_> {
         ensure!(
             !self.is_outdated(&state),
             "the state in {} is missing or older than the log",
+            copy.display()
+        );
+        // The position is among the last rows of a snapshot.
+        let mut is_partial = false;
+        if state.applied.is_none() {
+            state.view.scan(Keyspace::Record, &[], None, &mut |_, _| {
+                is_partial = true;
+                ControlFlow::Break(())
+            })?;
+        }
+        ensure!(
+            !is_partial,
+            "the state in {} was received only in part",
             copy.display()
         );
         drop(state);

@@ -63,6 +63,19 @@ impl Error {
         }
     }
 
+    /// Returns whether a read has met a bad block: its content is corrupt, or the disk cannot read it (EIO).
+    pub fn is_bad_block(&self) -> bool {
+        const EIO: i32 = 5;
+        match self {
+            Error::Io { source, .. } => source.raw_os_error() == Some(EIO),
+            // These are the texts of glibc and musl.
+            Error::Storage { source, .. } => ["Input/output error", "I/O error"]
+                .iter()
+                .any(|text| source.to_string().contains(text)),
+            _ => self.is_corruption(),
+        }
+    }
+
     /// Returns whether the disk is full. No data is lost, and the same call succeeds when disk space is available
     /// again.
     pub fn is_out_of_space(&self) -> bool {
@@ -98,6 +111,20 @@ impl Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_eio_means_a_bad_block() {
+        for code in [2, 5, 13, 24, 28] {
+            let source = || io::Error::from_raw_os_error(code);
+            let of_rocksdb = Error::Storage {
+                action: "read",
+                source: source().into(),
+            };
+            for error in [Error::io("read", Path::new("file"))(source()), of_rocksdb] {
+                assert_eq!(error.is_bad_block(), code == 5, "{error}");
+            }
+        }
+    }
 
     #[test]
     fn only_enospc_and_edquot_mean_a_full_disk() {

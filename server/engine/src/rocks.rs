@@ -327,7 +327,8 @@ impl Engine for RocksEngine {
     }
 
     fn is_gone(&self) -> bool {
-        self.database.directory.is_gone()
+        let is_emptied = matches!(self.db().path().join("CURRENT").try_exists(), Ok(false));
+        is_emptied || self.database.directory.is_gone()
     }
 
     fn abandon_directory(&self) {

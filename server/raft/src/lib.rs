@@ -39,6 +39,7 @@ pub use damage::{Damage, Severity};
 pub use error::{Failure, ProposeError, ReadError, StartError};
 pub use feature_level::file::save as save_feature_level;
 pub use handle::{LogIndexes, Options, RaftHandle, Settings};
+pub use history::marker::has_lost_entries;
 pub use lease_requests::{NotPrimaryLessor, PrimaryLessor, Renewal};
 pub use log::{initial as initial_log, store as log_store};
 pub use membership::joining::{ExistingCluster, fetch_existing_cluster};

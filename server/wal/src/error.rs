@@ -67,6 +67,14 @@ impl Error {
         matches!(self, Self::Corrupt { .. })
     }
 
+    /// Returns whether a read has met a bad block: its content is corrupt, or the disk cannot read it (EIO).
+    #[must_use]
+    pub fn is_bad_block(&self) -> bool {
+        let unreadable = Some(rustix::io::Errno::IO.raw_os_error());
+        self.is_corruption()
+            || matches!(self, Self::Io { source, .. } if source.raw_os_error() == unreadable)
+    }
+
     /// Returns whether the disk or a quota is full.
     #[must_use]
     pub fn is_out_of_space(&self) -> bool {

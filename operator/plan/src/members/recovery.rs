@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use crate::members::quorum::quorum_size;
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::observed::has_no_serving_member;
-use crate::{Claim, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
+use crate::{Claim, Damage, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
 /// Returns members whose data is lost: their pods found an unassigned empty volume, or unusable data.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
@@ -156,7 +156,13 @@ pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option
              save`), and restore them by a MetaStoreTask with `restore`"
         ))
     } else {
-        None
+        let mut pods = observed.pods.iter();
+        let (ordinal, _) = pods.find(|(_, pod)| pod.damage == Some(Damage::Gone))?;
+        Some(format!(
+            "the recovery would stop {}, whose files are gone and whose process may have the newest data: save it (`etcdctl snapshot \
+             save`), and then delete its pod",
+            observed.name_of(*ordinal)
+        ))
     }
 }
 

@@ -117,6 +117,17 @@ fn the_only_member_with_usable_data_is_the_recovery_candidate() {
 }
 
 #[test]
+fn a_recovery_stops_no_process_whose_files_are_gone() {
+    check_request(
+        "replicas 3 bootstrapped no-quorum; 0 empty; 1 gone; 2 unready",
+        "recoverQuorum: {survivor: 2, confirm: 6f1c}",
+        expect![
+            "Some(false) Refused: the recovery would stop orders-1, whose files are gone and whose process may have the newest data: save it (`etcdctl snapshot save`), and then delete its pod"
+        ],
+    );
+}
+
+#[test]
 fn the_recovery_records_the_revision_and_the_time_of_the_loss() {
     let text = "replicas 5 bootstrapped no-quorum; 0 empty; 1 empty; 2 empty; 3 unready; 4 unready";
     let mut observed = observed(text);

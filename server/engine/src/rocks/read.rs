@@ -97,7 +97,7 @@ impl RocksReader<'_> {
     #[cold]
     fn read_error(&self, space: Keyspace, key: &[u8], error: rocksdb::Error) -> Error {
         let error = storage_error("read", self.db.path(), error);
-        if error.is_corruption()
+        if error.is_bad_block()
             && let Some(position) = self.corrupt_read
         {
             *position.lock() = Some(scrub::position_of(space, key));

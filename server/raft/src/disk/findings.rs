@@ -32,7 +32,7 @@ pub(super) enum Verdict {
         is_end: bool,
     },
     Corrupt(String),
-    /// The operating system has returned an error, which says nothing about the content.
+    /// The operating system has returned an error that says nothing about the file, such as a lack of descriptors.
     Unreadable(String),
 }
 
@@ -85,11 +85,11 @@ impl Findings {
                 if !Arc::ptr_eq(&engine, &self.files.store.engine()) {
                     return Verdict::Intact { is_end: true };
                 }
-                result.map_err(|error| (error.is_corruption(), error.to_string()))
+                result.map_err(|error| (error.is_bad_block(), error.to_string()))
             }
             Place::Log(position) => {
                 let result = self.files.replica.log.wal().scrub(position, max_bytes);
-                result.map_err(|error| (error.is_corruption(), error.to_string()))
+                result.map_err(|error| (error.is_bad_block(), error.to_string()))
             }
         };
         match result {

@@ -178,9 +178,12 @@ impl LogRetention {
             self.max_log_bytes
         };
         let durable = self.flusher.durable().last_log_id;
+        // The log may have the only copy of a damaged value, and no follower can get a snapshot instead.
+        let is_damaged = self.replica.shared.damage.severity() >= Severity::Corrupt;
+        let progress = follower_progress(&self.replica).into_values();
         let retained = RetentionNeeds {
             durable: durable.next_index(),
-            followers: follower_progress(&self.replica).into_values().min(),
+            followers: progress.chain(is_damaged.then_some(0)).min(),
             too_many_bytes: self
                 .replica
                 .log

@@ -24,12 +24,9 @@ pub(crate) fn check(
     is_forced: bool,
 ) -> io::Result<Option<Failure>> {
     let file = directory.join(FILE);
-    let content = match fs::read(&file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        content => String::from_utf8_lossy(&content?).into_owned(),
+    let Some((lost_index, reason)) = read(&file)? else {
+        return Ok(None);
     };
-    let (index, reason) = content.split_once('\n').unwrap_or_default();
-    let lost_index = index.parse::<u64>().ok();
     if is_forced || lost_index.is_some_and(|index| index < log_length) {
         fs::remove_file(file)?;
         fs::File::open(directory)?.sync_all()?;
@@ -45,6 +42,20 @@ pub(crate) fn check(
     }))
 }
 
+/// Returns whether a state directory records that a log of this length lacks acknowledged entries.
+pub fn has_lost_entries(directory: &Path, log_length: u64) -> bool {
+    matches!(read(&directory.join(FILE)), Ok(Some((Some(index), _))) if index >= log_length)
+}
+
+fn read(file: &Path) -> io::Result<Option<(Option<u64>, String)>> {
+    let content = match fs::read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        content => String::from_utf8_lossy(&content?).into_owned(),
+    };
+    let (index, reason) = content.split_once('\n').unwrap_or_default();
+    Ok(Some((index.parse().ok(), reason.to_owned())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,6 +68,7 @@ mod tests {
             failure.map(|failure| failure.is_corruption)
         };
         save(directory.path(), Some(7), "rolled back").unwrap();
+        assert!(has_lost_entries(directory.path(), 7) && !has_lost_entries(directory.path(), 8));
         assert_eq!(is_replaceable(7, false), Some(true));
         assert_eq!(is_replaceable(8, false), None);
         save(directory.path(), None, "founded again").unwrap();
