@@ -311,6 +311,8 @@ fn config(cluster_id: u64, times: Timeouts) -> Result<Config, openraft::ConfigEr
         replication_lag_threshold: u64::MAX,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
+        // A leader must survive a follower that has lost entries, also if `rpc/network.rs` cannot tell.
+        allow_log_reversion: Some(true),
         enable_leader_restore: Some(false),
         ..Config::default()
     }

@@ -17,7 +17,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
@@ -71,6 +71,7 @@ impl NetworkFactory {
             history: self.history.clone(),
             heartbeats: None,
             has_accepted_history: false,
+            matched_end: 0,
         }
     }
 }
@@ -98,6 +99,8 @@ pub(crate) struct PeerNetwork {
     heartbeats: Option<HeartbeatSender>,
     /// Whether the last heartbeat has succeeded.
     has_accepted_history: bool,
+    /// The index after the last entry that the target has acknowledged. A network lasts for at most one term.
+    matched_end: u64,
     links: PeerLinks,
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
@@ -149,11 +152,20 @@ impl PeerNetwork {
     }
 
     fn append_result(
-        &self,
+        &mut self,
         response: Result<peerpb::AppendResponse, CallError>,
     ) -> Result<AppendResult<C>, RPCError<C>> {
         let response = response.map_err(|error| self.call_error(&error))?;
-        wire::from_append_response(response).map_err(|error| malformed(&error))
+        let result = wire::from_append_response(response).map_err(|error| malformed(&error))?;
+        match &result {
+            Ok(matched) => self.matched_end = self.matched_end.max(matched.next_index()),
+            // openraft must remember the acknowledgement, so that its next heartbeat shows the member its loss.
+            Err(AppendError::Conflict { log_id, .. }) if log_id.index < self.matched_end => {
+                return Err(self.failed(&tonic::Status::unavailable("it has lost entries")));
+            }
+            Err(_) => {}
+        }
+        Ok(result)
     }
 }
 
@@ -191,8 +203,9 @@ impl NetStreamAppend<C> for PeerNetwork {
             let requests = omit_known(requests, self.links.control.clone());
             let session = self.links.log.session(requests).await;
             let session = session.map_err(|error| self.call_error(&error))?;
-            let this = &*self;
-            Ok(session.map(|response| this.append_result(response)).boxed())
+            Ok(session
+                .map(move |response| self.append_result(response))
+                .boxed())
         })
     }
 }

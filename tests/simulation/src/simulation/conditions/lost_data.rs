@@ -59,7 +59,10 @@ pub(super) fn check(cluster: &mut Cluster, kind: Kind, max_start_delay: Duration
     scenario.cluster.world.damage_disk(victim, accident)?;
     let expected = match kind {
         Kind::EmptiedFounder => scenario.found_again(victim, &addresses)?,
-        Kind::RolledBack => scenario.start_beside_hanging(unaware, intact)?,
+        Kind::RolledBack => {
+            scenario.start_beside_hanging(unaware, intact)?;
+            scenario.roll_back_follower(victim, intact[0])?
+        }
         Kind::TwoHistories => scenario.diverge(unaware, intact)?,
         _ => {
             scenario.start(unaware)?;
@@ -91,11 +94,7 @@ impl Scenario<'_> {
     }
 
     /// The intact members respond, but cannot be elected for a while.
-    fn start_beside_hanging(
-        &mut self,
-        unaware: &[Address],
-        intact: &[Address],
-    ) -> Result<BTreeSet<Address>> {
+    fn start_beside_hanging(&mut self, unaware: &[Address], intact: &[Address]) -> Result<()> {
         self.start(intact)?;
         for (hangs, started) in [(true, unaware), (false, &[])] {
             for address in intact {
@@ -105,7 +104,24 @@ impl Scenario<'_> {
             }
             self.start(started)?;
         }
-        Ok(BTreeSet::new())
+        wait_served(self.cluster)
+    }
+
+    /// The leader knows what the victim has acknowledged, and has further entries for it.
+    fn roll_back_follower(
+        &mut self,
+        victim: Address,
+        leader: Address,
+    ) -> Result<BTreeSet<Address>> {
+        self.cluster.transfer_leadership(leader)?;
+        self.run(COMMIT_TIME)?;
+        let accident = self.cluster.world.copy_disk(victim);
+        self.write(leader)?;
+        self.kill(&[victim])?;
+        self.write(leader)?;
+        self.cluster.world.damage_disk(victim, accident)?;
+        self.start(&[victim])?;
+        Ok([victim].into())
     }
 
     /// No member can prevent the loss, so the intact ones return to another history.
