@@ -9,6 +9,7 @@ mod joining;
 mod node_options;
 mod peer_port;
 mod switch;
+mod wrong_directory;
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -252,6 +253,7 @@ async fn start_node(
 ) -> anyhow::Result<Node> {
     let mut options = node_options(config, directory, dialer).await?;
     options.engine_options.open_files = files.engine_files;
+    let member_id = options.member_id;
     let result = Node::start(options).await;
     if result
         .as_ref()
@@ -265,6 +267,7 @@ async fn start_node(
         return Err(error.into());
     }
     directory.add_checksums();
+    wrong_directory::check_owner(config, &node, member_id);
     Ok(node)
 }
 

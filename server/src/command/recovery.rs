@@ -69,7 +69,7 @@ pub(super) fn describe_reached(
             text += "the archive has no change or hash that shows whether it belongs to this snapshot\n";
         }
         text += &format!(
-            "the snapshot has revision {}, and the archived changes go up to {}\n",
+            "the snapshot has revision {}, and the applied changes go up to {}\n",
             replayed.snapshot, replayed.revision
         );
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use metastore_data_dir::etcd::{EtcdDirectory, ImportProgress};
 use metastore_node::min_lease_ttl;
 
+use super::wrong_directory;
 use crate::config::Config;
 use crate::init_daemon;
 use crate::signal::{Signal, Signals};
@@ -22,6 +23,7 @@ pub(super) async fn use_etcd_data(
     config: &mut Config,
     signals: &Signals,
 ) -> anyhow::Result<ControlFlow<Signal, Option<EtcdDirectory>>> {
+    wrong_directory::check_level(&config.data.location.directory)?;
     let Some(mut directory) = EtcdDirectory::open(&config.data.location)? else {
         return Ok(ControlFlow::Continue(None));
     };

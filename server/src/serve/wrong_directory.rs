@@ -1,0 +1,70 @@
+//! Notices a `--data-dir` that is not the one that was meant.
+
+use std::path::Path;
+
+use metastore_node::Node;
+use metastore_transport::url;
+
+use crate::config::Config;
+
+/// Files in the directory `member` of MetaStore, and of etcd.
+const MEMBER_FILES: [&str; 2] = ["METASTORE", "snap/db"];
+
+/// Returns an error if the data directory is itself a directory `member`. An empty member would be created in it.
+pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
+    // After `import finish`, only the import is left.
+    let has_import = data_dir.ends_with("member") && data_dir.join("metastore/member").is_dir();
+    let has_files = MEMBER_FILES
+        .iter()
+        .any(|name| data_dir.join(name).is_file());
+    anyhow::ensure!(
+        !(has_import || has_files) || data_dir.join("member").exists(),
+        "{0} holds files that belong in {0}/member: pass the directory that contains `member` as --data-dir, or move the files there",
+        data_dir.display()
+    );
+    Ok(())
+}
+
+/// Logs an error if the flags are those of another member than the data. As in etcd, the data decides.
+pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) {
+    let (members, urls) = (
+        node.view().members(),
+        url::to_strings(&config.advertise.peer),
+    );
+    let named = members
+        .iter()
+        .find(|member| member.name == config.name && member.peer_urls == urls);
+    if named.is_some_and(|named| named.id != member_id)
+        && let Some(owner) = members.get(member_id)
+    {
+        tracing::error!(
+            name = config.name,
+            owner = owner.name,
+            "the data directory belongs to another member than the flags name; stop this member, and give it its own directory"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_the_directory_above_member_is_accepted() {
+        for file in ["METASTORE", "snap/db", "metastore/member/METASTORE"] {
+            let root = tempfile::tempdir().unwrap();
+            let member = root.path().join("member");
+            fs::create_dir_all(member.join(file).parent().unwrap()).unwrap();
+            fs::write(member.join(file), "").unwrap();
+            assert!(
+                check_level(root.path()).is_ok() && check_level(&member).is_err(),
+                "{file}"
+            );
+            // A member that already runs there continues.
+            fs::create_dir(member.join("member")).unwrap();
+            assert!(check_level(&member).is_ok(), "{file}");
+        }
+    }
+}
