@@ -117,10 +117,11 @@ pub(super) fn record_bytes(body: usize) -> usize {
 }
 
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
-    // Blocks without an early return let the compiler vectorize the loop.
+    // A comparison uses the widest vector instructions that the processor has.
+    static ZEROS: [u8; 4096] = [0; 4096];
     bytes
-        .chunks(128)
-        .all(|block| block.iter().fold(0, |any, byte| any | byte) == 0)
+        .chunks(ZEROS.len())
+        .all(|block| *block == ZEROS[..block.len()])
 }
 
 /// Returns whether one of the sectors is all zero, which means that it was never written.

@@ -240,6 +240,7 @@ impl SegmentScan {
             if kind != SectorKind::Unwritten {
                 self.torn = Some((self.offset, at));
             }
+            at = self.reader.skip_zeros(at)?;
         }
         Ok(None)
     }

@@ -58,6 +58,17 @@ impl SegmentReader {
         Ok(RecordHeader::classify_sector(self.bytes(offset, len)?))
     }
 
+    /// Skips whole blocks of zeros from `offset` on, and returns the offset after them.
+    pub(super) fn skip_zeros(&mut self, mut offset: u64) -> Result<u64, Error> {
+        const BLOCK_BYTES: usize = 64 * SECTOR;
+        while self.bytes_after(offset) >= BLOCK_BYTES as u64
+            && format::is_zero(self.bytes(offset, BLOCK_BYTES)?)
+        {
+            offset += BLOCK_BYTES as u64;
+        }
+        Ok(offset)
+    }
+
     /// Returns a copy of `len` bytes at `offset` without their mask.
     pub(super) fn read_unmasked(
         &mut self,
