@@ -262,12 +262,12 @@ async fn start_node(
         Identity::remove(&config.data.location.directory);
     }
     let node = result?;
-    if let Err(error) = directory.record_log_path() {
+    let checked = wrong_directory::check_owner(config, &node, member_id);
+    if let Err(error) = checked.and_then(|()| Ok(directory.record_log_path()?)) {
         stop_after_error(&node).await;
-        return Err(error.into());
+        return Err(error);
     }
     directory.add_checksums();
-    wrong_directory::check_owner(config, &node, member_id);
     Ok(node)
 }
 

@@ -268,7 +268,7 @@ impl Saver<'_> {
             losses.extend(gaps.map(|(indexes, revision)| Loss::Entries { indexes, revision }));
             if has_end && replayed.has_lost_end {
                 self.findings
-                    .push("the log ends before the state".to_owned());
+                    .push("the log ends before the state, or belongs to another copy".to_owned());
                 has_end = false;
             }
         } else {

@@ -60,6 +60,10 @@ pub enum StartError {
     StateMissing,
     #[error("the log in {0} has lost its end: the state includes later entries")]
     LogEndLost(PathBuf),
+    #[error(
+        "the state and the log in {0} belong to different histories: put back the data directory and the log of the same copy"
+    )]
+    OtherHistory(PathBuf),
     #[error("member {0:x} has been permanently removed from the cluster")]
     Removed(u64),
     /// Another member uses another storage engine. Members send each other snapshots as rows of their engine, so all
@@ -106,6 +110,7 @@ impl StartError {
             Self::Log(_)
             | Self::LogMissing(_)
             | Self::LogEndLost(_)
+            | Self::OtherHistory(_)
             | Self::StateMissing
             | Self::Storage(_)
             | Self::Other(_) => false,

@@ -25,24 +25,27 @@ pub(super) fn check_level(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Logs an error if the flags are those of another member than the data. As in etcd, the data decides.
-pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) {
+/// Returns an error if the flags are those of another member than the data. A copy would vote under the ID of its original,
+/// and take over its connections.
+pub(super) fn check_owner(config: &Config, node: &Node, member_id: u64) -> anyhow::Result<()> {
     let (members, urls) = (
         node.view().members(),
         url::to_strings(&config.advertise.peer),
     );
-    let named = members
-        .iter()
-        .find(|member| member.name == config.name && member.peer_urls == urls);
-    if named.is_some_and(|named| named.id != member_id)
-        && let Some(owner) = members.get(member_id)
-    {
-        tracing::error!(
-            name = config.name,
-            owner = owner.name,
-            "the data directory belongs to another member than the flags name; stop this member, and give it its own directory"
+    let is_other = members.iter().any(|member| {
+        let has_name = member.name.is_empty() || member.name == config.name;
+        member.id != member_id && has_name && member.peer_urls == urls
+    });
+    if is_other && let Some(owner) = members.get(member_id) {
+        anyhow::bail!(
+            "{} holds the data of member {member_id:x} ({}), but the flags are those of the member {}: start each member with \
+             its own directory. If that is lost, replace the member",
+            config.data.location.directory.display(),
+            owner.name,
+            config.name
         );
     }
+    Ok(())
 }
 
 #[cfg(test)]

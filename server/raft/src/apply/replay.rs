@@ -25,7 +25,7 @@ pub struct Replayed {
     pub unconfirmed_entries: u64,
     /// The indexes that were not applied, and the revision before each range of them.
     pub gaps: Vec<(Range<u64>, i64)>,
-    /// Whether the state proves that the log has lost its end.
+    /// Whether the state proves that the log has lost its end, or is another one.
     pub has_lost_end: bool,
 }
 
@@ -48,6 +48,11 @@ pub fn apply_log(
         has_lost_end: continuity::has_lost_end(&log.summary, machine.applied(), is_alone),
         ..Replayed::default()
     };
+    let read = |index| Some(log.entries::<LogEntry>(index).next()?.ok()?.into());
+    if continuity::has_other_history(&log.summary, machine, read) {
+        replayed.has_lost_end = true;
+        return Ok(replayed);
+    }
     let next = |machine: &StateMachine| machine.applied().map_or(0, |last| last.index + 1);
     let committed = log.summary.committed.map(|last| last.index);
     for entry in log.entries::<LogEntry>(next(machine)) {

@@ -220,6 +220,10 @@ async fn open_log(
         }
         Ok(())
     })?;
+    let read = |index| Some(log.wal().read(index..index + 1).ok()?.pop()?.into());
+    if continuity::has_other_history(&log.wal().log_summary(), machine, read) {
+        return Err(StartError::OtherHistory(directory.clone()));
+    }
     let mut survivor = Survivor {
         id: options.member_id,
         log: &mut log,

@@ -58,13 +58,15 @@ pub(crate) fn extend(history: &mut History, link: Link<'_>) -> HistoryRun {
     }
     let run = history.runs.last_mut().expect("a run has begun");
     run.end += 1;
-    run.checksum = crc32c::crc32c_append(run.checksum, &link.revision.to_le_bytes());
-    if let Some(proposal) = link.proposal {
-        run.checksum = crc32c::crc32c_append(run.checksum, proposal);
-        run.first_proposal.get_or_insert_with(|| Checkpoint {
-            end: index + 1,
-            checksum: crc32c::crc32c(proposal),
+    let checksum = link.proposal.map(crc32c::crc32c);
+    let content = link.revision ^ (i64::from(checksum.unwrap_or(0)) << 32);
+    run.checksum = crc32c::crc32c_append(run.checksum, &content.to_le_bytes());
+    if let Some(checksum) = checksum {
+        run.last_proposal = Some(Checkpoint {
+            end: run.end,
+            checksum,
         });
+        run.first_proposal = run.first_proposal.or(run.last_proposal);
     }
     if run.end.is_multiple_of(CHECKPOINT_INTERVAL) {
         // A multiple of 2^n stays for 4 * 2^n entries, so a member that lags has some of the same checkpoints.

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use metastore_state_machine::LogPosition;
+use metastore_state_machine::{LogPosition, StateMachine};
 use metastore_wal::LogSummary;
 
 use crate::error::StartError;
-use crate::types::stored_membership_of;
+use crate::history::chain;
+use crate::types::{Entry, encode_entry, stored_membership_of};
 
 /// Verifies that a state and the log in `directory` have no gap between them.
 pub(crate) fn check_start(
@@ -41,6 +42,31 @@ pub(crate) fn has_lost_end(
         Some(applied.index) > log.last.map(|last| last.index)
             && (is_sole_voter || Some(applied.term) > term)
     })
+}
+
+/// Returns whether the log has another entry in the place of the last proposal of a state. `read` returns the entry at an
+/// index, or a later one, if it can.
+pub(crate) fn has_other_history(
+    log: &LogSummary,
+    machine: &StateMachine,
+    read: impl FnOnce(u64) -> Option<Entry>,
+) -> bool {
+    let compare = || {
+        let history = chain::decode(machine.raft_history().ok()?, machine.applied());
+        let (term, proposal) = history
+            .runs
+            .iter()
+            .rev()
+            .find_map(|run| Some((run.term, run.last_proposal?)))?;
+        let index = proposal.end.checked_sub(1)?;
+        if log.term_at(index)? != term {
+            // A received snapshot supersedes entries that were never committed.
+            return Some(index <= log.committed?.index);
+        }
+        let entry = read(index).filter(|entry| entry.log_id.index == index)?;
+        Some(crc32c::crc32c(&encode_entry(&entry)) != proposal.checksum)
+    };
+    compare().unwrap_or(false)
 }
 
 /// Returns the only voter in raft's membership of a state, if there is exactly one.

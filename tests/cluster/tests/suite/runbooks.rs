@@ -291,6 +291,50 @@ async fn a_member_whose_state_was_deleted_ends() -> Result<()> {
     expect_refusal(member, "the state of this member is missing").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_state_of_one_copy_does_not_continue_with_the_log_of_another() -> Result<()> {
+    let mut cluster = Cluster::start(&Spec::new(METASTORE, 1)).await?;
+    let (copy, file) = (
+        cluster.directory().join("copy"),
+        cluster.directory().join("saved.db"),
+    );
+    let member = cluster.member(0);
+    let data_dir = member.data_dir().to_owned();
+    write(member, "first").await?;
+    member.stop().await?;
+    fs::rename(&data_dir, &copy)?;
+    member.start().await?;
+    for value in ["second", "third", "fourth"] {
+        write(member, value).await?;
+    }
+    member.stop().await?;
+    fs::remove_dir_all(data_dir.join("member/state"))?;
+    fs::rename(copy.join("member/state"), data_dir.join("member/state"))?;
+    member.launch()?;
+    expect_refusal(member, "belong to different histories").await?;
+    let paths = [("--data-dir=", data_dir.as_path()), ("", &file)];
+    let saved = run(&metastore_binary()?, &["snapshot", "save"], &paths);
+    let error = saved.err().context("a mixed state was saved")?;
+    ensure!(
+        error.to_string().contains("belongs to another copy"),
+        "{error}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_the_directory_of_another_one_ends() -> Result<()> {
+    let mut cluster = Cluster::start(&Spec::new(METASTORE, 2)).await?;
+    cluster.member(0).stop().await?;
+    cluster.member(1).kill()?;
+    let other = cluster.member(0).data_dir().to_owned();
+    let member = cluster.member(1);
+    fs::remove_dir_all(member.data_dir())?;
+    fs::rename(other, member.data_dir())?;
+    member.launch()?;
+    expect_refusal(member, "holds the data of member").await
+}
+
 /// Returns the names, times and contents of all files in a directory.
 fn files_in(directory: &Path) -> Result<Vec<u8>> {
     let script = r#"find "$0" -printf '%p %T@\n' -type f -exec cksum {} \;"#;
