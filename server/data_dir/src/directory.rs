@@ -26,7 +26,7 @@ use metastore_engine::{Kind, parent_directory};
 
 use crate::checked_json;
 use crate::file_lock::FileLock;
-use crate::identity::{self, Identity};
+use crate::identity;
 pub use error::Error;
 use marker::{MARKER, Marker, read_marker, read_matching};
 
@@ -140,7 +140,8 @@ impl DataDirectory {
 
     /// Returns whether a directory contains a member, with any engine.
     pub(crate) fn exists(directory: &Path) -> bool {
-        directory.join("member").join(MARKER).exists() || Identity::exists(directory)
+        let member = directory.join("member");
+        member.join(MARKER).exists() || marker::has_later_files(&member)
     }
 
     /// Returns the directory with all files of the member, except a log elsewhere.

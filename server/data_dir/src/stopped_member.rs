@@ -264,6 +264,8 @@ impl Saver<'_> {
                 .context("apply the log")?;
             saved.unconfirmed_entries = replayed.unconfirmed_entries;
             losses.extend((!has_position).then_some(Loss::Position));
+            let lacks_beginning = replayed.gaps.first().is_some_and(|(gap, _)| gap.start == 0);
+            losses.extend(lacks_beginning.then_some(Loss::Beginning));
             let gaps = replayed.gaps.into_iter();
             losses.extend(gaps.map(|(indexes, revision)| Loss::Entries { indexes, revision }));
             if has_end && replayed.has_lost_end {

@@ -109,6 +109,14 @@ impl StateDirectory {
             .collect()
     }
 
+    /// Verifies that a member that does not run has a state, and a log that continues it. Changes nothing.
+    pub fn verify(path: &Path, log: &Path, kind: Kind) -> Result<(), StateError> {
+        let numbers = list_states(path).map_err(io_error(path))?;
+        let state = path.join(read_current(path, &numbers)?.unwrap_or(1).to_string());
+        offline::needs_recovery(kind, &state)?;
+        check_complete(kind, &state, log)
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

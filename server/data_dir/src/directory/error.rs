@@ -85,8 +85,8 @@ pub enum Error {
     TwoImports(PathBuf, PathBuf),
     #[error(
         "{} is missing or was replaced by an older copy: this member has used it since it imported the data of etcd. Another \
-         import would lose acknowledged writes: replace the member. To return to the old data of etcd, run `metastore import \
-         revert` on all members first",
+         import would lose acknowledged writes: mount its volume, or replace the member, and empty a --wal-dir too. To return \
+         to the old data of etcd, run `metastore import revert` on all members first",
         .0.display()
     )]
     ImportLost(PathBuf),

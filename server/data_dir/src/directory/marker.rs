@@ -157,8 +157,7 @@ pub(super) fn read_marker(member: &Path) -> Result<Option<Marker>, Error> {
     let path = member.join(MARKER);
     let marker: Marker = match checked_json::read(&path) {
         Ok(Some(marker)) => marker,
-        // The identity is written later.
-        Ok(None) if member.join(identity::FILE).exists() => {
+        Ok(None) if has_later_files(member) => {
             let reason = "the file is missing".to_owned();
             return Err(Error::CorruptMarker { path, reason });
         }
@@ -176,6 +175,12 @@ pub(super) fn read_marker(member: &Path) -> Result<Option<Marker>, Error> {
         });
     }
     Ok(Some(marker))
+}
+
+/// Returns whether a member has files that are written after its marker file.
+pub(super) fn has_later_files(member: &Path) -> bool {
+    member.join(identity::FILE).exists()
+        || !StateDirectory::candidates(&member.join("state")).is_empty()
 }
 
 /// Writes the marker file atomically and durably.

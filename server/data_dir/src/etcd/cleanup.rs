@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use metastore_etcd_wal::last_segment;
+use metastore_raft::StateDirectory;
 
 use super::state::State;
 use super::stores::Stores;
 use super::{EtcdFiles, waiting};
 use crate::directory::import_layout::{Layout, SUBDIRECTORY, set_aside};
-use crate::directory::{DataDirectory, names};
+use crate::directory::{DataDirectory, Error, names};
 
 /// Deletes the files of etcd in a data directory that was imported. The member may be running. Returns what was deleted.
 ///
@@ -32,6 +33,8 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         | State::Unverified { has_started: false }
         | State::Lost => return Err(stores.refusal()),
     }
+    check_import(&stores)
+        .context("the files of etcd are kept, because the imported data is incomplete")?;
     let Stores {
         layout,
         files,
@@ -69,6 +72,21 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
     // An earlier version has not created it. It comes last, because the disk may have been full.
     layout.create_fence()?;
     Ok(paths)
+}
+
+/// Returns an error if a stopped member could not start with its import.
+fn check_import(stores: &Stores) -> anyhow::Result<()> {
+    let (import, kind) = match DataDirectory::open_existing(&stores.import) {
+        Err(Error::InUse(_)) => return Ok(()),
+        opened => opened?,
+    };
+    let separate = stores.files.wal.join(SUBDIRECTORY);
+    let log = if separate.exists() {
+        &separate
+    } else {
+        import.log()
+    };
+    Ok(StateDirectory::verify(import.state(), log, kind)?)
 }
 
 /// What [`revert_import`] has done.

@@ -16,6 +16,10 @@ pub enum Loss {
         "perhaps leases, users, roles and alarms, or changes of them: check whether authentication is still enabled"
     )]
     SystemRows,
+    #[error(
+        "all that the cluster was restored from or has imported, and its first writes: check whether authentication is still enabled"
+    )]
+    Beginning,
     #[error("the position of the state in the log: entries can have been applied twice")]
     Position,
     /// The indexes are shown as in the API, from 1.

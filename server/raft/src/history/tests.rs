@@ -265,10 +265,11 @@ fn a_sole_voter_stops_for_its_grown_cluster_unless_an_administrator_has_separate
     restored.report.origin = Some(7);
     assert!(!stops(&restored, applied("|abc")));
     // The entry that adds the sender is still in the log.
-    let starting = Local {
+    let mut starting = Local {
         has_replayed: false,
         ..founder("|a")
     };
+    starting.report.unapplied_terms = vec![LogId { term: 1, index: 3 }];
     assert!(!stops(&starting, applied("|abc")));
     let mut with_learner = founder("|ab|");
     with_learner.report.members.push(2);

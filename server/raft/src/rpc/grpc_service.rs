@@ -53,9 +53,11 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let peer_id = request.member_id;
         self.prober.peer_contacted(&request);
-        if let Some(report) = request.history {
-            // The response lets the caller find the same difference.
-            let _ = self.replica.check_report(peer_id, None, *report);
+        // The response lets the caller find the same difference.
+        if let Some(report) = request.history
+            && let Err(error) = self.replica.check_report(peer_id, None, *report)
+        {
+            self.prober.report_other_cluster(peer_id, &error);
         }
         let history = self.replica.history.recorder.report();
         // openraft is not asked, because it waits while a vote is synced.

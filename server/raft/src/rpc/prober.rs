@@ -5,7 +5,7 @@
 //! (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -35,6 +35,7 @@ pub(crate) struct PeerProber {
     appeared: Notify,
     /// Whether each member responded to its last call. Only changes are logged.
     active: Mutex<HashMap<u64, bool>>,
+    other_cluster: Once,
     start: Instant,
 }
 
@@ -51,6 +52,7 @@ impl PeerProber {
             logged_errors: Mutex::default(),
             appeared: Notify::new(),
             active: Mutex::default(),
+            other_cluster: Once::new(),
             start: Instant::now(),
         }
     }
@@ -113,9 +115,10 @@ impl PeerProber {
                 self.log_active(id);
                 let response = response.into_inner();
                 if response.asker_removed {
-                    self.replica.shared.set_removed();
+                    self.accept_removal(id, &response);
+                } else {
+                    self.check_compatibility(id, &response);
                 }
-                self.check_compatibility(id, &response);
                 self.levels.record_response(id, &response);
             }
             // The failure has already been counted by the client.
@@ -130,6 +133,34 @@ impl PeerProber {
                 peer_metrics.mark_inactive();
                 self.log_inactive(id, "no response in time");
             }
+        }
+    }
+
+    /// A member that was forced to be a new cluster ends the old one, as in etcd, or both would accept writes.
+    fn accept_removal(&self, id: u64, response: &HelloResponse) {
+        if let Err(error) = self.replica.check_hello(id, response)
+            && !self.replica.shared.is_removed()
+        {
+            tracing::error!(
+                error,
+                "a member that was started with --force-new-cluster lacks entries of this one; run `metastore snapshot save \
+                 --data-dir` before you delete this member's data"
+            );
+        }
+        self.replica.shared.set_removed();
+    }
+
+    /// Logs once that members with other data take this one for a part of their cluster.
+    pub(crate) fn report_other_cluster(&self, id: u64, error: &str) {
+        let replica = &self.replica;
+        if replica.has_always_been_alone() && !replica.history.has_failed() {
+            self.other_cluster.call_once(|| {
+                tracing::error!(
+                    member = format!("{id:x}"),
+                    error,
+                    "members from before the restore of this one still run, and may accept writes; stop them, and add them again with empty directories"
+                );
+            });
         }
     }
 
