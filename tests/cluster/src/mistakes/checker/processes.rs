@@ -122,8 +122,11 @@ impl Checker {
             .filter(|_| must_raise);
         let parent = self.full_cluster_of(node);
         self.disks[node].is_suspect |= !self.has_intact_store(node);
-        // The other members learn that they are removed.
+        // The other members learn that they are removed, also those from before a restore, whose ids are the same.
         self.lineages[parent].may_be_split = true;
+        for lineage in &mut self.lineages {
+            lineage.may_be_split |= lineage.voters > 1;
+        }
         let new = self.add_lineage(Birth::Forced { parent }, 1, &self.held_by(node) | promised);
         self.lineages[new].used_revision = used_revision.unwrap_or(0);
         self.disks[node].lineage = new;
