@@ -54,7 +54,8 @@ fn rows() -> Vec<u8> {
 /// Returns a transfer with one chunk. Unless that is the last chunk, the transfer does not end.
 fn chunks(snapshot_id: u64, last: bool) -> impl Stream<Item = SnapshotChunk> {
     let header = SnapshotHeader {
-        history: None,
+        // A member that has always been alone stops for a sender that has data, so this one reports none.
+        history: Some(Box::default()),
         format: 1,
         vote: Some(VOTE),
         snapshot_id,
