@@ -74,8 +74,14 @@ pub fn finish_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
     Ok(paths)
 }
 
-/// Returns an error if a stopped member could not start with its import.
+/// Returns an error if the import has no state, or if a stopped member could not start with it.
 fn check_import(stores: &Stores) -> anyhow::Result<()> {
+    let states = stores.import.join("member/state");
+    ensure!(
+        !StateDirectory::candidates(&states).is_empty(),
+        "{} holds no state",
+        states.display()
+    );
     let (import, kind) = match DataDirectory::open_existing(&stores.import) {
         Err(Error::InUse(_)) => return Ok(()),
         opened => opened?,

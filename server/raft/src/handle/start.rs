@@ -220,8 +220,12 @@ async fn open_log(
         }
         Ok(())
     })?;
-    let read = |index| Some(log.wal().read(index..index + 1).ok()?.pop()?.into());
-    if continuity::has_other_history(&log.wal().log_summary(), machine, read) {
+    let summary = log.wal().log_summary();
+    let read = |index| {
+        summary.term_at(index)?;
+        Some(log.wal().read(index..index + 1).ok()?.pop()?.into())
+    };
+    if continuity::has_other_history(&summary, machine, read) {
         return Err(StartError::OtherHistory(directory.clone()));
     }
     let mut survivor = Survivor {

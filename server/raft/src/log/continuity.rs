@@ -59,11 +59,11 @@ pub(crate) fn has_other_history(
             .rev()
             .find_map(|run| Some((run.term, run.last_proposal?)))?;
         let index = proposal.end.checked_sub(1)?;
-        if log.term_at(index)? != term {
+        let entry = read(index).filter(|entry| entry.log_id.index == index)?;
+        if entry.log_id.committed_leader_id().term != term {
             // A received snapshot supersedes entries that were never committed.
             return Some(index <= log.committed?.index);
         }
-        let entry = read(index).filter(|entry| entry.log_id.index == index)?;
         Some(crc32c::crc32c(&encode_entry(&entry)) != proposal.checksum)
     };
     compare().unwrap_or(false)
