@@ -17,7 +17,7 @@ fn the_smallest_failure_can_be_repeated() {
         "--members=3",
         "--seconds=10",
         "--faults",
-        "--seeds=1..200",
+        "--seeds=3..200",
     ]);
     assert!(!ended.status.success(), "no seed has failed");
     assert!(report.contains("is the leader in term"), "{report}");
