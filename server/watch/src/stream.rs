@@ -229,6 +229,8 @@ impl WatchStream {
             }
             match self.poll_next_response(cx) {
                 Poll::Ready(Some(response)) => return Poll::Ready(response),
+                // A watch whose previous values are unreadable has just been cancelled.
+                Poll::Ready(None) if !self.end_responses.is_empty() => continue,
                 Poll::Ready(None) => {}
                 Poll::Pending => return Poll::Pending,
             }

@@ -211,6 +211,20 @@ fn store_failure_cancels_only_watches_that_read_from_it() {
 }
 
 #[test]
+fn the_only_watch_of_a_stream_learns_of_an_unreadable_previous_value() {
+    let fixture = Fixture::new();
+    fixture.store.hide_prevs.store(true, Ordering::Relaxed);
+    let mut stream = fixture.stream();
+    stream.create(with_prev(on("a"))).unwrap();
+    fixture.put_all(["1", "2"]);
+    fixture.store.broken.store(true, Ordering::Relaxed);
+    assert_eq!(
+        fixture.summary(&mut stream),
+        ["0 cancelled: the disk has failed"]
+    );
+}
+
+#[test]
 fn unreadable_previous_value_cancels_only_watches_that_need_it() {
     let fixture = Fixture::new();
     fixture.store.hide_prevs.store(true, Ordering::Relaxed);
