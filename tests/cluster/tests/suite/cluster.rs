@@ -290,10 +290,12 @@ async fn members_log_a_different_storage_engine_once() -> Result<()> {
     let flag = "--storage-engine=memory";
     cluster.member(2).add_flag(flag);
     cluster.member(2).launch()?;
-    // The member opens its peer port after it has queried the others, of which none was reachable.
+    // The peer port responds with 503 or not at all until the member has queried the others, of which none is reachable.
     let peer = cluster.members()[2].peer_url().to_owned();
     retry("the peer port is served", WAIT, async || {
-        metastore_harness::get(&peer, "/version").await
+        let status = metastore_harness::get(&peer, "/version").await?.status;
+        ensure!(status == 200, "the status is {status}");
+        Ok(())
     })
     .await?;
     cluster.member(2).pause()?;
