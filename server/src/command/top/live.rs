@@ -7,7 +7,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use rustix::ioctl::{Getter, Opcode, ioctl};
+use rustix::termios::tcgetwinsize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::layout::{Line, Style, shorten};
@@ -100,11 +100,8 @@ pub(super) async fn show(
 }
 
 /// Returns the columns and rows of standard output, if it is a terminal that knows them.
-#[allow(unsafe_code, reason = "std has no function for this ioctl")]
 pub(super) fn terminal_size() -> Option<(usize, usize)> {
-    const TIOCGWINSZ: Opcode = 0x5413;
-    // SAFETY: on Linux for x86-64 and arm64, this request writes a `struct winsize`, which consists of four `u16`.
-    let size = unsafe { ioctl(io::stdout(), Getter::<TIOCGWINSZ, [u16; 4]>::new()) };
-    let [rows, columns, ..] = size.ok()?.map(usize::from);
+    let size = tcgetwinsize(io::stdout()).ok()?;
+    let (columns, rows) = (usize::from(size.ws_col), usize::from(size.ws_row));
     (rows > 0 && columns > 0).then_some((columns, rows))
 }
