@@ -200,7 +200,7 @@ reproduce:
 
 ## bench: measure MetaStore and etcd, with fsync
 bench:
-	@benches/load/run.sh
+	@benches/load/run.sh $(ARGS)
 
 ## bench-kubernetes: measure Kubernetes with 1,000 simulated nodes on both, and write docs/performance/kubernetes.md
 bench-kubernetes:

@@ -192,7 +192,7 @@ pub(crate) async fn watch_delay(url: &str, load: WatchLoad) -> Result<Sample> {
     let mut tasks = tokio::task::JoinSet::new();
     for connection in 0..connections {
         let own = (0..watchers).filter(|watcher| watcher % connections == connection);
-        let watched: Vec<u64> = own.map(|watcher| watcher % prefixes).collect();
+        let watched: Vec<u64> = own.map(|watcher| watcher * prefixes / watchers).collect();
         let stream = open_watches(url, &watched).await?;
         let events = |prefix: &u64| puts.saturating_sub(*prefix).div_ceil(prefixes);
         let expected = watched.iter().map(events).sum();

@@ -12,8 +12,11 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
+use crate::cpu_time::CpuTime;
+use crate::disk::SmallDisk;
 use crate::memory_limit::MemoryLimit;
 use crate::process;
+use crate::sample::Sample;
 
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -23,6 +26,8 @@ pub(crate) enum Target {
     #[serde(rename = "etcd")]
     Etcd,
     MetaStore,
+    /// An earlier version of MetaStore.
+    Earlier,
 }
 
 impl Target {
@@ -30,6 +35,7 @@ impl Target {
         match self {
             Target::Etcd => "etcd",
             Target::MetaStore => "MetaStore",
+            Target::Earlier => "earlier MetaStore",
         }
     }
 }
@@ -38,6 +44,7 @@ impl Target {
 pub(crate) struct Binaries {
     pub(crate) etcd: PathBuf,
     pub(crate) metastore: PathBuf,
+    pub(crate) earlier: Option<PathBuf>,
     pub(crate) benchmark: PathBuf,
 }
 
@@ -48,12 +55,19 @@ pub(crate) struct Setup {
     pub(crate) has_tls: bool,
     /// Additional flags of MetaStore.
     pub(crate) metastore_flags: &'static [&'static str],
+    /// Whether MetaStore serves clients with one thread. Otherwise the task of a connection moves between threads, and no
+    /// thread shows its time.
+    pub(crate) has_one_worker: bool,
+    /// Whether the data is on a loop device with ext4 that nothing else writes to. Needs root.
+    pub(crate) has_own_disk: bool,
 }
 
 impl Setup {
     pub(crate) const PLAIN: Self = Self {
         has_tls: false,
         metastore_flags: &[],
+        has_one_worker: false,
+        has_own_disk: false,
     };
     pub(crate) const TLS: Self = Self {
         has_tls: true,
@@ -62,6 +76,7 @@ impl Setup {
 }
 
 const FLAGS: [&str; 2] = ["--quota-backend-bytes=8589934592", "--log-level=warn"];
+const OWN_DISK_MIB: u64 = 3 << 10;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -69,6 +84,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 /// A running cluster with its data. Its methods block, so they must not be called in a task.
 pub(crate) struct Cluster {
     cluster: harness::Cluster,
+    /// Must be dropped after the members.
+    disk: Option<SmallDisk>,
     runtime: Handle,
     /// The certificate of all clients, if the cluster uses TLS.
     client: Option<Identity>,
@@ -86,11 +103,15 @@ impl Cluster {
         setup: Setup,
         runtime: Handle,
     ) -> Result<Self> {
-        let (kind, binary, flags) = match target {
-            Target::Etcd => (harness::Target::Etcd, &binaries.etcd, FLAGS.to_vec()),
-            Target::MetaStore => (
+        let binary = match target {
+            Target::Etcd => &binaries.etcd,
+            Target::MetaStore => &binaries.metastore,
+            Target::Earlier => binaries.earlier.as_ref().context("--earlier is missing")?,
+        };
+        let (kind, flags) = match target {
+            Target::Etcd => (harness::Target::Etcd, FLAGS.to_vec()),
+            Target::MetaStore | Target::Earlier => (
                 harness::Target::MetaStore(Engine::RocksDb),
-                &binaries.metastore,
                 [
                     &FLAGS[..],
                     &["--storage-engine=rocksdb"],
@@ -100,16 +121,24 @@ impl Cluster {
             ),
         };
         let mut spec = Spec::new(kind, size).with_flags(&flags);
-        spec.parent_directory = data.to_owned();
+        let disk = setup.has_own_disk.then(|| SmallDisk::new(OWN_DISK_MIB));
+        let disk = disk.transpose()?;
+        spec.parent_directory = disk.as_ref().map_or(data.to_owned(), SmallDisk::path);
         (spec.client_tls, spec.peer_tls) = (setup.has_tls, setup.has_tls);
         let mut cluster = harness::Cluster::prepare(&spec)?;
         for index in 0..size {
-            cluster.member(index).set_binary(Some(binary.clone()));
+            let member = cluster.member(index);
+            member.set_binary(Some(binary.clone()));
+            if setup.has_one_worker {
+                let workers = ("TOKIO_WORKER_THREADS".to_owned(), "1".to_owned());
+                member.environment_mut().push(workers);
+            }
         }
         let client = cluster.ca().map(|ca| ca.issue("load", &["load"]));
         Ok(Self {
             client: client.transpose()?,
             cluster,
+            disk,
             runtime,
             command_line: format!("{} {}", target.name(), flags.join(" ")),
         })
@@ -264,7 +293,34 @@ impl Cluster {
 
     /// As [`Self::cpu_seconds`], more precisely, and without the threads that have ended.
     pub(crate) fn thread_cpu_seconds(&self) -> Result<f64> {
-        self.process_ids().map(process::thread_cpu_seconds).sum()
+        let threads = self.cpu_time()?.threads;
+        Ok(threads.values().map(|thread| thread.seconds).sum())
+    }
+
+    pub(crate) fn cpu_time(&self) -> Result<CpuTime> {
+        let threads: Result<Vec<_>> = self.process_ids().map(process::threads).collect();
+        Ok(CpuTime {
+            seconds: self.cpu_seconds()?,
+            threads: threads?.into_iter().flatten().collect(),
+        })
+    }
+
+    /// Adds the CPU time per operation since `before` to a sample.
+    pub(crate) fn report_cpu(
+        &self,
+        before: &CpuTime,
+        operations: u64,
+        sample: &mut Sample,
+    ) -> Result<()> {
+        self.cpu_time()?.report_since(before, operations, sample);
+        Ok(())
+    }
+
+    /// Bytes that the cluster's own disk has written, including those that were still in the page cache.
+    pub(crate) fn written_bytes(&self) -> Result<u64> {
+        let directory = self.disk.as_ref().context("the disk is shared")?.path();
+        rustix::fs::syncfs(std::fs::File::open(&directory)?)?;
+        process::written_bytes(&directory)
     }
 
     pub(crate) fn size(&self) -> usize {

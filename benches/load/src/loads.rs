@@ -1,11 +1,13 @@
 //! The loads, which use etcd's benchmark client or the client of this binary.
 
+use std::ops::RangeInclusive;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
 use crate::bench::Bench;
+use crate::bytes_written;
 use crate::client::{self, WatchLoad};
 use crate::cluster::Setup;
 use crate::goal::{Goal, metastore_at_least, metastore_at_most, ratio_at_least, ratio_at_most};
@@ -13,6 +15,7 @@ use crate::idle;
 use crate::interference::{during_backup, during_compaction, during_defragment, during_snapshot};
 use crate::large_deletion::{during_deletion, during_lease_end};
 use crate::many_users::during_user_add;
+use crate::objects::{Objects, update_concurrently};
 use crate::page::{self, Page};
 use crate::process;
 use crate::sample::{Sample, parse};
@@ -21,8 +24,9 @@ pub(crate) struct Load {
     pub(crate) name: &'static str,
     pub(crate) run: fn(&mut Bench<'_>) -> Result<Sample>,
     pub(crate) goals: &'static [Goal],
-    /// The load is not for smaller clusters.
-    pub(crate) members_min: usize,
+    /// The sizes of clusters that the load is for.
+    pub(crate) members: RangeInclusive<usize>,
+    pub(crate) max_runs: usize,
     pub(crate) setup: Setup,
 }
 
@@ -31,7 +35,8 @@ const DEFAULT_LOAD: Load = Load {
     name: "",
     run: |_| Ok(Sample::default()),
     goals: &[],
-    members_min: 1,
+    members: 1..=usize::MAX,
+    max_runs: usize::MAX,
     setup: Setup::PLAIN,
 };
 
@@ -136,10 +141,35 @@ pub(crate) const LOADS: &[Load] = &[
         ..DEFAULT_LOAD
     },
     Load {
+        name: "Kubernetes' txn of 3 kB, 100 clients on one connection, one worker",
+        run: update_objects,
+        setup: Setup {
+            has_one_worker: true,
+            ..Setup::PLAIN
+        },
+        ..DEFAULT_LOAD
+    },
+    Load {
+        name: "bytes written by 150 updates a second",
+        run: bytes_written::measure,
+        goals: &[
+            metastore_at_most("written_at_first", 4.0),
+            metastore_at_most("written_later", 4.0),
+        ],
+        members: 1..=1,
+        // A run takes a quarter of an hour, and its bytes hardly vary.
+        max_runs: 1,
+        setup: Setup {
+            has_own_disk: true,
+            ..Setup::PLAIN
+        },
+    },
+    Load {
         name: "lease keepalive, 100 clients",
         run: |bench| bench.keepalive(),
         goals: &[
-            ratio_at_most("server_cpu", 0.3),
+            ratio_at_most("server_cpu", 0.27).with_members(1),
+            ratio_at_most("server_cpu", 0.3).with_members(3),
             ratio_at_least("rate", 1.8),
         ],
         ..DEFAULT_LOAD
@@ -148,6 +178,12 @@ pub(crate) const LOADS: &[Load] = &[
         name: "1 000 watchers on 10 connections",
         run: |bench| bench.watch(1, 500, 50),
         goals: &[ratio_at_most("server_cpu", 0.5), ratio_at_most("p99", 1.0)],
+        ..DEFAULT_LOAD
+    },
+    Load {
+        name: "1 000 watchers of 100 keys, 500 puts a second",
+        run: |bench| bench.watch(100, 5000, 500),
+        goals: &[ratio_at_most("server_cpu", 0.4).with_members(1)],
         ..DEFAULT_LOAD
     },
     Load {
@@ -193,12 +229,13 @@ pub(crate) const LOADS: &[Load] = &[
         name: "puts during a snapshot to a member",
         run: during_snapshot,
         goals: &[metastore_at_most("busy_to_quiet", 3.0)],
-        members_min: 3,
+        members: 3..=usize::MAX,
         setup: Setup {
             // Less than the writes while the member is stopped; etcd retains some thousand entries.
             metastore_flags: &["--raft-log-retention-bytes=33554432"],
             ..Setup::PLAIN
         },
+        ..DEFAULT_LOAD
     },
     Load {
         name: "requests while 1 M keys are deleted",
@@ -232,7 +269,7 @@ pub(crate) const LOADS: &[Load] = &[
         name: "no load, mutual TLS",
         run: idle::members,
         goals: &[ratio_at_most("idle_cpu_ms", 0.25)],
-        members_min: 3,
+        members: 3..=usize::MAX,
         ..TLS_LOAD
     },
     Load {
@@ -287,7 +324,7 @@ impl Bench<'_> {
         connections: u64,
         operations: u64,
     ) -> Result<Sample> {
-        let (before, started) = (self.cluster.cpu_seconds()?, Instant::now());
+        let (before, started) = (self.cluster.cpu_time()?, Instant::now());
         let client_before = process::ended_children_cpu_seconds()?;
         let output = Command::new(&self.binaries.benchmark)
             .arg("--endpoints")
@@ -310,10 +347,7 @@ impl Bench<'_> {
             bail!("{command} after {:?}: errors:{errors}", started.elapsed());
         }
         let mut sample = parse(&report)?;
-        sample.set(
-            "server_cpu",
-            (self.cluster.cpu_seconds()? - before) * 1e6 / operations as f64,
-        );
+        self.cluster.report_cpu(&before, operations, &mut sample)?;
         sample.set(
             "client_cpu",
             (process::ended_children_cpu_seconds()? - client_before) * 1e6 / operations as f64,
@@ -323,10 +357,9 @@ impl Bench<'_> {
 
     fn pages(&mut self, page: Page) -> Result<Sample> {
         let url = self.cluster.url();
-        let before = self.cluster.cpu_seconds()?;
+        let before = self.cluster.cpu_time()?;
         let (mut sample, count) = self.runtime.block_on(page::read(&url, PAGES_TIME, page))?;
-        let cpu_seconds = self.cluster.cpu_seconds()? - before;
-        sample.set("server_cpu", cpu_seconds * 1e6 / count as f64);
+        self.cluster.report_cpu(&before, count, &mut sample)?;
         Ok(sample)
     }
 
@@ -335,12 +368,9 @@ impl Bench<'_> {
         operations: u64,
         load: F,
     ) -> Result<Sample> {
-        let before = self.cluster.cpu_seconds()?;
+        let before = self.cluster.cpu_time()?;
         let mut sample = self.runtime.block_on(load)?;
-        sample.set(
-            "server_cpu",
-            (self.cluster.cpu_seconds()? - before) * 1e6 / operations as f64,
-        );
+        self.cluster.report_cpu(&before, operations, &mut sample)?;
         Ok(sample)
     }
 }
@@ -370,16 +400,30 @@ fn pinned_page(bench: &mut Bench<'_>) -> Result<Sample> {
     bench.pages(page)
 }
 
+/// A kube-apiserver sends all writes of one resource over one connection.
+fn update_objects(bench: &mut Bench<'_>) -> Result<Sample> {
+    const CLIENTS: u64 = 100;
+    const OBJECTS_PER_CLIENT: u64 = 100;
+    let channel = bench
+        .runtime
+        .block_on(client::connect(&bench.cluster.url()))?;
+    let create = |client| {
+        let first = client * OBJECTS_PER_CLIENT;
+        let objects = Objects::create(channel.clone(), first, OBJECTS_PER_CLIENT, 3_000..=3_000);
+        bench.runtime.block_on(objects)
+    };
+    let clients = (0..CLIENTS).map(create).collect::<Result<_>>()?;
+    let updates = bench.scale.of(100_000) / CLIENTS;
+    bench.measure(updates * CLIENTS, update_concurrently(clients, updates))
+}
+
 fn fill_store(bench: &mut Bench<'_>) -> Result<Sample> {
     let count = bench.scale.of(1_000_000);
-    let (before, started) = (bench.cluster.cpu_seconds()?, Instant::now());
+    let (before, started) = (bench.cluster.cpu_time()?, Instant::now());
     bench.fill(count, 256)?;
     let mut sample = Sample::default();
     sample.set("rate", count as f64 / started.elapsed().as_secs_f64());
-    sample.set(
-        "server_cpu",
-        (bench.cluster.cpu_seconds()? - before) * 1e6 / count as f64,
-    );
+    bench.cluster.report_cpu(&before, count, &mut sample)?;
     sample.set("fdatasyncs", bench.cluster.fsyncs() as f64);
     sample.set(
         "memory_mib",

@@ -3,11 +3,16 @@
 //! The absolute numbers depend on the machine; the ratios are the result.
 
 mod bench;
+mod bytes_written;
 mod client;
 mod cluster;
 #[path = "../../../tests/cluster/src/control_group.rs"]
 #[expect(unreachable_pub, dead_code, reason = "the cluster tests export it")]
 mod control_group;
+mod cpu_time;
+#[path = "../../../tests/cluster/src/disk.rs"]
+#[expect(unreachable_pub, dead_code, reason = "the cluster tests export it")]
+mod disk;
 mod element_counter;
 mod goal;
 mod idle;
@@ -20,6 +25,7 @@ mod many_users;
 #[expect(unreachable_pub, reason = "the cluster tests export it")]
 mod memory_limit;
 mod neighbours;
+mod objects;
 mod page;
 mod process;
 mod raw_grpc;
@@ -46,6 +52,12 @@ struct Arguments {
     /// The MetaStore member, a release build with RocksDB.
     #[arg(long)]
     metastore: PathBuf,
+    /// An earlier MetaStore member, which is measured in turn with the other two.
+    #[arg(long, conflicts_with = "neighbours")]
+    earlier: Option<PathBuf>,
+    /// The commit that it was built from, for the report.
+    #[arg(long, requires = "earlier")]
+    earlier_commit: Option<String>,
     /// etcd's benchmark client.
     #[arg(long, default_value = "benchmark")]
     benchmark: PathBuf,
@@ -64,10 +76,10 @@ struct Arguments {
     /// Share of each load's full size.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
-    /// Only loads whose name contains this; may be repeated.
+    /// Only loads whose name contains this, or ends with it before a `$`; may be repeated.
     #[arg(long)]
     only: Vec<String>,
-    /// Only one of the targets: `etcd` or `metastore`.
+    /// Only one of the targets: `etcd`, or `metastore` with its earlier version.
     #[arg(long)]
     target: Option<String>,
     /// Where data directories are made.
@@ -111,10 +123,14 @@ fn main() -> Result<()> {
     for load in LOADS
         .iter()
         .filter(|load| is_selected(load.name, &arguments.only))
-        .filter(|load| load.members_min <= arguments.members)
+        .filter(|load| load.members.contains(&arguments.members))
     {
+        if load.setup.has_own_disk && arguments.only.is_empty() && ensure_root().is_err() {
+            eprintln!("not measured, because it needs root: {}", load.name);
+            continue;
+        }
         let measurement = measure(load, &arguments, &runtime)?;
-        print(&report::rows(load.name, &measurement.samples));
+        print(&report::rows(load.name, &measurement.samples, Target::Etcd));
         record.add(load.name, measurement)?;
         if let Some(directory) = &arguments.output {
             report::write(&record, directory, arguments.members)?;
@@ -124,6 +140,7 @@ fn main() -> Result<()> {
     if let Some(directory) = &arguments.output {
         report::write(&record, directory, arguments.members)?;
     }
+    print(&report::changes(&record));
     print(&report::goals(&record, arguments.members));
     Ok(())
 }
@@ -142,11 +159,12 @@ fn measure(
     let binaries = arguments.binaries();
     let mut measurement = Measurement {
         commit: arguments.commit.clone(),
+        earlier_commit: arguments.earlier_commit.clone(),
         date: arguments.date.clone(),
         scale: arguments.scale,
         ..Measurement::default()
     };
-    for _ in 0..arguments.runs {
+    for _ in 0..arguments.runs.min(load.max_runs) {
         for target in arguments.targets()? {
             let mut cluster = Cluster::prepare(
                 target,
@@ -184,13 +202,14 @@ fn measure(
 }
 
 fn is_selected(name: &str, only: &[String]) -> bool {
+    let name = format!("{name}$");
     only.is_empty() || only.iter().any(|part| name.contains(part.as_str()))
 }
 
-/// [`memory_limit`] calls this before it creates a control group.
+/// [`memory_limit`] and [`disk`] call this, too.
 fn ensure_root() -> Result<()> {
     let is_root = rustix::process::geteuid().is_root();
-    ensure!(is_root, "a memory limit needs root");
+    ensure!(is_root, "memory limits and loop devices need root");
     Ok(())
 }
 
@@ -199,16 +218,19 @@ impl Arguments {
         Binaries {
             etcd: self.etcd.clone(),
             metastore: self.metastore.clone(),
+            earlier: self.earlier.clone(),
             benchmark: self.benchmark.clone(),
         }
     }
 
     fn targets(&self) -> Result<Vec<Target>> {
-        Ok(match self.target.as_deref() {
+        let mut targets = match self.target.as_deref() {
             None => vec![Target::Etcd, Target::MetaStore],
-            Some("etcd") => vec![Target::Etcd],
+            Some("etcd") => return Ok(vec![Target::Etcd]),
             Some("metastore") => vec![Target::MetaStore],
             Some(other) => bail!("unknown target {other}"),
-        })
+        };
+        targets.extend(self.earlier.as_ref().map(|_| Target::Earlier));
+        Ok(targets)
     }
 }

@@ -1,4 +1,4 @@
-//! The resource usage of a process, from /proc.
+//! The resource usage of a process, from /proc and /sys.
 
 use std::fs;
 
@@ -10,20 +10,30 @@ pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(seconds(ticks[0] + ticks[1]))
 }
 
-/// CPU time of the running threads of a process, in seconds. The kernel counts it in nanoseconds, and that of the whole
-/// process in hundredths of a second.
-pub(crate) fn thread_cpu_seconds(pid: u32) -> Result<f64> {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).context("list the threads")?;
-    let mut nanos = 0;
-    for thread in threads {
+pub(crate) struct Thread {
+    pub(crate) name: String,
+    /// Its CPU time. The kernel counts it in nanoseconds, and that of the whole process in hundredths of a second.
+    pub(crate) seconds: f64,
+}
+
+/// The running threads of a process, with their IDs.
+pub(crate) fn threads(pid: u32) -> Result<Vec<(u32, Thread)>> {
+    let mut threads = Vec::new();
+    for entry in fs::read_dir(format!("/proc/{pid}/task")).context("list the threads")? {
+        let entry = entry?;
+        let read = |file| fs::read_to_string(entry.path().join(file));
         // The thread may have ended.
-        let Ok(times) = fs::read_to_string(thread?.path().join("schedstat")) else {
+        let (Ok(name), Ok(times)) = (read("comm"), read("schedstat")) else {
             continue;
         };
-        let time = times.split(' ').next().unwrap_or_default();
-        nanos += time.parse::<u64>().context("a thread without times")?;
+        let nanos = times.split(' ').next().unwrap_or_default();
+        let thread = Thread {
+            name: name.trim_end().to_owned(),
+            seconds: nanos.parse::<f64>().context("a thread without times")? / 1e9,
+        };
+        threads.push((entry.file_name().to_string_lossy().parse()?, thread));
     }
-    Ok(nanos as f64 / 1e9)
+    Ok(threads)
 }
 
 /// CPU time of all children of this process that have ended, in seconds.
@@ -68,6 +78,16 @@ pub(crate) fn memory_bytes(pid: u32, field: &str) -> Result<u64> {
         .context("no number")?
         .parse()?;
     Ok(kib * 1024)
+}
+
+/// Bytes that the block device of a directory has written so far.
+pub(crate) fn written_bytes(directory: &std::path::Path) -> Result<u64> {
+    let device = rustix::fs::stat(directory)?.st_dev;
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let counters = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat"))
+        .context("read the counters of the block device")?;
+    let sectors = counters.split_whitespace().nth(6).context("no sectors")?;
+    Ok(sectors.parse::<u64>()? * 512)
 }
 
 /// Bytes that the files under a directory occupy.

@@ -21,6 +21,9 @@ pub(crate) type Samples = BTreeMap<Target, Vec<Sample>>;
 pub(crate) struct Measurement {
     /// MetaStore's commit.
     pub(crate) commit: String,
+    /// The commit of [`Target::Earlier`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_commit: Option<String>,
     /// The day, as 2026-11-26.
     pub(crate) date: String,
     /// The share of the load's full size.

@@ -29,6 +29,24 @@ pub(crate) fn goals(record: &Record, members: usize) -> String {
     text
 }
 
+/// Returns the table that compares MetaStore with an earlier version, if one was measured.
+pub(crate) fn changes(record: &Record) -> String {
+    let mut text = String::new();
+    for (load, measured) in measured(record) {
+        if measured.samples.contains_key(&Target::Earlier) {
+            let name = match &measured.earlier_commit {
+                Some(commit) => format!("{}, since {commit}", load.name),
+                None => load.name.to_owned(),
+            };
+            text.push_str(&rows(&name, &measured.samples, Target::Earlier));
+        }
+    }
+    if text.is_empty() {
+        return text;
+    }
+    format!("\n| load | change of | earlier | MetaStore | ratio |\n|---|---|---|---|---|\n{text}")
+}
+
 /// Writes the tables and the plots.
 pub(crate) fn write(record: &Record, directory: &Path, members: usize) -> Result<()> {
     let mut text = goals(record, members);
@@ -41,8 +59,9 @@ pub(crate) fn write(record: &Record, directory: &Path, members: usize) -> Result
     }
     let _ = write!(text, "\n{HEAD}");
     for (load, measured) in measured(record) {
-        text.push_str(&rows(load.name, &measured.samples));
+        text.push_str(&rows(load.name, &measured.samples, Target::Etcd));
     }
+    text.push_str(&changes(record));
     text.push_str(&conditions(record));
     fs::write(directory.join(format!("load-{members}.md")), text)?;
     Ok(())
@@ -90,10 +109,11 @@ fn conditions(record: &Record) -> String {
     text
 }
 
-/// A row for each figure of a load: both medians and their ratio.
-pub(crate) fn rows(load: &str, samples: &Samples) -> String {
-    let mut names: Vec<&str> = samples
-        .values()
+/// A row for each figure of a load: the medians of `reference` and of MetaStore, and their ratio.
+pub(crate) fn rows(load: &str, samples: &Samples, reference: Target) -> String {
+    let mut names: Vec<&str> = [reference, Target::MetaStore]
+        .iter()
+        .filter_map(|target| samples.get(target))
         .flatten()
         .flat_map(|sample| sample.figures.keys().map(String::as_str))
         .collect();
@@ -101,17 +121,17 @@ pub(crate) fn rows(load: &str, samples: &Samples) -> String {
     names.dedup();
     let mut out = String::new();
     for name in names {
-        let etcd = figure(samples, Target::Etcd, name);
+        let other = figure(samples, reference, name);
         let metastore = figure(samples, Target::MetaStore, name);
         let text = |value: Option<f64>| value.map_or("-".to_owned(), |value| format!("{value:.2}"));
-        let ratio = match (etcd, metastore) {
-            (Some(etcd), Some(metastore)) if etcd > 0.0 => format!("{:.2}", metastore / etcd),
+        let ratio = match (other, metastore) {
+            (Some(other), Some(metastore)) if other > 0.0 => format!("{:.2}", metastore / other),
             _ => "-".to_owned(),
         };
         let _ = writeln!(
             out,
             "| {load} | {name} | {} | {} | {ratio} |",
-            text(etcd),
+            text(other),
             text(metastore)
         );
     }
