@@ -92,6 +92,11 @@ impl RaftHandle {
         self.propose_from(Origin::Member, command)
     }
 
+    /// Changes the maximum size of the commands that wait for the log. Those that are waiting stay.
+    pub fn set_max_queued_bytes(&self, bytes: usize) {
+        self.queue.set_max_bytes(bytes);
+    }
+
     /// As [`Self::propose`], for a command of a client, which waits for its connection's turn. `work` is the cost of
     /// applying it, in bytes that take as long to write.
     pub fn propose_for_client(

@@ -20,7 +20,7 @@ use metastore_state_machine::ENTRY_FORMAT;
 
 use crate::error::ProposeError;
 use crate::proposal::append::{AppendOutcome, append};
-use crate::proposal::queue::{Batch, Queue};
+use crate::proposal::queue::{Batch, MAX_ENTRY_COST, Queue};
 use crate::replica::Replica;
 use crate::shared_state::Leadership;
 use crate::types::Proposal;
@@ -28,8 +28,6 @@ use crate::types::Proposal;
 /// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the disk idle while a
 /// batch crosses the network.
 const MAX_ENTRIES_IN_FLIGHT: usize = 2;
-/// Maximum cost of the commands in one entry, unless a single command costs more. A command costs at least its size.
-const MAX_ENTRY_COST: u64 = 1 << 20;
 /// Size from which applying an entry takes long enough to write the next one meanwhile.
 const LARGE_ENTRY_BYTES: usize = 128 << 10;
 /// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each other's messages even

@@ -2,13 +2,15 @@
 //!
 //! The member's own commands go first. Those of clients are in two lanes, cheap and expensive, which take turns; so a cheap
 //! command never shares an entry with an expensive one, and at most two such entries are ahead of it. In each lane the
-//! connections get equal shares of the cost (start-time fair queueing).
+//! connections get equal shares of the cost (start-time fair queueing). A command delays the next one of its connection by
+//! about one pass through the lane at most, and not at all if it is never proposed.
 //!
 //! The number and size of the commands are limited, and so is the cost of a batch. The proposer is woken once for many
 //! commands.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use metastore_proto::commandpb::Command;
@@ -29,6 +31,8 @@ const MAX_RESERVE_BACKLOG: u64 = 1 << 20;
 const EXPENSIVE_COST: u64 = 64 << 10;
 /// What a command costs a connection's share in addition to its bytes.
 const COMMAND_COST: u64 = 256;
+/// Maximum cost of the commands in one entry. A command of a client costs at most this, because it then has an entry of its own.
+pub(crate) const MAX_ENTRY_COST: u64 = 1 << 20;
 const MAX_BATCH_COMMANDS: usize = 4096;
 
 /// Indexes of the lanes.
@@ -40,7 +44,7 @@ const OWN: usize = 2;
 #[derive(Debug, Default)]
 pub struct ProposalFlow {
     /// For each lane of clients, the virtual time at which the connection's last command ends.
-    ends: [AtomicU64; 2],
+    ends: [Arc<AtomicU64>; 2],
 }
 
 /// On whose behalf a command is proposed.
@@ -61,6 +65,10 @@ struct QueuedCommand {
     cost: u64,
     /// The virtual time at which its turn comes.
     start: u64,
+    /// The virtual time by which it has delayed the later commands of its connection.
+    charge: u64,
+    /// The end of its connection, if it had to wait for its turn. That gets the charge back if the command is removed.
+    payer: Option<Arc<AtomicU64>>,
     term: Option<u64>,
 }
 
@@ -73,10 +81,20 @@ struct Lane {
 }
 
 impl Lane {
+    fn is_one_batch(&self, max_cost: u64) -> bool {
+        self.cost <= max_cost && self.commands.len() <= MAX_BATCH_COMMANDS
+    }
+
+    /// Returns the charge for a new command. Each other connection is served that much before the next command of this one,
+    /// so the average of the waiting commands limits the delay to what waits now.
+    fn charge(&self, cost: u64) -> u64 {
+        COMMAND_COST + cost.min(self.cost / self.commands.len().max(1) as u64)
+    }
+
     /// Takes the commands of a batch. Adds their size to `bytes`.
     fn take(&mut self, max_cost: u64, bytes: &mut usize) -> Batch {
         // If all commands fit, they keep the order of their arrival.
-        if self.cost > max_cost || self.commands.len() > MAX_BATCH_COMMANDS {
+        if !self.is_one_batch(max_cost) {
             self.commands
                 .make_contiguous()
                 .sort_by_key(|queued| queued.start);
@@ -96,7 +114,7 @@ impl Lane {
             *bytes += next.bytes;
             self.cost -= next.cost;
             self.now = self.now.max(next.start);
-            end = end.max(next.start + next.cost + COMMAND_COST);
+            end = end.max(next.start + next.charge);
             // If the client has given up before the command was proposed, it is dropped.
             if next.waiter.is_waiting() {
                 batch.term = next.term;
@@ -140,6 +158,9 @@ impl Lanes {
                 };
                 self.bytes -= queued.bytes;
                 lane.cost -= queued.cost;
+                if let Some(end) = &queued.payer {
+                    end.fetch_sub(queued.charge, Relaxed);
+                }
                 removed.push(waiter);
                 false
             });
@@ -161,7 +182,7 @@ pub(crate) struct Queue {
     queued: Mutex<Lanes>,
     filled: Notify,
     /// Maximum encoded size of the waiting commands. An empty queue accepts a command of any size.
-    max_bytes: usize,
+    max_bytes: AtomicUsize,
 }
 
 impl Queue {
@@ -169,8 +190,12 @@ impl Queue {
         Self {
             queued: Mutex::default(),
             filled: Notify::new(),
-            max_bytes,
+            max_bytes: AtomicUsize::new(max_bytes),
         }
+    }
+
+    pub(crate) fn set_max_bytes(&self, bytes: usize) {
+        self.max_bytes.store(bytes, Relaxed);
     }
 
     /// Adds a command, or returns an error if the queue is full or closed.
@@ -184,7 +209,9 @@ impl Queue {
         let (flow, cost, term) = match origin {
             Origin::Member => (None, bytes as u64, None),
             Origin::Leader(term) => (None, bytes as u64, Some(term)),
-            Origin::Client(flow, work) => (Some(flow), bytes as u64 + work, None),
+            Origin::Client(flow, work) => {
+                (Some(flow), MAX_ENTRY_COST.min(bytes as u64 + work), None)
+            }
         };
         let lane = match flow {
             None => OWN,
@@ -201,15 +228,18 @@ impl Queue {
         let may_use_reserve = start.saturating_sub(now) < MAX_RESERVE_BACKLOG;
         let limit = |max: usize| max + usize::from(may_use_reserve) * (max / RESERVE_SHARE);
         if count > 0
-            && (count >= limit(MAX_QUEUED_COMMANDS) || queued.bytes + bytes > limit(self.max_bytes))
+            && (count >= limit(MAX_QUEUED_COMMANDS)
+                || queued.bytes + bytes > limit(self.max_bytes.load(Relaxed)))
         {
             return Err(ProposeError::TooManyRequests);
         }
-        if let Some(end) = end {
-            end.store(start + cost + COMMAND_COST, Relaxed);
-        }
         queued.bytes += bytes;
         let lane = &mut queued.lanes[lane];
+        let charge = lane.charge(cost);
+        if let Some(end) = end {
+            end.store(start + charge, Relaxed);
+        }
+        let payer = end.filter(|_| !lane.is_one_batch(MAX_ENTRY_COST)).cloned();
         lane.cost += cost;
         lane.commands.push_back(QueuedCommand {
             command,
@@ -217,6 +247,8 @@ impl Queue {
             bytes,
             cost,
             start,
+            charge,
+            payer,
             term,
         });
         drop(queued);
@@ -244,6 +276,8 @@ impl Queue {
                 bytes,
                 cost,
                 start: 0,
+                charge: 0,
+                payer: None,
                 term: batch.term,
             });
         }
@@ -303,8 +337,8 @@ impl Queue {
         }
     }
 
-    /// Fails the commands that have waited for longer than `limit`. `error` returns the error for the time at which a
-    /// command was queued.
+    /// Fails the commands that have waited for longer than `limit`, and drops the cancelled ones. `error` returns the error
+    /// for the time at which a command was queued.
     pub(crate) fn expire(
         &self,
         now: Instant,
@@ -312,7 +346,7 @@ impl Queue {
         error: impl Fn(Instant) -> ProposeError,
     ) {
         let expired = self.queued.lock().remove(|queued| {
-            let is_expired = queued.waiter.is_expired(now, limit);
+            let is_expired = queued.waiter.is_expired(now, limit) || !queued.waiter.is_waiting();
             is_expired.then(|| queued.waiter.take())
         });
         for mut waiter in expired {

@@ -6,7 +6,7 @@ use super::*;
 use crate::shared_state::waiters::OutcomeReceiver;
 
 const MAX_BYTES: usize = 16 << 20;
-const MAX_COST: u64 = 1 << 20;
+const MAX_COST: u64 = MAX_ENTRY_COST;
 
 fn put(key: &'static str, value: &Bytes) -> Command {
     requests::command(Request::Put(requests::put(key, value.clone())))
@@ -104,11 +104,79 @@ fn a_cancelled_command_is_removed_from_the_queue() {
 fn connections_get_equal_shares_of_the_cost() {
     let queue = Queue::new(MAX_BYTES);
     let [large, small, late] = [(); 3].map(|()| ProposalFlow::default());
+    // The first command in a lane is charged nothing.
+    drop(push(
+        &queue,
+        "",
+        Origin::Client(&ProposalFlow::default(), 31_000),
+    ));
     let _large = [(); 4].map(|()| push(&queue, "L", Origin::Client(&large, 31_000)));
     let _small = [(); 7].map(|()| push(&queue, "s", Origin::Client(&small, 10_000)));
     assert_eq!(take(&queue, 55_000), "Lss");
     let _late = push(&queue, "n", Origin::Client(&late, 0));
     assert_eq!(take(&queue, 115_000), "nssLsssL");
+}
+
+/// 24 connections that each keep two commands waiting.
+struct BusyLane {
+    queue: Queue,
+    work: u64,
+    flows: [ProposalFlow; 24],
+    waiting: Vec<OutcomeReceiver>,
+}
+
+impl BusyLane {
+    const KEYS: &str = "abcdefghijklmnopqrstuvwx";
+
+    fn new(work: u64) -> Self {
+        let mut lane = Self {
+            queue: Queue::new(MAX_BYTES),
+            work,
+            flows: Default::default(),
+            waiting: Vec::new(),
+        };
+        (0..48).for_each(|index| lane.refill(index % 24));
+        lane
+    }
+
+    fn refill(&mut self, index: usize) {
+        let origin = Origin::Client(&self.flows[index], self.work);
+        self.waiting
+            .push(push(&self.queue, &Self::KEYS[index..=index], origin));
+    }
+
+    /// Serves a command of another connection, and returns the number of commands that were served before it.
+    fn serve(&mut self, flow: &ProposalFlow, work: u64) -> usize {
+        let _waiting = push(&self.queue, "!", Origin::Client(flow, work));
+        let mut ahead = 0;
+        while let Some(index) = Self::KEYS.find(&take(&self.queue, 1)) {
+            self.refill(index);
+            ahead += 1;
+        }
+        ahead
+    }
+}
+
+#[test]
+fn a_large_command_delays_the_next_one_by_at_most_one_pass_through_the_lane() {
+    for (usual, large) in [(200_000, 25_000_000), (100, 60_000)] {
+        let mut lane = BusyLane::new(usual);
+        let flow = ProposalFlow::default();
+        for work in [large, usual, large, large, usual] {
+            let ahead = lane.serve(&flow, work);
+            assert!(ahead <= 48, "{ahead} commands of {usual} were ahead");
+        }
+    }
+}
+
+#[test]
+fn commands_that_were_never_proposed_leave_no_debt() {
+    let mut lane = BusyLane::new(200_000);
+    let flow = ProposalFlow::default();
+    drop([(); 100].map(|()| push(&lane.queue, "?", Origin::Client(&flow, 200_000))));
+    lane.queue
+        .expire(Instant::now(), Duration::MAX, |_| ProposeError::Timeout);
+    assert_eq!(lane.serve(&flow, 200_000), 24);
 }
 
 #[test]
