@@ -42,7 +42,10 @@ pub(crate) fn run(shared: &StoreInner) {
             .pins
             .wait_until_unpinned(scheduled, shared.options.pin_timeout, stopped);
         match compact(shared, finished, scheduled) {
-            Ok(Some(hash)) => shared.compaction.finish(scheduled, hash),
+            Ok(Some(hash)) => {
+                shared.compaction.finish(scheduled, hash);
+                shared.notify_space_freed();
+            }
             Ok(None) => return,
             Err(error) => {
                 tracing::error!(%error, "compaction failed; retrying");
@@ -93,6 +96,7 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
                 return Ok(None);
             }
         }
+        shared.notify_space_freed();
         metrics.compaction_step.observe_millis(started.elapsed());
         if !shared
             .compaction
@@ -144,6 +148,7 @@ fn remove_kept_deletions(shared: &StoreInner, deletions: &[(Box<[u8]>, Version)]
                 let entry = index.tree.get(key);
                 if !entry.is_some_and(|entry| entry.has_version(deletion.revision())) {
                     index.count_removal(key, deletion);
+                    shared.publish_size(&index);
                     garbage.push(*deletion);
                 }
             }
@@ -172,6 +177,7 @@ fn remove_garbage(
             let mut index = shared.index.write();
             let since = Instant::now();
             rest = remove_garbage_batch(&mut index, rest, bounds, &mut garbage);
+            shared.publish_size(&index);
             *locked += since.elapsed();
         }
         if !delete_rows(shared, &garbage) {

@@ -15,6 +15,7 @@ mod usage_table;
 mod value_cache;
 mod write;
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use crate::revision::Revision;
@@ -31,6 +32,9 @@ pub(crate) use tree::{SkipPolicy, Tree};
 pub(crate) use write::Deletion;
 pub use write::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
 
+/// The end of a key that every kube-apiserver creates below its prefix.
+const SYSTEM_NAMESPACE: &[u8] = b"/namespaces/kube-system";
+
 /// The key index, and sums that depend on it.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
@@ -44,6 +48,8 @@ pub(crate) struct Index {
     logical: u64,
     in_use: u64,
     pub(crate) usage: UsageTable,
+    /// The keys in the tree that end with [`SYSTEM_NAMESPACE`].
+    system_namespaces: BTreeSet<Box<[u8]>>,
     size: IndexSize,
     cache: Cache,
 }
@@ -92,15 +98,32 @@ impl Index {
         EMPTY_STORE_BYTES + self.in_use
     }
 
+    pub(crate) fn has_system_namespace(&self) -> bool {
+        let mut entries = self
+            .system_namespaces
+            .iter()
+            .filter_map(|key| self.tree.get(key));
+        entries.any(|entry| entry.is_live())
+    }
+
+    #[cold]
+    fn add_system_namespace(&mut self, key: &[u8]) {
+        self.system_namespaces.insert(key.into());
+    }
+
     pub(crate) fn count_key(&mut self, key: &[u8]) {
         self.size.keys += 1;
         self.size.key_bytes += key.len() as u64;
+        if key.ends_with(SYSTEM_NAMESPACE) {
+            self.add_system_namespace(key);
+        }
     }
 
     pub(crate) fn remove_key(&mut self, key: &[u8]) {
         if self.tree.remove(key).is_some() {
             self.size.keys -= 1;
             self.size.key_bytes -= key.len() as u64;
+            self.system_namespaces.remove(key);
         }
     }
 

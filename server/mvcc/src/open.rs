@@ -47,6 +47,7 @@ impl Store {
         let old = self.slot.swap(Arc::clone(&shared));
         old.stop();
         shared.notify_commit(shared.revision());
+        shared.notify_space_freed();
         let writer = Writer::new(self.clone(), shared, threads);
         Ok((self.clone(), writer))
     }
@@ -68,6 +69,7 @@ fn start(
     let shared = Arc::new(StoreInner {
         engine,
         options,
+        committed_bytes: AtomicU64::new(loaded.index.logical_bytes()),
         index: RwLock::new(loaded.index),
         recent: RwLock::new(RecentEvents::starting_after(loaded.revision)),
         revision: AtomicI64::new(loaded.revision),

@@ -21,12 +21,14 @@ use crate::shared::compactor::Compactor;
 use crate::{Error, Health, Options};
 
 type OnCommit = Arc<dyn Fn(i64) + Send + Sync>;
+type OnSpaceFreed = Arc<dyn Fn() + Send + Sync>;
 type OnHealth = Arc<dyn Fn(&Health) + Send + Sync>;
 
 /// Registered callbacks. They are kept when the store's content is replaced.
 #[derive(Default)]
 pub(crate) struct Listeners {
     pub(crate) commit: RwLock<Vec<OnCommit>>,
+    pub(crate) space_freed: RwLock<Vec<OnSpaceFreed>>,
     pub(crate) health: RwLock<Vec<OnHealth>>,
 }
 
@@ -40,6 +42,8 @@ pub(crate) struct StoreInner {
     pub(crate) revision: AtomicI64,
     /// Reads below this revision are rejected; -1 if never compacted. It is raised under the write lock of `index`.
     pub(crate) compact_revision: AtomicI64,
+    /// A copy of the size in `index`. It is set under its write lock.
+    pub(crate) committed_bytes: AtomicU64,
     pub(crate) pins: Arc<Pins>,
     pub(crate) persister: Persister,
     pub(crate) compaction: Compactor,
@@ -74,6 +78,17 @@ impl StoreInner {
     pub(crate) fn notify_commit(&self, revision: i64) {
         for callback in self.listeners.commit.read().iter() {
             callback(revision);
+        }
+    }
+
+    pub(crate) fn publish_size(&self, index: &Index) {
+        self.committed_bytes
+            .store(index.logical_bytes(), Ordering::Release);
+    }
+
+    pub(crate) fn notify_space_freed(&self) {
+        for callback in self.listeners.space_freed.read().iter() {
+            callback();
         }
     }
 

@@ -157,6 +157,16 @@ impl Store {
         self.shared().index.read().logical_bytes()
     }
 
+    /// Returns [`Store::logical_bytes`] without taking a lock. The writes of an open transaction may be missing.
+    pub fn committed_bytes(&self) -> u64 {
+        self.shared().committed_bytes.load(Ordering::Acquire)
+    }
+
+    /// Registers a callback for each step and the end of a compaction, and for a replaced content. It must not block.
+    pub fn on_space_freed(&self, callback: Arc<dyn Fn() + Send + Sync>) {
+        self.shared().listeners.space_freed.write().push(callback);
+    }
+
     /// Returns the size without the revisions that a compaction could remove.
     pub fn in_use_bytes(&self) -> u64 {
         self.shared().index.read().in_use_bytes()

@@ -372,6 +372,7 @@ impl Txn<'_> {
             if index.open.capacity() > OPEN_KEPT {
                 index.open = Vec::new();
             }
+            shared.publish_size(&index);
             shared.revision.store(self.main, Ordering::Release);
         }
         shared.notify_commit(self.main);

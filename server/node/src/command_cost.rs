@@ -1,53 +1,165 @@
-//! Determines which commands can take long to apply, and estimates their work: those with ranges of unknown size.
+//! Measures commands: the space that they need, and the work to apply them.
+//!
+//! Guarantees: every measure of a transaction is that of its compares and of its larger branch, at any depth.
 
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::{RequestOp, TxnRequest, request_op};
+use metastore_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest, request_op};
 use metastore_state_machine::{StateView, query_from_request};
 
+/// Bytes that etcd adds for each key and value (kvOverhead).
+const KEY_VALUE_OVERHEAD: u64 = 256;
+/// Bytes that etcd counts for a lease (leaseOverhead).
+const LEASE_OVERHEAD: u64 = 64;
 /// The work for one key of a range, in bytes that take as long to write.
 const KEY_WORK: u64 = 64;
 /// Reading this number of bytes takes as long as writing one.
 const READ_BYTES_PER_WORK: u64 = 4;
 
-/// Returns whether the duration of a command grows with the stored data.
-pub(crate) fn is_slow_command(command: &Command) -> bool {
-    match &command.request {
-        Some(Request::DeleteRange(delete)) => !delete.range_end.is_empty(),
-        Some(Request::Txn(txn)) => is_slow_txn(txn),
-        // A lease can have any number of keys.
-        Some(Request::LeaseRevoke(_)) => true,
-        _ => false,
+/// A part of a command that needs space or work.
+#[derive(Clone, Copy)]
+pub(crate) enum Operation<'a> {
+    Put(&'a PutRequest),
+    Range(&'a RangeRequest),
+    /// A deletion or a compare, with its key and the end of its range.
+    Visit(&'a [u8], &'a [u8]),
+    LeaseGrant,
+    LeaseRevoke(i64),
+}
+
+/// A quantity that the operations of a command add up to.
+pub(crate) trait Measure: Default {
+    /// Returns the measure of two parts that are both executed.
+    fn both(self, other: Self) -> Self;
+    /// Returns an upper bound for two parts of which one is executed.
+    fn either(self, other: Self) -> Self;
+}
+
+impl Measure for u64 {
+    fn both(self, other: Self) -> Self {
+        self + other
+    }
+
+    fn either(self, other: Self) -> Self {
+        self.max(other)
     }
 }
 
-fn is_slow_txn(txn: &TxnRequest) -> bool {
+/// Whether any operation has a property.
+impl Measure for bool {
+    fn both(self, other: Self) -> Self {
+        self || other
+    }
+
+    fn either(self, other: Self) -> Self {
+        self || other
+    }
+}
+
+/// Returns the measure of a command, from that of each operation.
+#[inline]
+pub(crate) fn measure<M: Measure>(command: &Command, of: impl Fn(Operation<'_>) -> M) -> M {
+    match &command.request {
+        Some(Request::Put(put)) => of(Operation::Put(put)),
+        Some(Request::DeleteRange(delete)) => of(Operation::Visit(&delete.key, &delete.range_end)),
+        Some(Request::Txn(txn)) => measure_txn(txn, &of),
+        Some(Request::LeaseGrant(_)) => of(Operation::LeaseGrant),
+        Some(Request::LeaseRevoke(revoke)) => of(Operation::LeaseRevoke(revoke.id)),
+        _ => M::default(),
+    }
+}
+
+fn measure_txn<M: Measure>(txn: &TxnRequest, of: &impl Fn(Operation<'_>) -> M) -> M {
+    let of_op = |op: &RequestOp| match &op.request {
+        Some(request_op::Request::RequestPut(put)) => of(Operation::Put(put)),
+        Some(request_op::Request::RequestRange(range)) => of(Operation::Range(range)),
+        Some(request_op::Request::RequestDeleteRange(delete)) => {
+            of(Operation::Visit(&delete.key, &delete.range_end))
+        }
+        // etcd does not count these towards its quota, so they can fill its disk.
+        Some(request_op::Request::RequestTxn(nested)) => measure_txn(nested, of),
+        None => M::default(),
+    };
+    let branch = |ops: &[RequestOp]| ops.iter().map(of_op).fold(M::default(), M::both);
     txn.compare
         .iter()
-        .any(|compare| !compare.range_end.is_empty())
-        || txn.success.iter().chain(&txn.failure).any(is_slow_op)
+        .map(|compare| of(Operation::Visit(&compare.key, &compare.range_end)))
+        .fold(branch(&txn.success).either(branch(&txn.failure)), M::both)
 }
 
-fn is_slow_op(op: &RequestOp) -> bool {
-    match &op.request {
-        Some(request_op::Request::RequestRange(range)) => !range.range_end.is_empty(),
-        Some(request_op::Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
-        Some(request_op::Request::RequestTxn(txn)) => is_slow_txn(txn),
-        Some(request_op::Request::RequestPut(_)) | None => false,
+/// What a command costs, as far as it is known without the stored data.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Summary {
+    /// etcd's estimate of the bytes that it adds to the store.
+    pub(crate) bytes: u64,
+    /// Whether its duration grows with the stored data.
+    pub(crate) is_slow: bool,
+}
+
+impl Summary {
+    #[inline]
+    pub(crate) fn of(command: &Command) -> Self {
+        measure(command, |operation| Self {
+            bytes: match operation {
+                Operation::Put(put) => {
+                    KEY_VALUE_OVERHEAD + (put.key.len() + put.value.len()) as u64
+                }
+                Operation::LeaseGrant => LEASE_OVERHEAD,
+                _ => 0,
+            },
+            is_slow: match operation {
+                Operation::Range(range) => !range.range_end.is_empty(),
+                Operation::Visit(_, end) => !end.is_empty(),
+                // A lease can have any number of keys.
+                Operation::LeaseRevoke(_) => true,
+                Operation::Put(_) | Operation::LeaseGrant => false,
+            },
+        })
     }
 }
 
-/// Returns the work to apply a command with the current data, in bytes that take as long to write.
-pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
-    match &command.request {
-        _ if !is_slow_command(command) => 0,
-        Some(Request::DeleteRange(delete)) => {
-            range_work(&delete.key, &delete.range_end, u64::MAX, store)
+impl Measure for Summary {
+    fn both(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes + other.bytes,
+            is_slow: self.is_slow || other.is_slow,
         }
-        Some(Request::Txn(txn)) => txn_work(txn, store),
-        Some(Request::LeaseRevoke(revoke)) => view.lease_key_count(revoke.id) as u64 * KEY_WORK,
-        _ => 0,
     }
+
+    fn either(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes.max(other.bytes),
+            is_slow: self.is_slow || other.is_slow,
+        }
+    }
+}
+
+pub(crate) fn is_slow_command(command: &Command) -> bool {
+    Summary::of(command).is_slow
+}
+
+/// Returns whether a command is rejected if the disk is full. The same commands are rejected if the quota is exceeded.
+/// Compactions and deletions are accepted, because they release space.
+pub(crate) fn needs_space(command: &Command) -> bool {
+    Summary::of(command).bytes > 0
+}
+
+/// Returns the work to apply a slow command with the current data, in bytes that take as long to write.
+pub(crate) fn work(command: &Command, store: &Store, view: &StateView) -> u64 {
+    measure(command, |operation| match operation {
+        Operation::Range(range) if !range.count_only => {
+            let query = query_from_request(range.clone());
+            let limit = if query.stops_at_limit() {
+                query.max_keys() as u64
+            } else {
+                u64::MAX
+            };
+            range_work(&range.key, &range.range_end, limit, store)
+        }
+        Operation::Visit(key, end) => range_work(key, end, u64::MAX, store),
+        Operation::LeaseRevoke(id) => view.lease_key_count(id) as u64 * KEY_WORK,
+        _ => 0,
+    })
 }
 
 /// Returns the work for up to `limit` keys of a range, if its values have the average size of the group where it starts,
@@ -61,37 +173,21 @@ fn range_work(key: &[u8], end: &[u8], limit: u64, store: &Store) -> u64 {
     store.count_keys(key, end).min(limit) * (KEY_WORK + average / READ_BYTES_PER_WORK)
 }
 
-/// Returns the work for the compares and the more expensive branch of a transaction.
-fn txn_work(txn: &TxnRequest, store: &Store) -> u64 {
-    let of_op = |op: &RequestOp| match &op.request {
-        Some(request_op::Request::RequestRange(range)) if !range.count_only => {
-            let query = query_from_request(range.clone());
-            let limit = if query.stops_at_limit() {
-                query.max_keys()
-            } else {
-                usize::MAX
-            };
-            range_work(&range.key, &range.range_end, limit as u64, store)
-        }
-        Some(request_op::Request::RequestDeleteRange(delete)) => {
-            range_work(&delete.key, &delete.range_end, u64::MAX, store)
-        }
-        Some(request_op::Request::RequestTxn(txn)) => txn_work(txn, store),
-        _ => 0,
-    };
-    let branch = |ops: &[RequestOp]| ops.iter().map(of_op).sum::<u64>();
-    let compared = txn
-        .compare
-        .iter()
-        .map(|compare| range_work(&compare.key, &compare.range_end, u64::MAX, store));
-    compared.sum::<u64>() + branch(&txn.success).max(branch(&txn.failure))
-}
-
 #[cfg(test)]
 mod tests {
     use metastore_proto::requests::{IntoOp, command, delete_range, put, txn};
 
     use super::*;
+
+    #[test]
+    fn a_transaction_costs_its_more_expensive_branch() {
+        let bytes = |request| Summary::of(&command(request)).bytes;
+        let put = |bytes| put("k", vec![0; bytes]);
+        let nested = txn([], [put(10).op()], []);
+        let txn = txn([], [put(1).op()], [put(10).op(), nested.op()]);
+        assert_eq!(bytes(Request::Txn(txn)), 2 * (256 + 1 + 10));
+        assert_eq!(bytes(Request::Put(put(1))), 258);
+    }
 
     #[test]
     fn only_range_deletions_are_slow_commands() {

@@ -47,7 +47,7 @@ pub use options::{
     AutoCompaction, ConsistencyChecks, Limits, MemberRules, Options, PrefixQuota, QuotaRecovery,
     QuotaRules,
 };
-pub use quota::{PendingGrowth, PendingWrite, Quota};
+pub use quota::{Permit, Quota};
 pub use request_kind::RequestKind;
 pub use simple_tokens::{SimpleTokens, TokenHash};
 pub use start::{StartError, min_lease_ttl};

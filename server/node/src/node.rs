@@ -30,7 +30,7 @@ use crate::membership::Membership;
 use crate::memory::MemoryDemand;
 use crate::metrics::NodeMetrics;
 use crate::options::Limits;
-use crate::quota::Quota;
+use crate::quota::{Permit, Quota};
 use crate::simple_tokens::SimpleTokens;
 use crate::status::{ReportedIndexes, Status};
 use crate::token_file::TokenFile;
@@ -94,9 +94,14 @@ impl Node {
     pub fn propose_for_client(
         &self,
         flow: &ProposalFlow,
+        permit: &Permit<'_>,
         command: Command,
     ) -> impl Future<Output = Result<AppliedCommand, Error>> + Send {
-        let work = command_cost::work(&command, self.store(), self.view());
+        let work = if permit.summary.is_slow {
+            command_cost::work(&command, self.store(), self.view())
+        } else {
+            0
+        };
         // The command is queued here, so the future does not contain it.
         let proposed = self.inner.raft.propose_for_client(flow, work, command);
         async move {

@@ -1,42 +1,45 @@
-//! Decides before a command is proposed whether there is space for it: in the store (etcd: server/storage/quota.go), in its
-//! group, and below its prefixes.
+//! The admission of writes. It decides before a command is proposed whether there is space for it: in the store (etcd:
+//! server/storage/quota.go), in its group, and below its prefixes.
 //!
-//! Guarantees: what a log entry does never depends on these decisions, so members with different limits stay equal.
+//! Guarantees: what a log entry does never depends on these decisions, so members with different limits stay equal. Only a
+//! caller with the permission for its write waits. Below the quota of the store, a write of keys without a limit of their own
+//! takes no lock, allocates nothing and reads no clock.
 
 mod growth;
-mod prefixes;
+mod ledger;
+mod limits;
 mod recovery;
+mod waiting;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
 use metastore_metrics::{Collect, Scrape, metrics};
-use metastore_mvcc::{Store, human_size};
+use metastore_mvcc::{Group, Store, Usage, human_size};
 use metastore_proto::commandpb::{Command, command::Request};
-use metastore_proto::etcdserverpb::{
-    AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest, alarm_request::AlarmAction,
-    request_op,
-};
+use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use metastore_proto::metastorepb::UsageResponse;
 use metastore_proto::printable_key;
 use metastore_proto::requests::command;
 use metastore_raft::RaftHandle;
 use metastore_state_machine::{Error as ApplyError, StateView};
 use parking_lot::Mutex;
+use prost::Message;
 
+use crate::command_cost::Summary;
 use crate::error::Error;
 use crate::options::Options;
-pub use prefixes::PendingGrowth;
-use prefixes::PrefixQuotas;
-pub use recovery::PendingWrite;
+use growth::{Growths, Scope};
+use ledger::{Excess, Ledger, Verdict};
+use limits::ScopeLimits;
 use recovery::Recovery;
+use waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 
-/// Bytes that etcd adds for each key and value (kvOverhead).
-const KEY_VALUE_OVERHEAD: usize = 256;
-/// Bytes that etcd counts for a lease (leaseOverhead).
-const LEASE_OVERHEAD: usize = 64;
-/// Interval between two checks of whether a group exceeds its share, and between two warnings of the same kind.
-const SHARE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The groups are compared with their share whenever the size of the store has changed by this fraction of a share.
+const SHARE_CHECK_STEPS: u64 = 64;
+/// Interval between two warnings of the same kind.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 metrics! {
@@ -53,107 +56,259 @@ pub struct Quota {
     raft: RaftHandle,
     store: Store,
     view: StateView,
-    prefixes: Arc<PrefixQuotas>,
+    scopes: ScopeLimits,
     recovery: Arc<Recovery>,
+    ledger: Mutex<Ledger>,
+    /// The estimated size of the large writes in flight. Counting small ones would slow every put.
+    in_flight_bytes: AtomicU64,
+    waiting: Arc<WaitingWrites>,
     metrics: Arc<QuotaMetrics>,
-    next_share_check: Mutex<Instant>,
+    size_at_share_check: AtomicU64,
+    next_share_warning: Mutex<Instant>,
     next_full_warning: Mutex<Instant>,
 }
 
+/// Allows a command to be proposed. The command counts as in flight until this is dropped.
+pub struct Permit<'a> {
+    quota: &'a Quota,
+    pub(crate) summary: Summary,
+    growths: Option<Growths>,
+}
+
+impl Drop for Permit<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.summary.bytes >= LARGE_WRITE_BYTES || self.growths.is_some() {
+            self.quota.release(self);
+        }
+    }
+}
+
+/// A command for which a limit may be near.
+#[derive(Clone, Copy)]
+struct Write<'a> {
+    command: &'a Command,
+    summary: Summary,
+    recovers: bool,
+    /// Whether it is the first one of a queue. Others do not overtake the writes that wait for the same room.
+    has_turn: bool,
+}
+
+/// The decision about a write, or the reason why it must wait for one.
+type Attempt<'a> = Result<Result<Permit<'a>, Excess>, Reason>;
+
 impl Quota {
     pub(crate) fn new(options: &Options, raft: RaftHandle, store: Store, view: StateView) -> Self {
-        let (limit, rules) = (options.limits.quota_backend_bytes, &options.quota_rules);
+        let limit = options.limits.quota_backend_bytes;
         let metrics = Arc::<QuotaMetrics>::default();
+        let waiting = Arc::<WaitingWrites>::default();
+        let listener = waiting.clone();
+        store.on_space_freed(Arc::new(move || listener.wake()));
         let recovery = Recovery::new(
-            rules.recovery,
+            options.quota_rules.recovery,
             limit,
             raft.clone(),
             store.clone(),
             view.clone(),
             metrics.clone(),
+            waiting.clone(),
         );
         Self {
             limit,
             member_id: options.member_id,
-            prefixes: Arc::new(PrefixQuotas::new(rules, limit, store.clone())),
+            scopes: ScopeLimits::new(&options.quota_rules, limit, store.clone()),
             recovery: Arc::new(recovery),
+            ledger: Mutex::default(),
+            in_flight_bytes: AtomicU64::new(0),
+            waiting,
             raft,
             store,
             view,
             metrics,
-            next_share_check: Mutex::new(Instant::now()),
+            size_at_share_check: AtomicU64::new(0),
+            next_share_warning: Mutex::new(Instant::now()),
             next_full_warning: Mutex::new(Instant::now()),
         }
     }
 
-    /// Checks a request against the quota of the whole store. If the store is full, the request waits for its recovery, or
-    /// it is rejected and raises the alarm NOSPACE. The caller must keep the result until the request is applied.
-    pub async fn check(&self, request: &Request) -> Result<Option<PendingWrite<'_>>, Error> {
-        let cost = estimate_bytes(request) as u64;
+    /// Waits until there is space for a valid command, or rejects it. The caller must keep the permit until the command is
+    /// applied, so that concurrent commands cannot exceed a limit together.
+    pub async fn admit(&self, command: &Command) -> Result<Permit<'_>, Error> {
+        let summary = Summary::of(command);
         // Like etcd, this accepts requests that add no data, such as a transaction without puts (quota.go Available).
-        if self.limit == 0 || cost == 0 {
-            return Ok(None);
-        }
-        let size = self.store.logical_bytes();
-        if self
-            .prefixes
-            .group_share()
-            .is_some_and(|share| size > share)
+        if summary.bytes == 0
+            || !self.is_near_quota(summary.bytes) && !self.scopes.is_limited(command)
         {
-            self.warn_of_large_group();
+            return Ok(self.permit(summary, None));
         }
-        let is_full = size + self.recovery.admitted_bytes() + cost >= self.limit;
-        if is_full || self.view.has_alarm(AlarmType::Nospace) {
-            Box::pin(self.check_full(request, cost)).await?;
-        }
-        Ok(self.recovery.count_admitted(cost))
+        // Boxed, because the future of every write would contain it.
+        Box::pin(self.admit_near_limit(command, summary)).await
     }
 
-    async fn check_full(&self, request: &Request, cost: u64) -> Result<(), Error> {
-        if self.recovery.applies_to(request) {
-            if self.recovery.admit(request, cost).await {
-                return Ok(());
-            }
-            if is_due(&self.next_full_warning, WARNING_INTERVAL) {
-                self.warn_full("the store is full; rejecting writes that add data");
-            }
-        } else if self.store.logical_bytes() + cost < self.limit {
-            // If there is an alarm, the state machine rejects it.
+    /// Does what etcd does before all other checks of a request: if the store has no space for it, raises the alarm NOSPACE
+    /// and fails. A store that recovers passes.
+    pub async fn check_store(&self, command: &Command) -> Result<(), Error> {
+        let bytes = Summary::of(command).bytes;
+        let is_full =
+            self.limit > 0 && bytes > 0 && self.store.committed_bytes() + bytes >= self.limit;
+        if !is_full || self.recovery.is_active() {
             return Ok(());
-        } else {
-            self.raise_alarm().await?;
         }
+        self.raise_alarm().await?;
         self.metrics.rejections.with(["store"]).inc();
-        Err(Error::Apply(ApplyError::NoSpace))
+        Err(ApplyError::NoSpace.into())
     }
 
-    /// Checks a command against the quotas of its group and its prefixes. The caller must keep the result until the command
-    /// is applied, so that concurrent commands cannot exceed a quota together.
-    pub fn admit(&self, command: &Command) -> Result<Option<PendingGrowth>, Error> {
-        let Some(request) = command
-            .request
-            .as_ref()
-            .filter(|_| self.prefixes.has_limits())
-        else {
-            return Ok(None);
+    #[inline]
+    fn is_near_quota(&self, bytes: u64) -> bool {
+        if self.limit == 0 {
+            return false;
+        }
+        // In this order, a write that ends meanwhile is not missed.
+        let in_flight = self.in_flight_bytes.load(SeqCst);
+        let size = self.store.committed_bytes();
+        self.check_shares(size);
+        size + in_flight + bytes >= self.limit || self.view.has_no_space_alarm()
+    }
+
+    async fn admit_near_limit(
+        &self,
+        command: &Command,
+        summary: Summary,
+    ) -> Result<Permit<'_>, Error> {
+        let permission = self.view.check_command(command);
+        let recovers = self.recovery.is_active()
+            || permission.is_ok() && self.recovery.is_activated_by(command);
+        if !recovers {
+            self.check_store(command).await?;
+        }
+        let mut write = Write {
+            command,
+            summary,
+            recovers,
+            has_turn: false,
         };
-        self.prefixes
-            .admit(request, self.recovery.is_active())
-            .map_err(|(quota, exceeded)| {
-                // The error reveals sizes, which only a user with the permission for the keys may learn.
-                if let Err(denied) = self.view.check_command(command) {
-                    return denied.into();
-                }
-                self.metrics.rejections.with([quota]).inc();
-                Error::QuotaExceeded(exceeded)
-            })
+        if let Err(denied) = permission {
+            // This member may not have applied a new permission yet, so the state machine decides if there is room. The error
+            // of a limit would reveal sizes.
+            let uncounted = Summary {
+                bytes: 0,
+                ..summary
+            };
+            return self
+                .has_room(write)
+                .then(|| self.permit(uncounted, None))
+                .ok_or(denied.into());
+        }
+        let mut attempt = self.attempt(write);
+        if let Err(reason) = &attempt {
+            write.has_turn = true;
+            let bytes = command.encoded_len() as u64;
+            attempt = self
+                .waiting
+                .wait(reason.clone(), bytes, || self.attempt(write))
+                .await;
+        }
+        let (scope, error) = match attempt {
+            Ok(Ok(permit)) => return Ok(permit),
+            Ok(Err(excess)) => (excess.scope.clone(), self.scopes.error(&excess)),
+            Err(Reason::Alarm | Reason::History { .. }) => {
+                (Scope::Store, ApplyError::NoSpace.into())
+            }
+            Err(Reason::InFlight(_)) => return Err(Error::TooManyRequests),
+        };
+        self.count_rejection(&scope);
+        Err(error)
+    }
+
+    /// Returns whether a write needs neither a wait nor a recovery. Reserves nothing.
+    fn has_room(&self, write: Write<'_>) -> bool {
+        let growths = self.scopes.growths(write.command, write.recovers);
+        let levels = |scope: &Scope| self.scopes.levels(scope, write.recovers);
+        let verdict = self.ledger.lock().check(&growths, levels, |_| false);
+        matches!(verdict, Verdict::Fits(_))
+            && !(write.recovers && self.is_near_quota(write.summary.bytes))
+    }
+
+    fn attempt(&self, write: Write<'_>) -> Attempt<'_> {
+        match self.decide(write) {
+            // A key that was created between the reads of the growth and of the usage is counted in both.
+            Ok(Err(_)) => self.decide(write),
+            attempt => attempt,
+        }
+    }
+
+    fn decide(&self, write: Write<'_>) -> Attempt<'_> {
+        let Write {
+            command,
+            summary,
+            recovers,
+            has_turn,
+        } = write;
+        let is_behind = |reason: &Reason| !has_turn && self.waiting.has_queue(reason);
+        if recovers && self.is_near_quota(summary.bytes) {
+            let in_flight = self.in_flight_bytes.load(SeqCst);
+            if let Some(reason) =
+                self.recovery
+                    .make_room(command, summary.bytes, in_flight, is_behind)
+            {
+                return Err(reason);
+            }
+        }
+        let growths = self.scopes.growths(command, recovers);
+        let mut ledger = self.ledger.lock();
+        let levels = |scope: &Scope| self.scopes.levels(scope, recovers);
+        match ledger.check(&growths, levels, |scope| {
+            is_behind(&Reason::InFlight(scope.clone()))
+        }) {
+            Verdict::Fits(reserves) => {
+                ledger.add(&growths, reserves);
+                Ok(Ok(self.permit(summary, Some(growths))))
+            }
+            Verdict::Exceeds(excess) => Ok(Err(excess)),
+            Verdict::Waits(scope) => Err(Reason::InFlight(scope)),
+        }
+    }
+
+    #[inline]
+    fn permit(&self, summary: Summary, growths: Option<Growths>) -> Permit<'_> {
+        if summary.bytes >= LARGE_WRITE_BYTES {
+            self.in_flight_bytes.fetch_add(summary.bytes, SeqCst);
+        }
+        Permit {
+            quota: self,
+            summary,
+            growths,
+        }
+    }
+
+    fn release(&self, permit: &Permit<'_>) {
+        if permit.summary.bytes >= LARGE_WRITE_BYTES {
+            self.in_flight_bytes.fetch_sub(permit.summary.bytes, SeqCst);
+        }
+        if let Some(growths) = &permit.growths {
+            self.ledger.lock().remove(growths);
+        }
+        self.waiting.wake();
+    }
+
+    fn count_rejection(&self, scope: &Scope) {
+        if *scope == Scope::Store && is_warning_due(&self.next_full_warning) {
+            self.warn_full("the store is full; rejecting writes that add data");
+        }
+        let quota = match scope {
+            Scope::Store => "store",
+            Scope::Prefix(_) => "prefix",
+            Scope::Group(_) => "group",
+        };
+        self.metrics.rejections.with([quota]).inc();
     }
 
     /// Returns a response with only the quotas.
     pub(crate) fn describe(&self) -> UsageResponse {
         UsageResponse {
             quota: self.limit,
-            ..self.prefixes.describe()
+            ..self.scopes.describe()
         }
     }
 
@@ -187,13 +342,23 @@ impl Quota {
         );
     }
 
-    fn warn_of_large_group(&self) {
-        let share = self.prefixes.group_share().unwrap_or(u64::MAX);
-        if is_due(&self.next_share_check, SHARE_CHECK_INTERVAL)
-            && let Some((group, usage)) = largest_group(&self.store)
-            && usage.total_bytes() > share
+    #[inline]
+    fn check_shares(&self, size: u64) {
+        if let Some(share) = self.scopes.group_share()
+            && size > share
+            && size.abs_diff(self.size_at_share_check.load(Relaxed)) > share / SHARE_CHECK_STEPS
         {
-            *self.next_share_check.lock() += WARNING_INTERVAL;
+            self.size_at_share_check.store(size, Relaxed);
+            self.warn_of_large_group(share);
+        }
+    }
+
+    #[cold]
+    fn warn_of_large_group(&self, share: u64) {
+        if let Some((group, usage)) = self.scopes.largest_group_with_share().map(named_usage)
+            && usage.total_bytes() > share
+            && is_warning_due(&self.next_share_warning)
+        {
             tracing::warn!(
                 group,
                 bytes = usage.bytes,
@@ -212,77 +377,27 @@ impl Collect for Quota {
             self.metrics.rejections.with([quota]);
         }
         self.metrics.collect_metrics(scrape);
-        self.prefixes.report(self.recovery.is_active(), scrape);
+        self.scopes.report(self.recovery.is_active(), scrape);
     }
 }
 
-/// Returns whether `next` has come, and then moves it by `interval`.
-fn is_due(next: &Mutex<Instant>, interval: Duration) -> bool {
-    let (mut next, now) = (next.lock(), Instant::now());
+/// Returns whether the time for the `next` warning has come, and then moves it.
+fn is_warning_due(next: &Mutex<Instant>) -> bool {
+    let mut next = next.lock();
+    let now = Instant::now();
     let is_due = now >= *next;
     if is_due {
-        *next = now + interval;
+        *next = now + WARNING_INTERVAL;
     }
     is_due
 }
 
-/// Returns the printable name and the usage of the largest group.
-fn largest_group(store: &Store) -> Option<(String, metastore_mvcc::Usage)> {
-    let group = store.groups().into_iter().next()?;
+fn largest_group(store: &Store) -> Option<(String, Usage)> {
+    store.groups().into_iter().next().map(named_usage)
+}
+
+/// Returns the printable name and the usage of a group.
+fn named_usage(group: Group) -> (String, Usage) {
     let name = group.prefix.as_deref().unwrap_or(b"other");
-    Some((printable_key(name), group.usage))
-}
-
-/// Returns the estimated number of bytes that a request adds.
-fn estimate_bytes(request: &Request) -> usize {
-    match request {
-        Request::Put(put) => put_cost(put),
-        Request::Txn(txn) => txn_cost(txn),
-        Request::LeaseGrant(_) => LEASE_OVERHEAD,
-        _ => 0,
-    }
-}
-
-/// Returns whether a command is rejected if the disk is full. The same commands are rejected if the quota is exceeded.
-/// Compactions and deletions are accepted, because they release space.
-pub(crate) fn needs_space(command: &Command) -> bool {
-    command
-        .request
-        .as_ref()
-        .is_some_and(|request| estimate_bytes(request) > 0)
-}
-
-fn put_cost(put: &PutRequest) -> usize {
-    KEY_VALUE_OVERHEAD + put.key.len() + put.value.len()
-}
-
-/// Returns the estimated number of bytes that the larger branch of a transaction adds.
-fn txn_cost(txn: &TxnRequest) -> usize {
-    let branch = |ops: &[RequestOp]| {
-        ops.iter()
-            .map(|op| match &op.request {
-                Some(request_op::Request::RequestPut(put)) => put_cost(put),
-                // etcd does not count these, so that they can fill its disk.
-                Some(request_op::Request::RequestTxn(nested)) => txn_cost(nested),
-                _ => 0,
-            })
-            .sum::<usize>()
-    };
-    branch(&txn.success).max(branch(&txn.failure))
-}
-
-#[cfg(test)]
-mod tests {
-    use metastore_proto::requests::{IntoOp, put, txn};
-
-    use super::*;
-
-    #[test]
-    fn a_transaction_costs_its_more_expensive_branch() {
-        let put = |bytes| put("k", vec![0; bytes]);
-        let nested = txn([], [put(10).op()], []);
-        let txn = txn([], [put(1).op()], [put(10).op(), nested.op()]);
-        assert_eq!(txn_cost(&txn), 2 * (256 + 1 + 10));
-        assert_eq!(put_cost(&put(1)), 258);
-    }
+    (printable_key(name), group.usage)
 }

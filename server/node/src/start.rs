@@ -25,7 +25,7 @@ use crate::membership::Membership;
 use crate::metrics::{ApplyTimer, NodeMetrics};
 use crate::node::{Node, NodeInner};
 use crate::options::{AutoCompaction, Options};
-use crate::quota::{self, Quota};
+use crate::quota::Quota;
 use crate::simple_tokens::{SimpleTokens, TokenApplyObserver};
 use crate::status::Status;
 use crate::token_file::TokenFile;
@@ -368,7 +368,7 @@ fn raft_options(
             view,
         }),
         lessor: Arc::new(lessor),
-        needs_space: quota::needs_space,
+        needs_space: command_cost::needs_space,
         is_slow_command: command_cost::is_slow_command,
     }
 }

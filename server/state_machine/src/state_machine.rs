@@ -1,6 +1,7 @@
 //! The state machine: its parts, how it is loaded from a store, and its progress in the log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use metastore_mvcc::{Store, Writer};
 use metastore_proto::etcdserverpb::{AlarmType, Member};
@@ -293,7 +294,7 @@ impl StateMachine {
         for (kind, member) in rows {
             alarms.raise(kind, member);
         }
-        self.admission.update_from_alarms(&alarms);
+        self.admission.update_from_alarms(&alarms, &self.tables);
         *self.tables.alarms.write() = alarms;
         Ok(())
     }
@@ -314,8 +315,11 @@ pub(crate) struct AdmissionState {
 }
 
 impl AdmissionState {
-    pub(crate) fn update_from_alarms(&mut self, alarms: &Alarms) {
+    pub(crate) fn update_from_alarms(&mut self, alarms: &Alarms, tables: &StateTables) {
         self.corrupt = alarms.is_raised(AlarmType::Corrupt);
         self.no_space = alarms.is_raised(AlarmType::Nospace);
+        tables
+            .has_no_space_alarm
+            .store(self.no_space, Ordering::Release);
     }
 }

@@ -4,6 +4,7 @@
 //! readers do not delay the apply thread. Therefore a list of many leases or keys is not from a single point in time.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use metastore_proto::commandpb::{Caller, Command};
@@ -24,6 +25,8 @@ const ENTRIES_PER_LOCK: usize = 1024;
 pub(crate) struct StateTables {
     pub(crate) leases: RwLock<Leases>,
     pub(crate) alarms: RwLock<Alarms>,
+    /// Whether `alarms` has NOSPACE. Read by every write.
+    pub(crate) has_no_space_alarm: AtomicBool,
     pub(crate) members: RwLock<Arc<Members>>,
     /// Read by every request.
     pub(crate) auth: ArcSwap<Auth>,
@@ -91,6 +94,12 @@ impl StateView {
 
     pub fn has_alarm(&self, kind: AlarmType) -> bool {
         self.tables.alarms.read().is_raised(kind)
+    }
+
+    /// Returns [`Self::has_alarm`] for NOSPACE without taking a lock.
+    #[inline]
+    pub fn has_no_space_alarm(&self) -> bool {
+        self.tables.has_no_space_alarm.load(Ordering::Acquire)
     }
 
     /// Returns a consistent state of users, roles and permissions.

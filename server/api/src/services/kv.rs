@@ -46,12 +46,14 @@ pub(super) struct KvService {
 impl KvService {
     pub(super) async fn put(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
-        let request = Request::Put(decode(message)?);
-        let _pending = self.node.quota().check(&request).await?;
-        if let Request::Put(put) = &request {
-            check::put(put)?;
+        let put = decode(message)?;
+        if let Err(error) = check::put(&put) {
+            return Err(self.proposer.reject(Request::Put(put), error).await);
         }
-        let applied = self.proposer.propose(credentials, request, size).await?;
+        let applied = self
+            .proposer
+            .propose(credentials, Request::Put(put), size)
+            .await?;
         let header = self.node.header(applied.revision);
         match applied.response {
             Response::Put { prev } => Ok(ResponseWriter::new(&header)

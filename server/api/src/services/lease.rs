@@ -74,8 +74,9 @@ impl LeaseService {
         }
         request.ttl = request.ttl.max(self.node.min_lease_ttl());
         let request = Request::LeaseGrant(request);
-        self.node.quota().check(&request).await?;
-        self.authorizer.require_authenticated(credentials).await?;
+        if let Err(error) = self.authorizer.require_authenticated(credentials).await {
+            return Err(self.proposer.reject(request, error).await);
+        }
         let applied = self.proposer.propose(credentials, request, size).await?;
         let Response::LeaseGrant { id, ttl } = applied.response else {
             return Err(unexpected_response_error(&applied.response));

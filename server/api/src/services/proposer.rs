@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::future::BoxFuture;
 use metastore_node::{Node, RequestKind};
 use metastore_proto::commandpb::Command;
 use metastore_proto::commandpb::command::Request;
+use metastore_proto::requests::command;
 use metastore_state_machine::AppliedCommand;
 
 use crate::caller::{Authorizer, Credentials};
@@ -38,29 +40,52 @@ impl Proposer {
         }
     }
 
-    /// Proposes a request of `size` encoded bytes and waits for its outcome.
-    pub(super) async fn propose(
+    /// Admits and proposes a request of `size` encoded bytes, and waits for its outcome.
+    pub(super) fn propose(
         &self,
         credentials: &Credentials,
         request: Request,
         size: usize,
-    ) -> Result<AppliedCommand, RpcError> {
-        let command = Command {
-            caller: self.authorizer.caller(credentials).await?,
-            request: Some(request),
-        };
-        check::proposal_size(size, self.node.limits().max_request_bytes)?;
-        let _growth = self.node.quota().admit(&command)?;
-        let (kind, since) = (RequestKind::of(&command), Instant::now());
-        self.tracing.add_event("Send raft proposal");
-        let result = self
-            .node
-            .propose_for_client(&credentials.connection.proposals, command)
-            .await;
-        self.tracing.add_event("Receive raft result");
-        // As in etcd, a command that was applied and rejected is the client's mistake, not a failure of the member.
-        let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));
-        self.metrics.record_request(kind, is_applied, since);
-        Ok(result?)
+    ) -> impl Future<Output = Result<AppliedCommand, RpcError>> + Send {
+        // The future of an `async fn` would contain the request twice.
+        let mut command = command(request);
+        async move {
+            let checked = self
+                .authorizer
+                .caller(credentials)
+                .await
+                .and_then(|caller| {
+                    command.caller = caller;
+                    check::proposal_size(size, self.node.limits().max_request_bytes)
+                });
+            if let Err(error) = checked {
+                return Err(self.reject_command(command, error).await);
+            }
+            let permit = self.node.quota().admit(&command).await?;
+            let (kind, since) = (RequestKind::of(&command), Instant::now());
+            self.tracing.add_event("Send raft proposal");
+            let result = self
+                .node
+                .propose_for_client(&credentials.connection.proposals, &permit, command)
+                .await;
+            self.tracing.add_event("Receive raft result");
+            // As in etcd, a command that was applied and rejected is the client's mistake, not a failure of the member.
+            let is_applied = matches!(result, Ok(_) | Err(metastore_node::Error::Apply(_)));
+            self.metrics.record_request(kind, is_applied, since);
+            Ok(result?)
+        }
+    }
+
+    /// Returns the error for a request that has failed before its admission. As in etcd, that of a full store comes first.
+    pub(super) fn reject(&self, request: Request, error: RpcError) -> BoxFuture<'_, RpcError> {
+        self.reject_command(command(request), error)
+    }
+
+    #[cold]
+    fn reject_command(&self, command: Command, error: RpcError) -> BoxFuture<'_, RpcError> {
+        Box::pin(async move {
+            let checked = self.node.quota().check_store(&command).await;
+            checked.err().map_or(error, RpcError::from)
+        })
     }
 }

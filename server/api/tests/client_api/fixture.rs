@@ -43,10 +43,15 @@ impl TestServer {
     }
 
     pub(crate) async fn start_with_quota(bytes: u64, rules: QuotaRules) -> Self {
+        Self::start_with_node(|options| {
+            options.limits.quota_backend_bytes = bytes;
+            options.quota_rules = rules;
+        })
+        .await
+    }
+
+    pub(crate) async fn start_with_node(change: impl FnOnce(&mut metastore_node::Options)) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-        let change = |options: &mut metastore_node::Options| {
-            (options.limits.quota_backend_bytes, options.quota_rules) = (bytes, rules);
-        };
         Self::start_changed(Listener::Tcp(listener), api_options(), change).await
     }
 

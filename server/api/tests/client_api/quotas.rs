@@ -1,13 +1,20 @@
 //! Tests the quotas of prefixes and groups, and the recovery of a full store.
 
+use futures::FutureExt;
 use metastore_metrics::Collect;
+use metastore_mvcc::Grouping;
 use metastore_node::{PrefixQuota, QuotaRecovery, QuotaRules};
+use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, LeaseGrantRequest};
-use metastore_proto::requests::{IntoOp, delete, put, txn};
+use metastore_proto::etcdserverpb::{
+    AlarmRequest, AlarmType, AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
+    LeaseGrantRequest,
+};
+use metastore_proto::requests::{IntoOp, command, delete, put, txn};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -53,6 +60,11 @@ async fn only_the_selected_stores_recover_from_too_much_history() {
     for (recovery, key, recovers) in [
         (QuotaRecovery::Kubernetes, SYSTEM_NAMESPACE, true),
         (QuotaRecovery::Kubernetes, "compact_rev_key", true),
+        (
+            QuotaRecovery::Kubernetes,
+            "/tenants/a/namespaces/kube-system",
+            true,
+        ),
         (QuotaRecovery::Kubernetes, "other", false),
         (QuotaRecovery::Always, "other", true),
         (QuotaRecovery::Never, "compact_rev_key", false),
@@ -175,11 +187,7 @@ async fn a_prefix_at_its_limit_cannot_grow_even_with_concurrent_or_nested_writes
     let kv = server.kv().await;
     let keys: Vec<_> = (0..200).map(|number| format!("/a/{number}")).collect();
     futures::future::join_all(keys.iter().map(|key| write(&kv, key, 1))).await;
-    assert!(server.node.store().key_count() <= 10);
-    for key in &keys[..20] {
-        // A concurrent write can be rejected while another one is counted twice.
-        let _ = write(&kv, key, 1).await;
-    }
+    assert_eq!(server.node.store().key_count(), 10);
     let nested = txn([], [], [txn([], [put("/a/new", "").op()], []).op()]);
     let error = kv.clone().txn(nested).await.expect_err("too many keys");
     assert_eq!(
@@ -241,4 +249,133 @@ async fn the_share_of_a_resource_is_enforced_only_on_request() {
             .expect("another resource");
         assert_eq!(server.node.metric("metastore_quota_rejections_total"), 1.0);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_are_not_grouped_can_use_the_whole_store() {
+    let server = TestServer::start_with_node(|options| {
+        options.limits.quota_backend_bytes = QUOTA;
+        options.store_options.grouping = Grouping::Resources(0);
+        options.quota_rules.group_percent = 25;
+        options.quota_rules.is_group_share_enforced = true;
+    })
+    .await;
+    let kv = server.kv().await;
+    assert_eq!(server.node.metric("metastore_group_quota_bytes"), 0.0);
+    let error = flood(&kv, |number| format!("/registry/pods/{number}")).await;
+    assert!(
+        error
+            .expect("a share")
+            .message()
+            .contains("/registry/pods/")
+    );
+    let error = flood(&kv, |number| format!("/a/{number}")).await;
+    assert_eq!(error.expect("full").message(), NO_SPACE);
+}
+
+async fn start_with_max_keys(max_keys: u64) -> TestServer {
+    TestServer::start_with_node(|options| {
+        options.quota_rules.prefixes.push(PrefixQuota {
+            prefix: b"/a/"[..].into(),
+            max_bytes: None,
+            max_keys: Some(max_keys),
+        });
+    })
+    .await
+}
+
+fn put_command(key: &'static str) -> Command {
+    command(Request::Put(put(key, "")))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_in_flight_delay_others_but_only_applied_data_rejects_them() {
+    let server = start_with_max_keys(1).await;
+    let quota = server.node.quota();
+    let [candidate, rival, unlimited] = ["/a/leader", "/a/other", "/b"].map(put_command);
+    let first = quota.admit(&candidate).await.expect("room");
+    let [mut second, mut third, mut late] =
+        [&candidate, &candidate, &rival].map(|command| quota.admit(command).boxed());
+    assert!((&mut second).now_or_never().is_none() && (&mut third).now_or_never().is_none());
+    quota.admit(&unlimited).await.expect("another prefix");
+
+    // The first write adds nothing, and its room goes to the next one in the queue.
+    drop(first);
+    assert!((&mut late).now_or_never().is_none());
+    let second = second.await.expect("room again");
+    server
+        .node
+        .propose(candidate.clone())
+        .await
+        .expect("applied");
+    drop(second);
+    third.await.expect("the key exists");
+    let error = late.await.err().expect("no room").to_string();
+    assert!(error.ends_with("1 keys used, limit 1"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_branch_of_a_transaction_counts_towards_a_limit() {
+    let server = start_with_max_keys(1).await;
+    let mut kv = server.kv().await;
+    let [first, second] = ["/a/1", "/a/2"].map(|key| put(key, "").op());
+    let both = txn([], [first.clone(), second.clone()], []);
+    kv.txn(both).await.expect_err("two keys");
+    kv.txn(txn([], [first], [second])).await.expect("one key");
+}
+
+async fn enable_auth(server: &TestServer) {
+    let mut auth = AuthClient::connect(server.url()).await.expect("connects");
+    let user = AuthUserAddRequest {
+        name: "root".into(),
+        password: "secret".into(),
+        ..Default::default()
+    };
+    auth.user_add(user).await.expect("added");
+    let grant = AuthUserGrantRoleRequest {
+        user: "root".into(),
+        role: "root".into(),
+    };
+    auth.user_grant_role(grant).await.expect("granted");
+    auth.auth_enable(AuthEnableRequest {})
+        .await
+        .expect("enabled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_without_permission_neither_waits_nor_starts_a_recovery() {
+    let server =
+        TestServer::start_with_node(|options| options.quota_rules.recovery = QuotaRecovery::Always)
+            .await;
+    enable_auth(&server).await;
+    let alarm = Request::Alarm(AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: 5,
+        alarm: AlarmType::Nospace.into(),
+    });
+    server.node.propose(command(alarm)).await.expect("raised");
+    let error = write(&server.kv().await, "k", 1)
+        .await
+        .expect_err("no user");
+    assert_eq!(error.message(), "etcdserver: user name is empty");
+    assert!(has_alarm(&server, AlarmType::Nospace));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn as_in_etcd_a_full_store_is_reported_before_all_other_errors() {
+    let server = TestServer::start_with_quota(1, QuotaRules::default()).await;
+    enable_auth(&server).await;
+    let mut kv = server.kv().await;
+    let mut leases = LeaseClient::connect(server.url()).await.expect("connects");
+    let duplicate = txn([], [put("k", "").op(), put("k", "").op()], []);
+    for error in [
+        write(&kv, "", 1).await.err(),
+        write(&kv, "too large", 1_600_000).await.err(),
+        write(&kv, "compact_rev_key", 1).await.err(),
+        kv.txn(duplicate).await.err(),
+        leases.lease_grant(LeaseGrantRequest::default()).await.err(),
+    ] {
+        assert_eq!(error.as_ref().map(Status::message), Some(NO_SPACE));
+    }
+    assert!(has_alarm(&server, AlarmType::Nospace));
 }

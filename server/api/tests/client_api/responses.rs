@@ -258,7 +258,8 @@ async fn a_write_overtakes_the_expensive_transactions_of_another_connection() {
     let command = metastore_proto::requests::command(
         metastore_proto::commandpb::command::Request::Put(put("neighbour", "")),
     );
-    let proposed = server.node.propose_for_client(&flow, command);
+    let permit = server.node.quota().admit(&command).await.expect("admitted");
+    let proposed = server.node.propose_for_client(&flow, &permit, command);
     let before = server.node.store().revision();
     let ahead = proposed.await.expect("applied").revision - 1 - before;
     assert!(ahead <= 2, "{ahead} transactions were ahead");

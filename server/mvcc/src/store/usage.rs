@@ -30,6 +30,11 @@ impl Store {
         self.shared().index.read().usage.group(prefix)
     }
 
+    /// Returns whether the namespace `kube-system` of a kube-apiserver exists, below any prefix.
+    pub fn has_system_namespace(&self) -> bool {
+        self.shared().index.read().has_system_namespace()
+    }
+
     /// Returns the usage of one of [`crate::Options::tracked_prefixes`].
     pub fn prefix_usage(&self, prefix: &[u8]) -> Option<Usage> {
         self.shared().index.read().usage.tracked(prefix)

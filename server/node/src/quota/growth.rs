@@ -1,10 +1,12 @@
-//! Determines how much a request adds, and whether that may exceed a limit.
+//! Determines how much a command adds to the current data, and whether that may exceed a limit.
 
 use std::collections::BTreeMap;
 
 use metastore_mvcc::{Growth, Store};
-use metastore_proto::commandpb::command::Request;
-use metastore_proto::etcdserverpb::{PutRequest, TxnRequest, request_op};
+use metastore_proto::commandpb::Command;
+use metastore_proto::etcdserverpb::PutRequest;
+
+use crate::command_cost::{Measure, Operation, measure};
 
 /// The key that kube-apiserver writes before each compaction. No quota applies to it while it is small.
 pub(super) const COMPACTOR_KEY: &[u8] = b"compact_rev_key";
@@ -14,37 +16,50 @@ const MAX_SMALL_GROWTH_BYTES: u64 = 1 << 10;
 const RESERVE_SHARE: u64 = 20;
 const MIN_RESERVE_BYTES: u64 = 16 << 10;
 
-/// Returns the puts of a request, from all branches. Of several puts of a key, it returns the largest one.
-pub(super) fn puts(request: &Request) -> Vec<&PutRequest> {
-    fn collect<'r>(txn: &'r TxnRequest, puts: &mut BTreeMap<&'r [u8], &'r PutRequest>) {
-        for op in txn.success.iter().chain(&txn.failure) {
-            match &op.request {
-                Some(request_op::Request::RequestPut(put)) => {
-                    let largest = puts.entry(&put.key).or_insert(put);
-                    *largest = std::cmp::max_by_key(*largest, put, |put| put.value.len());
-                }
-                Some(request_op::Request::RequestTxn(nested)) => collect(nested, puts),
-                _ => {}
-            }
-        }
+/// The keys to which one limit applies.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scope {
+    /// All current data of a store that recovers.
+    Store,
+    /// The index of a configured prefix.
+    Prefix(usize),
+    Group(Box<[u8]>),
+}
+
+/// The scopes to which a command adds something.
+pub(super) type Growths = BTreeMap<Scope, Growth>;
+
+impl Measure for Growths {
+    fn both(self, other: Self) -> Self {
+        merge(self, other, u64::both)
     }
-    match request {
-        Request::Put(put) => vec![put],
-        Request::Txn(txn) => {
-            let mut puts = BTreeMap::new();
-            collect(txn, &mut puts);
-            puts.into_values().collect()
-        }
-        _ => Vec::new(),
+
+    fn either(self, other: Self) -> Self {
+        merge(self, other, u64::either)
     }
 }
 
-/// Returns the puts of a request to which quotas apply.
-pub(super) fn limited_puts(request: &Request) -> impl Iterator<Item = &PutRequest> {
+fn merge(mut growths: Growths, others: Growths, combine: fn(u64, u64) -> u64) -> Growths {
+    if growths.is_empty() {
+        return others;
+    }
+    for (scope, other) in others {
+        let growth = growths.entry(scope).or_default();
+        growth.keys = combine(growth.keys, other.keys);
+        growth.bytes = combine(growth.bytes, other.bytes);
+    }
+    growths
+}
+
+/// Measures the puts of a command to which quotas apply.
+pub(super) fn measure_puts<M: Measure>(command: &Command, of: impl Fn(&PutRequest) -> M) -> M {
     let is_exempt = |put: &PutRequest| {
         put.key == COMPACTOR_KEY && put.value.len() as u64 <= MAX_SMALL_GROWTH_BYTES
     };
-    puts(request).into_iter().filter(move |put| !is_exempt(put))
+    measure(command, |operation| match operation {
+        Operation::Put(put) if !is_exempt(put) => of(put),
+        _ => M::default(),
+    })
 }
 
 pub(super) fn growth_of(put: &PutRequest, store: &Store) -> Growth {
@@ -56,7 +71,7 @@ pub(super) fn growth_of(put: &PutRequest, store: &Store) -> Growth {
 
 /// Lets small updates exceed a limit, by a bounded amount in total. It does not depend on how far other writes have
 /// exceeded the limit, which may also have been lowered.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Reserve {
     spent: u64,
     last_used: u64,

@@ -5,53 +5,27 @@
 //! current data fills the quota, only writes that add little or nothing are accepted.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use metastore_mvcc::{Growth, Store};
-use metastore_proto::commandpb::command::Request;
+use metastore_mvcc::Store;
+use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 use metastore_proto::requests::command;
 use metastore_raft::RaftHandle;
 use metastore_state_machine::{Error as ApplyError, StateView};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use super::growth::{COMPACTOR_KEY, Reserve, growth_of, limited_puts, puts};
+use super::growth::{COMPACTOR_KEY, measure_puts};
+use super::waiting::{LARGE_WRITE_BYTES, Reason, WaitingWrites};
 use super::{QuotaMetrics, largest_group};
+use crate::command_cost::{Operation, measure};
 use crate::error::Error;
 use crate::kubernetes::is_kubernetes_store;
 use crate::options::QuotaRecovery;
 
 /// The margin is this fraction of the quota. A compaction aims at the quota less one margin.
 const MARGIN_SHARE: u64 = 10;
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum time for which a write waits. Slow readers can delay a compaction by ten seconds.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of the waiting writes. More are rejected.
-const MAX_WAITING_BYTES: u64 = 128 << 20;
-/// Writes in flight count towards the quota from this size on. Counting smaller ones would slow every put.
-const MIN_COUNTED_BYTES: u64 = 4 << 10;
-
-/// Counts the bytes of a write until it is dropped.
-pub struct PendingWrite<'a> {
-    sum: &'a AtomicU64,
-    bytes: u64,
-}
-
-impl<'a> PendingWrite<'a> {
-    fn new(sum: &'a AtomicU64, bytes: u64) -> Self {
-        sum.fetch_add(bytes, Relaxed);
-        Self { sum, bytes }
-    }
-}
-
-impl Drop for PendingWrite<'_> {
-    fn drop(&mut self) {
-        self.sum.fetch_sub(self.bytes, Relaxed);
-    }
-}
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sizes from which the decisions follow.
 #[derive(Debug, Clone, Copy)]
@@ -80,10 +54,14 @@ impl Space {
         (excess > self.margin() / 8).then_some(excess)
     }
 
+    fn is_much_history(self, group_history: u64) -> bool {
+        group_history >= self.history / 4
+    }
+
     /// Returns whether a write must wait for a compaction. The groups that have much of the history get only half of the
     /// margin, so that the others can go on.
-    fn must_wait(self, group_history: u64) -> bool {
-        let margin = if group_history >= self.history / 4 {
+    fn must_wait(self, has_much_history: bool) -> bool {
+        let margin = if has_much_history {
             self.margin() / 2
         } else {
             self.margin()
@@ -99,9 +77,7 @@ pub(super) struct Recovery {
     store: Store,
     view: StateView,
     metrics: Arc<QuotaMetrics>,
-    reserve: Mutex<Reserve>,
-    admitted_bytes: AtomicU64,
-    waiting_bytes: AtomicU64,
+    waiting: Arc<WaitingWrites>,
     /// Locked while a task compacts and disarms.
     running: Arc<tokio::sync::Mutex<()>>,
 }
@@ -114,6 +90,7 @@ impl Recovery {
         store: Store,
         view: StateView,
         metrics: Arc<QuotaMetrics>,
+        waiting: Arc<WaitingWrites>,
     ) -> Self {
         Self {
             mode,
@@ -122,19 +99,9 @@ impl Recovery {
             store,
             view,
             metrics,
-            reserve: Mutex::default(),
-            admitted_bytes: AtomicU64::new(0),
-            waiting_bytes: AtomicU64::new(0),
+            waiting,
             running: Arc::default(),
         }
-    }
-
-    pub(super) fn admitted_bytes(&self) -> u64 {
-        self.admitted_bytes.load(Relaxed)
-    }
-
-    pub(super) fn count_admitted(&self, cost: u64) -> Option<PendingWrite<'_>> {
-        (cost >= MIN_COUNTED_BYTES).then(|| PendingWrite::new(&self.admitted_bytes, cost))
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -146,73 +113,64 @@ impl Recovery {
         }
     }
 
-    /// Returns whether the store recovers, or this is the first write of the compactor of a kube-apiserver with another
-    /// prefix. The caller's permissions are not checked yet, so with authentication its request proves nothing.
-    pub(super) fn applies_to(&self, request: &Request) -> bool {
-        self.is_active()
-            || self.mode == QuotaRecovery::Kubernetes
-                && !self.view.is_auth_enabled()
-                && puts(request).iter().any(|put| put.key == COMPACTOR_KEY)
+    /// Returns whether a command makes this a store that recovers: it is a write of the compactor of a kube-apiserver.
+    pub(super) fn is_activated_by(&self, command: &Command) -> bool {
+        self.limit > 0
+            && self.mode == QuotaRecovery::Kubernetes
+            && measure(
+                command,
+                |operation| matches!(operation, Operation::Put(put) if put.key == COMPACTOR_KEY),
+            )
     }
 
-    /// Waits until there is space for a request of `cost` bytes. Returns false if there is none.
-    pub(super) async fn admit(self: &Arc<Self>, request: &Request, cost: u64) -> bool {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
-            let (space, has_alarm) = (self.space(), self.view.has_alarm(AlarmType::Nospace));
-            let is_full = space.size() + cost >= self.limit;
-            if has_alarm || is_full && space.excess().is_some() && !self.is_compacting() {
-                self.start();
-            }
-            if !has_alarm && !self.must_wait(request, space) {
-                return self.fits(request, space);
-            }
-            // Large writes cannot take the place of small ones.
-            let max_waiting = MAX_WAITING_BYTES >> u32::from(cost >= MIN_COUNTED_BYTES);
-            if Instant::now() >= deadline || self.waiting_bytes.load(Relaxed) >= max_waiting {
-                return false;
-            }
-            let _waiting = PendingWrite::new(&self.waiting_bytes, cost);
-            tokio::time::sleep(POLL_INTERVAL).await;
+    /// Starts the recovery if a command of `bytes` needs it, and returns what the command must wait for while `admitted` bytes
+    /// are in flight. `is_behind` returns whether earlier writes wait for a reason.
+    ///
+    /// Both follow from the same sizes, so no write waits for a compaction that has not been started.
+    pub(super) fn make_room(
+        self: &Arc<Self>,
+        command: &Command,
+        bytes: u64,
+        admitted: u64,
+        is_behind: impl Fn(&Reason) -> bool,
+    ) -> Option<Reason> {
+        if self.view.has_no_space_alarm() {
+            self.start();
+            return Some(Reason::Alarm);
         }
+        let is_compacting = self.is_compacting();
+        // Deletions at the newest revision are freed only after another write.
+        let can_compact = !is_compacting && self.store.compact_revision() < self.store.revision();
+        let space = self.space(admitted);
+        if can_compact && space.size() + bytes >= self.limit && space.excess().is_some() {
+            self.start();
+        }
+        let has_puts = measure_puts(command, |_| true);
+        let has_much_history = measure_puts(command, |put| {
+            let group = self.store.grouping().prefix(&put.key);
+            space.is_much_history(self.store.group_usage(group).history_bytes)
+        });
+        let reason = Reason::History {
+            has_much_history,
+            is_large: bytes >= LARGE_WRITE_BYTES,
+        };
+        let can_change = can_compact || is_compacting || admitted > 0;
+        let must_wait = can_change && space.must_wait(has_much_history) || is_behind(&reason);
+        (has_puts && must_wait).then_some(reason)
     }
 
-    fn space(&self) -> Space {
+    fn space(&self, admitted: u64) -> Space {
         let current = self.store.in_use_bytes();
-        let history = self.store.logical_bytes().saturating_sub(current);
         Space {
             limit: self.limit,
             current,
-            history,
-            admitted: self.admitted_bytes(),
+            history: self.store.logical_bytes().saturating_sub(current),
+            admitted,
         }
     }
 
     fn is_compacting(&self) -> bool {
         !self.store.compaction_done(self.store.compact_revision())
-    }
-
-    fn must_wait(&self, request: &Request, space: Space) -> bool {
-        // Deletions at the newest revision are freed only after another write.
-        let can_change = self.store.compact_revision() < self.store.revision()
-            || self.is_compacting()
-            || space.admitted > 0;
-        can_change
-            && limited_puts(request).any(|put| {
-                let group = self
-                    .store
-                    .group_usage(self.store.grouping().prefix(&put.key));
-                space.must_wait(group.history_bytes)
-            })
-    }
-
-    /// Returns whether the current data has space for what the request adds.
-    fn fits(&self, request: &Request, space: Space) -> bool {
-        let mut growth = Growth::default();
-        limited_puts(request).for_each(|put| growth += growth_of(put, &self.store));
-        growth.bytes == 0
-            || space.current + growth.bytes < self.limit
-            || self.reserve.lock().spend(self.limit, space.current, growth)
     }
 
     /// Starts a task that compacts and disarms, unless there is one. It does not end with the request that needs it.
@@ -222,16 +180,17 @@ impl Recovery {
         };
         let this = self.clone();
         tokio::spawn(async move {
-            let _running = running;
             if let Err(error) = this.compact().await.and(this.disarm().await) {
                 tracing::warn!(%error, "failed to free space at the quota; the next write tries again");
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
+            drop(running);
+            this.waiting.wake();
         });
     }
 
     async fn compact(&self) -> Result<(), Error> {
-        let Some(excess) = self.space().excess().filter(|_| !self.is_compacting()) else {
+        let Some(excess) = self.space(0).excess().filter(|_| !self.is_compacting()) else {
             return Ok(());
         };
         let store = self.store.clone();
@@ -306,7 +265,10 @@ mod tests {
 
     #[test]
     fn the_group_with_the_history_waits_first() {
-        let waiting = |history| [800, 0].map(|of_group| space(100, history).must_wait(of_group));
+        let waiting = |history| {
+            let space = space(100, history);
+            [800, 0].map(|of_group| space.must_wait(space.is_much_history(of_group)))
+        };
         assert_eq!(
             [950, 951, 1001].map(waiting),
             [[false, false], [true, false], [true, true]]
@@ -317,7 +279,7 @@ mod tests {
                 admitted,
                 ..space(100, 900)
             }
-            .must_wait(800)
+            .must_wait(true)
         );
     }
 
@@ -326,7 +288,7 @@ mod tests {
         for current in (0..3000).step_by(7) {
             for space in (0..1200).map(|history| space(current, history)) {
                 assert!(
-                    !space.must_wait(u64::MAX) || space.excess().is_some(),
+                    !space.must_wait(true) || space.excess().is_some(),
                     "{space:?}"
                 );
             }

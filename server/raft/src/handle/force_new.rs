@@ -137,8 +137,10 @@ impl Survivor<'_> {
         let Some(bump) = request.revision_bump else {
             return Ok(());
         };
-        let exists = |key: &String| self.machine.store().count_keys(key.as_bytes(), &[]) > 0;
-        if !bump.if_any_key.is_empty() && !bump.if_any_key.iter().any(exists) {
+        let store = self.machine.store();
+        let exists = |key: &String| store.count_keys(key.as_bytes(), &[]) > 0;
+        let is_kubernetes = store.has_system_namespace() || bump.if_any_key.iter().any(exists);
+        if !bump.if_any_key.is_empty() && !is_kubernetes {
             tracing::warn!(
                 "the revision is not raised, so revisions of lost writes are used again; restart clients that watch or cache keys"
             );

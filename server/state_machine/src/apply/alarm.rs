@@ -37,7 +37,9 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
     if !changed {
         return false;
     }
-    machine.admission.update_from_alarms(&alarms);
+    machine
+        .admission
+        .update_from_alarms(&alarms, &machine.tables);
     drop(alarms);
     let name = system_rows::alarm_name(kind, member);
     let (alarm, from) = (target.alarm().as_str_name(), format!("{member:x}"));

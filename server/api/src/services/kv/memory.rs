@@ -50,8 +50,12 @@ impl KvService {
         queries: Vec<Query>,
     ) -> Result<Option<Reservation>, RpcError> {
         if self.node.view().is_auth_enabled() {
+            let caller = match self.authorizer.caller(credentials).await {
+                Ok(caller) => caller,
+                Err(error) => return Err(self.proposer.reject(request.clone(), error).await),
+            };
             let command = Command {
-                caller: self.authorizer.caller(credentials).await?,
+                caller,
                 request: Some(request.clone()),
             };
             if self.node.view().check_command(&command).is_err() {

@@ -30,17 +30,16 @@ impl KvService {
     ) -> LargeReply {
         let size = message.len();
         check::encoded_txn(&message, self.node.limits().max_txn_ops)?;
-        let request = Request::Txn(decode(message.clone())?);
-        let _pending = self.node.quota().check(&request).await?;
-        let Request::Txn(txn) = &request else {
-            return Err(unexpected_response_error(&request));
-        };
-        check::txn(txn, self.node.limits().max_txn_ops)?;
-        if is_read_only(txn) {
-            // Boxed, because the futures of writes would contain it, too.
-            return Box::pin(self.timed_read_txn(credentials, txn, &message)).await;
+        let txn = decode(message.clone())?;
+        if let Err(error) = check::txn(&txn, self.node.limits().max_txn_ops) {
+            return Err(self.proposer.reject(Request::Txn(txn), error).await);
         }
-        let queries = returned_keys(txn);
+        if is_read_only(&txn) {
+            // Boxed, because the futures of writes would contain it, too.
+            return Box::pin(self.timed_read_txn(credentials, &txn, &message)).await;
+        }
+        let queries = returned_keys(&txn);
+        let request = Request::Txn(txn);
         let reservation = if queries.is_empty() {
             None
         } else {
