@@ -449,6 +449,25 @@ mod tests {
     }
 
     #[test]
+    fn tombstones_of_many_flushes_rewrite_the_records_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();
+        let mut tombstones = Vec::new();
+        for round in 0..32u8 {
+            let mut batch = Batch::new();
+            batch.delete(Keyspace::Record, &[round]);
+            batch.put(Keyspace::Record, &[round + 1], b"value");
+            engine.write(&batch).unwrap();
+            engine.flush().unwrap();
+            let options = rocksdb::WaitForCompactOptions::default();
+            engine.db().wait_for_compact(&options).unwrap();
+            let tables = engine.db().live_files().unwrap();
+            tombstones.push(tables.iter().map(|table| table.num_deletions).sum::<u64>());
+        }
+        assert_eq!(tombstones[30..], [31, 0]);
+    }
+
+    #[test]
     fn merges_small_ssts_of_many_flushes() {
         let folder = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();

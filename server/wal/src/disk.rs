@@ -4,12 +4,15 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rustix::fs::{AtFlags, CWD, FallocateFlags, StatxFlags, statx};
 
+use super::blocks;
 use super::error::{Error, IoContext};
 
 const SUFFIX: &str = ".wal";
@@ -183,6 +186,7 @@ impl Directory {
             file,
             inode: OnceLock::new(),
             bytes,
+            zeroed_bytes: bytes.into(),
         })
     }
 
@@ -201,7 +205,9 @@ impl Directory {
             // This only releases disk space; a leftover file does no harm.
             let _ = fs::remove_file(&unfinished);
         }
-        let Some(file) = result? else { return Ok(None) };
+        let Some((file, zeroed_bytes)) = result? else {
+            return Ok(None);
+        };
         let path = self.path_of(id);
         fs::rename(&unfinished, &path).context("rename", &unfinished)?;
         self.sync()?;
@@ -211,16 +217,18 @@ impl Directory {
             file,
             inode: OnceLock::new(),
             bytes,
+            zeroed_bytes: zeroed_bytes.into(),
         }))
     }
 
+    /// Returns the file, and how many zeros were written.
     fn fill(
         &self,
         path: &Path,
         bytes: u64,
         header: &[u8],
         step: &mut dyn FnMut() -> FillStep,
-    ) -> Result<Option<File>, Error> {
+    ) -> Result<Option<(File, u64)>, Error> {
         let mut options = OpenOptions::new();
         options
             .read(true)
@@ -252,7 +260,7 @@ impl Directory {
         }
         file.write_all_at(header, 0).context("write", path)?;
         file.sync_all().context("sync", path)?;
-        Ok(Some(file))
+        Ok(Some((file, offset)))
     }
 }
 
@@ -272,6 +280,8 @@ pub(super) struct SegmentFile {
     inode: OnceLock<(u32, u32, u64)>,
     /// Its length, which never changes.
     pub(super) bytes: u64,
+    /// From here on the file is only allocated. For a file of an earlier process that is unknown, and this is its length.
+    zeroed_bytes: AtomicU64,
 }
 
 impl SegmentFile {
@@ -321,6 +331,16 @@ impl SegmentFile {
             .context("write", &self.path)
     }
 
+    /// Writes some of the zeros that [`FillStep::Finish`] has left out, after the last `record` of the log.
+    pub(super) fn zero_ahead(&self, record: Range<u64>) {
+        let zeroed = self.zeroed_bytes.load(Relaxed);
+        if let Some(zeros) = blocks::zeros_ahead(record, zeroed, self.bytes) {
+            // This part reads as zeros even if the write fails.
+            let _ = self.write_at(zeros.start, &vec![0; (zeros.end - zeros.start) as usize]);
+            self.zeroed_bytes.store(zeros.end, Relaxed);
+        }
+    }
+
     pub(super) fn sync(&self) -> Result<(), Error> {
         self.file.sync_data().context("sync", &self.path)
     }
@@ -354,8 +374,15 @@ mod tests {
             }
         };
         let created = directory.create_segment(1, bytes as u64, b"header", &mut step);
-        assert!(created.expect("no error").is_some());
+        let segment = created.expect("no error").expect("not cancelled");
         assert_eq!(steps, 2);
+        assert_eq!(
+            segment.zeroed_bytes.load(Relaxed),
+            ZERO_FILL_SYNC_BYTES as u64
+        );
+        let last_block = segment.bytes - 4096;
+        segment.zero_ahead(last_block - 512..last_block);
+        assert_eq!(segment.zeroed_bytes.load(Relaxed), segment.bytes);
         let content = fs::read(directory.path_of(1)).expect("the final name");
         assert_eq!(content.len(), bytes);
         let rest = content.strip_prefix(b"header").expect("the header");

@@ -15,6 +15,7 @@
 //! The log consists of segment files, which contain only zeros before use and are never reused. The crate does not depend
 //! on openraft, and entries are opaque to it.
 
+mod blocks;
 mod disk;
 mod entry_cache;
 mod error;

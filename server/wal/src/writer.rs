@@ -14,7 +14,7 @@ use super::log_summary::LogSummary;
 use super::ops::{self, ENTRY_HEADER_BYTES, MAX_SMALL_OP_BYTES, SegmentState, SegmentSummary};
 use super::shared::{Op, QueuedOp, Segment, WalInner};
 use super::sparse_index::EntryLocation;
-use super::{Entry, Error};
+use super::{Entry, Error, blocks};
 
 /// A buffer that is larger than this is released.
 const MAX_IDLE_BUFFER_BYTES: usize = 16 << 20;
@@ -167,6 +167,7 @@ impl<E: Entry> Writer<E> {
         if self.buffer.len() == HEADER_BYTES {
             return Ok(());
         }
+        self.pad_record();
         let place = RecordPlace {
             log: self.cursor.log,
             segment: self.cursor.segment.id,
@@ -184,6 +185,9 @@ impl<E: Entry> Writer<E> {
             .write_at(self.cursor.offset, &self.buffer)?;
         let entries = std::mem::take(&mut self.entries);
         let bytes = self.buffer.len() as u64;
+        self.cursor
+            .segment
+            .zero_ahead(place.offset..place.offset + bytes);
         let counters = &self.shared.counters;
         counters.written(bytes, entries, before.elapsed());
         self.sync()?;
@@ -258,6 +262,20 @@ impl<E: Entry> Writer<E> {
             Op::Barrier => {}
         }
         Ok(())
+    }
+
+    /// Extends the record to the end of a block if that pays. The format has no op for padding, but repeating the committed
+    /// position changes nothing.
+    fn pad_record(&mut self) {
+        let Some(committed) = self.cursor.log_summary.committed else {
+            return;
+        };
+        let start = self.cursor.offset;
+        let end_of = |buffer: &[u8]| start + record_bytes(buffer.len() - HEADER_BYTES) as u64;
+        let end = blocks::padded_end(start..end_of(&self.buffer), self.cursor.segment.bytes);
+        while end_of(&self.buffer) < end {
+            ops::put_committed(&mut self.buffer, committed);
+        }
     }
 
     /// Continues in the next segment, whose first op contains the state of the log so far.

@@ -26,7 +26,10 @@ const WRITE_BUFFERS: i32 = 16;
 
 /// Number of level 0 files that trigger a compaction. Appended rows do not overlap, so RocksDB only moves their files.
 /// Merging tombstones with the rows that they delete costs less in larger batches.
-const LEVEL0_COMPACTION_TRIGGER: i32 = 8;
+const LEVEL0_COMPACTION_TRIGGER: u32 = 8;
+/// The same for records. Their tombstones are scattered, so that a compaction rewrites nearly all values of the next level.
+/// Level 0 is also compacted when it has [`LEVEL_BYTES`], which limits the disk space that waiting costs.
+const RECORD_LEVEL0_COMPACTION_TRIGGER: u32 = 32;
 
 /// Level 0 files that do not overlap are cheap to read, so writes are delayed late.
 const LEVEL0_SLOWDOWN: i32 = 400;
@@ -128,12 +131,21 @@ pub(super) fn cf_options(options: &Options, cache: &Cache, space: Keyspace) -> R
     // Nearly all requested rows exist, so the last level needs no filters.
     rocks.set_optimize_filters_for_hits(true);
 
-    rocks.set_level_zero_file_num_compaction_trigger(LEVEL0_COMPACTION_TRIGGER);
+    rocks.set_level_zero_file_num_compaction_trigger(level0_trigger(options, space).cast_signed());
     rocks.set_level_zero_slowdown_writes_trigger(LEVEL0_SLOWDOWN);
     rocks.set_level_zero_stop_writes_trigger(LEVEL0_STOP);
     rocks.set_soft_pending_compaction_bytes_limit(0);
     rocks.set_hard_pending_compaction_bytes_limit(0);
     rocks
+}
+
+fn level0_trigger(options: &Options, space: Keyspace) -> u32 {
+    match space {
+        // A scan opens all files of level 0 at once.
+        Keyspace::Record => (options.open_files / 4)
+            .clamp(LEVEL0_COMPACTION_TRIGGER, RECORD_LEVEL0_COMPACTION_TRIGGER),
+        Keyspace::Meta | Keyspace::System => LEVEL0_COMPACTION_TRIGGER,
+    }
 }
 
 /// Returns the options of the default column family, which contains at most one row (see `parts`).

@@ -13,7 +13,7 @@ use self_cell::self_cell;
 use super::{Database, column_family, column_family_name, scrub, storage_error};
 use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor};
 
-/// Number of keys between two checks whether the keys are adjacent.
+/// Keys count as adjacent while at most a quarter of each so many need a seek.
 const ADJACENCY_CHECK_INTERVAL: usize = 16;
 
 /// Maximum number of rows to step over before seeking to the next key.
@@ -57,10 +57,11 @@ impl RocksReader<'_> {
             .raw_iterator_cf_opt(column_family(self.db, space), self.options());
         let mut seeks = 0;
         for (number, &key) in keys.iter().enumerate() {
+            // A seek visits each file of level 0.
+            if seeks > ADJACENCY_CHECK_INTERVAL / 4 {
+                break;
+            }
             if number % ADJACENCY_CHECK_INTERVAL == 0 {
-                if seeks > ADJACENCY_CHECK_INTERVAL / 4 {
-                    break;
-                }
                 seeks = 0;
             }
             let mut steps = 0;

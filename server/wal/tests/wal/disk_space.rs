@@ -40,6 +40,26 @@ fn sequential_appends_need_one_sync_each() {
     assert!(metrics.bytes() >= 50 * 900);
 }
 
+#[test]
+fn records_that_nearly_fill_a_block_end_with_it() {
+    let (_directory, mut options) = temporary();
+    // The committed position does not get a record of its own.
+    options.lazy_delay = Duration::from_secs(3600);
+    let log = open(&options);
+    append(&log, items(1, 0..1, 3000));
+    log.save_committed(at(1, 0)).unwrap();
+    for index in 1..10 {
+        append(&log, vec![item(1, index, 3000)]);
+    }
+    drop(log);
+    let segment = std::fs::read(&segments(&options)[2]).unwrap();
+    let is_record = |block: &[u8]| block.starts_with(b"\x89MSlog");
+    assert!(segment.chunks(4096).all(is_record));
+    let log = open(&options);
+    assert_eq!(read_all(&log), items(1, 0..10, 3000));
+    assert_eq!(log.log_summary().committed, Some(at(1, 0)));
+}
+
 /// `--unsafe-no-fsync`.
 #[test]
 fn without_fsync_nothing_waits_for_the_disk_and_everything_can_be_read_back() {

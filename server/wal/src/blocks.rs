@@ -1,0 +1,80 @@
+//! Fits small records to the blocks of the file system, so that the disk writes less.
+//!
+//! A sync writes whole blocks. If one of them has never been written, it also commits the file system's journal. Nothing here
+//! affects what a log contains, or when it is durable.
+
+use std::ops::Range;
+
+const BLOCK_BYTES: u64 = 4 << 10;
+/// About the size of a commit of ext4's journal. For a longer record, that commit and one more block matter little.
+const MAX_SMALL_RECORD_BYTES: u64 = 16 << 10;
+const ZERO_AHEAD_BYTES: u64 = 128 << 10;
+
+/// Returns where a record should end in a segment of `capacity` bytes.
+///
+/// The next record would write the last block again. Skipping the rest of that block costs the zeros that were written there,
+/// so on average it pays if less than half is left, and a record of the same length would not fit.
+pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
+    let (bytes, block_end) = (
+        record.end - record.start,
+        record.end.next_multiple_of(BLOCK_BYTES),
+    );
+    let is_rest_small = block_end - record.end < bytes.min(BLOCK_BYTES / 2);
+    if is_rest_small && bytes <= MAX_SMALL_RECORD_BYTES && block_end <= capacity {
+        block_end
+    } else {
+        record.end
+    }
+}
+
+/// Returns where zeros should be written together with a record, in a segment that is only allocated from `zeroed` on.
+pub(super) fn zeros_ahead(record: Range<u64>, zeroed: u64, capacity: u64) -> Option<Range<u64>> {
+    let is_small = record.end - record.start <= MAX_SMALL_RECORD_BYTES;
+    let end = record.end.next_multiple_of(ZERO_AHEAD_BYTES).min(capacity);
+    (is_small && record.end > zeroed).then_some(record.end..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::SECTOR;
+
+    /// Returns the bytes that the disk writes for records: their blocks, and the zeros that they replace.
+    fn written(lengths: &[u64], end_of: fn(Range<u64>) -> u64) -> u64 {
+        let (mut offset, mut blocks) = (0, 0);
+        for bytes in lengths.iter().cycle().take(2400) {
+            let end = end_of(offset..offset + bytes);
+            blocks += end.div_ceil(BLOCK_BYTES) - offset / BLOCK_BYTES;
+            offset = end;
+        }
+        blocks * BLOCK_BYTES + offset
+    }
+
+    #[test]
+    fn padding_saves_bytes_for_mixed_lengths_and_costs_little_for_any_single_one() {
+        let ratio = |lengths: &[u64]| {
+            let padded = written(lengths, |record| padded_end(record, u64::MAX));
+            padded as f64 / written(lengths, |record| record.end) as f64
+        };
+        let lengths: Vec<u64> = (1..40).map(|sectors| sectors * SECTOR as u64).collect();
+        for bytes in &lengths {
+            assert!(ratio(&[*bytes]) < 1.03, "{bytes}");
+        }
+        assert!(ratio(&lengths[4..16]) < 0.97);
+    }
+
+    #[test]
+    fn nothing_is_written_beyond_the_segment() {
+        assert_eq!(padded_end(0..3072, 4096), 4096);
+        assert_eq!(padded_end(0..3072, 3584), 3072);
+        assert_eq!(zeros_ahead(0..3072, 0, 3584), Some(3072..3584));
+    }
+
+    #[test]
+    fn zeros_follow_only_a_small_record_that_leaves_the_zeroed_part() {
+        let zeros = |record| zeros_ahead(record, 4096, u64::MAX);
+        assert_eq!(zeros(512..4096), None);
+        assert_eq!(zeros(512..4608), Some(4608..ZERO_AHEAD_BYTES));
+        assert_eq!(zeros(512..65536), None);
+    }
+}
