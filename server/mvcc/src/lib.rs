@@ -15,6 +15,7 @@ mod hash;
 mod human_size;
 mod import_export;
 mod index;
+mod largest_groups;
 mod load;
 mod meta_row;
 mod metrics;
@@ -43,6 +44,7 @@ pub use import_export::{
     CompactionState, ReadSystemRows, put_applied, put_compaction_state, put_record,
 };
 pub use index::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
+pub use largest_groups::LargestGroups;
 pub use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 pub use options::{Health, IndexSize, Options};
 pub use query::{Query, RangeResult};

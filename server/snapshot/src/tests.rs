@@ -373,3 +373,15 @@ fn raising_the_revision_during_or_after_the_import_gives_the_same_state() {
         source = save_snapshot(&raised_on_import, &path);
     }
 }
+
+#[test]
+fn the_usage_is_the_same_if_the_keys_need_several_passes() {
+    let (folder, store) = filled_store(100);
+    let file = save_snapshot(&store, &folder.path().join("a.db"));
+    let within =
+        |bytes| usage::usage_within(bytes, &file, Default::default(), 7, &ignore_progress).unwrap();
+    let expected = within(usize::MAX);
+    assert_eq!(expected.groups[0].keys, store.key_count() as u64);
+    assert_eq!(within(1000), expected);
+    assert_eq!(within(0), expected);
+}

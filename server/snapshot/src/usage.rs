@@ -1,9 +1,13 @@
 //! Computes what fills the store in a snapshot file, with the figures of a member that has the same revisions.
+//!
+//! Guarantees: the memory does not depend on the size of the file. The file is ordered by revision, so it is read once for
+//! each range of keys that fits into the memory.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use metastore_mvcc::{EMPTY_STORE_BYTES, Grouping, KeyValue, MAX_GROUPS, Usage, revision_bytes};
+use metastore_mvcc::{
+    EMPTY_STORE_BYTES, Group, Grouping, KeyValue, LargestGroups, Usage, revision_bytes,
+};
 use metastore_proto::etcdserverpb::ResponseHeader;
 use metastore_proto::metastorepb::{GroupUsage, KeyUsage, UsageResponse};
 
@@ -12,11 +16,13 @@ use crate::schema::{self, bucket};
 use crate::source::ReadProgress;
 use crate::{Error, ProgressCallback, SnapshotFile};
 
-/// The usage of each key. `writes` is the number of its revisions.
-type Keys = BTreeMap<Box<[u8]>, Usage>;
+/// Memory for the keys of one pass: enough for 700,000 keys of Kubernetes.
+const MAX_PASS_BYTES: usize = 128 << 20;
+/// Memory for an entry in a half-full node of the map, without its key.
+const ENTRY_BYTES: usize = 112;
 
 /// Returns the size, the groups, and up to `key_count` of the largest and of the most rewritten keys. The `writes` of a
-/// group are its revisions. Reads the file once and reports the `progress`. Keeps all keys in memory, but no values.
+/// group are its revisions. Reports the `progress` of each pass over the file.
 ///
 /// # Errors
 /// Fails if the file is corrupt, or if `progress` cancels.
@@ -26,24 +32,94 @@ pub fn usage(
     key_count: usize,
     progress: ProgressCallback<'_>,
 ) -> Result<UsageResponse, Error> {
-    let (keys, revision) = read_keys(source, progress)?;
-    let rewrites = |usage: &Usage| usage.writes - 1;
-    Ok(UsageResponse {
-        header: Some(ResponseHeader {
-            revision,
-            ..ResponseHeader::default()
-        }),
-        size: EMPTY_STORE_BYTES + keys.values().map(Usage::total_bytes).sum::<u64>(),
-        groups: groups(&keys, grouping),
-        largest_keys: top_keys(&keys, key_count, |usage| usage.bytes),
-        most_rewritten_keys: top_keys(&keys, key_count, rewrites),
-        ..UsageResponse::default()
-    })
+    usage_within(MAX_PASS_BYTES, source, grouping, key_count, progress)
 }
 
-/// Returns the keys and the newest revision.
-fn read_keys(source: &SnapshotFile, progress: ProgressCallback<'_>) -> Result<(Keys, i64), Error> {
-    let (mut keys, mut newest) = (Keys::new(), compactions(source)?.scheduled.max(1));
+pub(crate) fn usage_within(
+    max_bytes: usize,
+    source: &SnapshotFile,
+    grouping: Grouping,
+    key_count: usize,
+    progress: ProgressCallback<'_>,
+) -> Result<UsageResponse, Error> {
+    let mut response = UsageResponse {
+        size: EMPTY_STORE_BYTES,
+        ..UsageResponse::default()
+    };
+    let mut groups = LargestGroups::new(grouping);
+    let mut next = Some(Box::default());
+    while let Some(from) = next {
+        let mut pass = Pass {
+            from,
+            max_bytes,
+            ..Pass::default()
+        };
+        let revision = read_keys(source, &mut pass, progress)?;
+        response.header = Some(ResponseHeader {
+            revision,
+            ..ResponseHeader::default()
+        });
+        for (key, usage) in pass.keys {
+            response.size += usage.total_bytes();
+            groups.add(&key, usage);
+            let key = KeyUsage {
+                key: key.into(),
+                bytes: usage.bytes,
+                history_bytes: usage.history_bytes,
+                revisions: usage.writes,
+            };
+            let rewrites = |key: &KeyUsage| key.revisions - 1;
+            rank(&mut response.largest_keys, key_count, &key, |key| key.bytes);
+            rank(&mut response.most_rewritten_keys, key_count, &key, rewrites);
+        }
+        next = pass.end;
+    }
+    response.groups = groups.finish().into_iter().map(describe).collect();
+    Ok(response)
+}
+
+/// The usage of each key in a range, whose end falls whenever the keys exceed `max_bytes`.
+#[derive(Default)]
+struct Pass {
+    from: Box<[u8]>,
+    end: Option<Box<[u8]>>,
+    /// `writes` is the number of a key's revisions.
+    keys: BTreeMap<Box<[u8]>, Usage>,
+    bytes: usize,
+    max_bytes: usize,
+}
+
+impl Pass {
+    fn count_revision(&mut self, key: &[u8], bytes: u64, is_deletion: bool) {
+        if key < &*self.from || self.end.as_deref().is_some_and(|end| key >= end) {
+            return;
+        }
+        let usage = self.keys.entry(key.into()).or_insert_with(|| {
+            self.bytes += ENTRY_BYTES + key.len();
+            Usage::default()
+        });
+        let total = usage.total_bytes() + bytes;
+        usage.keys = u64::from(!is_deletion);
+        usage.bytes = usage.keys * bytes;
+        usage.history_bytes = total - usage.bytes;
+        usage.writes += 1;
+        while self.bytes > self.max_bytes
+            && self.keys.len() > 1
+            && let Some((last, _)) = self.keys.pop_last()
+        {
+            self.bytes -= ENTRY_BYTES + last.len();
+            self.end = Some(last);
+        }
+    }
+}
+
+/// Returns the newest revision.
+fn read_keys(
+    source: &SnapshotFile,
+    pass: &mut Pass,
+    progress: ProgressCallback<'_>,
+) -> Result<i64, Error> {
+    let mut newest = compactions(source)?.scheduled.max(1);
     let mut reading = ReadProgress::begin(progress);
     source.for_each(bucket::KEY, &mut |row, record| {
         reading.add(row.len() + record.len())?;
@@ -56,57 +132,29 @@ fn read_keys(source: &SnapshotFile, progress: ProgressCallback<'_>) -> Result<(K
         }
         let key = KeyValue::decode(record).ok_or_else(corrupt)?.key;
         let bytes = revision_bytes(u32::try_from(record.len()).map_err(|_| corrupt())?);
-        let usage = keys.entry(key.into()).or_default();
-        let total = usage.total_bytes() + bytes;
-        usage.keys = u64::from(!is_deletion);
-        usage.bytes = usage.keys * bytes;
-        usage.history_bytes = total - usage.bytes;
-        usage.writes += 1;
+        pass.count_revision(key, bytes, is_deletion);
         Ok(())
     })?;
-    Ok((keys, newest))
+    Ok(newest)
 }
 
-/// Returns the groups, largest first.
-fn groups(keys: &Keys, grouping: Grouping) -> Vec<GroupUsage> {
-    let (mut named, mut other) = (BTreeMap::<&[u8], Usage>::new(), None::<Usage>);
-    for (key, usage) in keys {
-        let prefix = grouping.prefix(key);
-        if named.len() < MAX_GROUPS || named.contains_key(prefix) {
-            *named.entry(prefix).or_default() += *usage;
-        } else {
-            *other.get_or_insert_default() += *usage;
-        }
-    }
-    let group = |prefix: Option<&[u8]>, usage: Usage| GroupUsage {
-        prefix: prefix.unwrap_or_default().to_vec().into(),
+fn describe(Group { prefix, usage }: Group) -> GroupUsage {
+    GroupUsage {
         is_other: prefix.is_none(),
+        prefix: prefix.unwrap_or_default().into(),
         keys: usage.keys,
         bytes: usage.bytes,
         history_bytes: usage.history_bytes,
         writes: usage.writes,
-        ..GroupUsage::default()
-    };
-    let named = named.into_iter();
-    let named = named.map(|(prefix, usage)| group(Some(prefix), usage));
-    let mut groups: Vec<_> = named.chain(other.map(|usage| group(None, usage))).collect();
-    groups.sort_by_key(|group| Reverse(group.bytes + group.history_bytes));
-    groups
+        watchers: 0,
+    }
 }
 
-/// Returns the keys with the highest positive scores, highest first. Keys with the same score stay in their order.
-fn top_keys(keys: &Keys, count: usize, score: impl Fn(&Usage) -> u64) -> Vec<KeyUsage> {
-    let mut ranking: Vec<(&[u8], &Usage)> = Vec::new();
-    for (key, usage) in keys.iter().filter(|(_, usage)| score(usage) > 0) {
-        let rank = ranking.partition_point(|(_, other)| score(other) >= score(usage));
-        ranking.insert(rank, (key, usage));
+/// Keeps the `count` keys with the highest positive scores, highest first. Keys with the same score stay in their order.
+fn rank(ranking: &mut Vec<KeyUsage>, count: usize, key: &KeyUsage, score: fn(&KeyUsage) -> u64) {
+    let rank = ranking.partition_point(|other| score(other) >= score(key));
+    if rank < count && score(key) > 0 {
+        ranking.insert(rank, key.clone());
         ranking.truncate(count);
     }
-    let key_usage = |(key, usage): (&[u8], &Usage)| KeyUsage {
-        key: key.to_vec().into(),
-        bytes: usage.bytes,
-        history_bytes: usage.history_bytes,
-        revisions: usage.writes,
-    };
-    ranking.into_iter().map(key_usage).collect()
 }

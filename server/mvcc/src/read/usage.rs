@@ -1,14 +1,14 @@
 //! Answers the questions about usage for which the index has no sums. Reads no values.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use crate::index::{KeyVersions, Leaf};
+use crate::largest_groups::LargestGroups;
 use crate::read::leaves::ALL_KEYS;
 use crate::shared::StoreInner;
 use crate::size::revision_bytes;
-use crate::usage::{Group, Grouping, KeyUsage, MAX_GROUPS, Usage};
+use crate::usage::{Group, Grouping, KeyUsage, Usage};
 
 /// Number of intervals into which one pass over the index divides the revisions that could be compacted.
 const INTERVALS: i64 = 1 << 14;
@@ -72,27 +72,15 @@ impl StoreInner {
     }
 
     pub(crate) fn scan_groups(&self, grouping: Grouping) -> Vec<Group> {
-        let mut groups: BTreeMap<Box<[u8]>, Usage> = BTreeMap::new();
-        let (mut other, mut key) = (None::<Usage>, Vec::new());
+        let (mut groups, mut key) = (LargestGroups::new(grouping), Vec::new());
         let _ = self.visit_leaves(ALL_KEYS, &|_| true, &mut |leaf, range| {
             for at in range {
-                let prefix = grouping.prefix(leaf.key(at).read_into(&mut key));
                 let usage = usage_of(&leaf.entries()[at]);
-                if let Some(group) = groups.get_mut(prefix) {
-                    *group += usage;
-                } else if groups.len() < MAX_GROUPS {
-                    groups.insert(prefix.into(), usage);
-                } else {
-                    *other.get_or_insert_default() += usage;
-                }
+                groups.add(leaf.key(at).read_into(&mut key), usage);
             }
             ControlFlow::Continue(())
         });
-        let named = groups
-            .into_iter()
-            .map(|(prefix, usage)| (Some(prefix), usage));
-        let all = named.chain(other.map(|usage| (None, usage)));
-        all.map(|(prefix, usage)| Group { prefix, usage }).collect()
+        groups.finish()
     }
 
     /// Returns the lowest revision whose compaction frees `bytes`, or the newest one if none does.

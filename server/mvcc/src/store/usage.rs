@@ -1,8 +1,7 @@
 //! The questions about what fills the store.
 
-use std::cmp::Reverse;
-
 use super::Store;
+use crate::largest_groups::largest_first;
 use crate::record::encoded_len;
 use crate::size::revision_bytes;
 use crate::usage::{Group, Grouping, Growth, KeyUsage, Usage};
@@ -19,10 +18,10 @@ impl Store {
         largest_first(groups)
     }
 
-    /// Returns other groups, largest first. Reads the whole index. `writes` is the number of revisions. The
+    /// Returns the largest groups of any grouping, in order. Reads the whole index. `writes` is the number of revisions. The
     /// history lacks the deletions at the revision of the last compaction, which only the engine has.
     pub fn scan_groups(&self, grouping: Grouping) -> Vec<Group> {
-        largest_first(self.slot.load_full().scan_groups(grouping))
+        self.slot.load_full().scan_groups(grouping)
     }
 
     /// Returns the usage of the group with this prefix. Groups beyond [`crate::MAX_GROUPS`] have their common usage.
@@ -72,9 +71,4 @@ impl Store {
             }
         }
     }
-}
-
-fn largest_first(mut groups: Vec<Group>) -> Vec<Group> {
-    groups.sort_by_key(|group| Reverse(group.usage.total_bytes()));
-    groups
 }

@@ -1,0 +1,115 @@
+//! Finds the largest groups in one pass over ordered keys.
+//!
+//! Guarantees: the sums are exact, and the memory does not depend on the number of keys or groups.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::usage::{Group, Grouping, MAX_GROUPS, Usage};
+
+/// Orders groups by size, and those of the same size by prefix.
+type Rank = (Reverse<u64>, Box<[u8]>);
+
+#[derive(Debug, Default)]
+pub struct LargestGroups {
+    grouping: Grouping,
+    /// The groups that can get more keys. Each prefix extends the previous one: `/a/1` and `/a/3` surround the group `/a/2/`.
+    open: Vec<(Box<[u8]>, Usage)>,
+    largest: BTreeMap<Rank, Usage>,
+    other: Option<Usage>,
+}
+
+impl LargestGroups {
+    pub fn new(grouping: Grouping) -> Self {
+        Self {
+            grouping,
+            ..Self::default()
+        }
+    }
+
+    /// Counts a key, which must be greater than all previous ones.
+    pub fn add(&mut self, key: &[u8], usage: Usage) {
+        while let Some(group) = self.open.pop_if(|(prefix, _)| !key.starts_with(prefix)) {
+            self.rank(group);
+        }
+        let prefix = self.grouping.prefix(key);
+        match self.open.last_mut() {
+            Some((last, sum)) if **last == *prefix => *sum += usage,
+            _ => self.open.push((prefix.into(), usage)),
+        }
+    }
+
+    /// Returns up to [`MAX_GROUPS`] groups and the sum of the others, largest first.
+    pub fn finish(mut self) -> Vec<Group> {
+        while let Some(group) = self.open.pop() {
+            self.rank(group);
+        }
+        let named = self.largest.into_iter();
+        let named = named.map(|((_, prefix), usage)| (Some(prefix), usage));
+        let all = named.chain(self.other.map(|usage| (None, usage)));
+        largest_first(all.map(|(prefix, usage)| Group { prefix, usage }).collect())
+    }
+
+    fn rank(&mut self, (prefix, usage): (Box<[u8]>, Usage)) {
+        self.largest
+            .insert((Reverse(usage.total_bytes()), prefix), usage);
+        if self.largest.len() > MAX_GROUPS
+            && let Some((_, smallest)) = self.largest.pop_last()
+        {
+            *self.other.get_or_insert_default() += smallest;
+        }
+    }
+}
+
+pub(crate) fn largest_first(mut groups: Vec<Group>) -> Vec<Group> {
+    groups.sort_by_key(|group| Reverse(group.usage.total_bytes()));
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_groups_are_exact_even_if_others_lie_between_their_keys() {
+        let mut keys = BTreeMap::new();
+        for number in 0..MAX_GROUPS as u64 + 100 {
+            for start in ["/a/", "/registry/b.io/", "c"] {
+                keys.insert(format!("{start}{number}"), 1);
+                keys.insert(format!("{start}{number}/key"), 10 + number);
+            }
+        }
+        for grouping in [
+            Grouping::Segments(3),
+            Grouping::Resources(0),
+            Grouping::Resources(1),
+        ] {
+            let mut groups = LargestGroups::new(grouping);
+            let mut sums = BTreeMap::<_, u64>::new();
+            for (key, &bytes) in &keys {
+                groups.add(
+                    key.as_bytes(),
+                    Usage {
+                        bytes,
+                        ..Usage::default()
+                    },
+                );
+                *sums
+                    .entry(Some(grouping.prefix(key.as_bytes()).into()))
+                    .or_default() += bytes;
+            }
+            let mut expected = Vec::from_iter(sums);
+            expected.sort_by_key(|(_, bytes)| Reverse(*bytes));
+            let other = expected.drain(MAX_GROUPS..).map(|(_, bytes)| bytes).sum();
+            expected.push((None, other));
+            expected.sort_by_key(|(_, bytes)| Reverse(*bytes));
+            let actual = groups.finish().into_iter();
+            assert!(
+                actual
+                    .map(|group| (group.prefix, group.usage.bytes))
+                    .eq(expected),
+                "{grouping:?}"
+            );
+        }
+    }
+}
