@@ -50,13 +50,14 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
+    let access = arguments.cluster.access()?;
     let archive = ArchiveDirectory::create(&arguments.into)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
     let _runtime_context = runtime.enter();
-    let mut source = SourceCluster::new(arguments.cluster.access()?)?;
+    let mut source = SourceCluster::new(access)?;
     let progress = ProgressPrinter::install()?;
     let mut observe = |update| {
         match update {

@@ -29,7 +29,6 @@ const KEY_TTL_SECONDS: i64 = 60;
 /// With --from, put a key, read it and delete it. Each URL must respond. The key has the prefix `metastore-probe/`. If authentication is enabled, --user can be any user with
 /// permission to read and write such keys.
 #[derive(Parser)]
-#[command(mut_arg("from", |from| from.required(false).required_unless_present("data_dir")))]
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -1,5 +1,6 @@
 //! `metastore top`: shows what fills the store and which clients load it, from running members or from a snapshot file.
 
+mod keyboard;
 mod layout;
 mod live;
 mod members;
@@ -12,7 +13,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::builder::ArgPredicate;
 use clap::{Arg, Parser, ValueEnum, value_parser};
 use metastore_mvcc::Grouping;
 use metastore_proto::metastorepb::UsageRequest;
@@ -26,15 +26,16 @@ use crate::duration::GoDuration;
 use members::Members;
 use report::Report;
 
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 const LIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Time between the two samples from which a single answer has its writes a second.
+/// Time between the two samples from which a single answer has its rates.
 const ONCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Width of the tables in a file or a pipe.
 const PIPE_COLUMNS: usize = 160;
 
 /// Show what fills the store, and which clients load it.
 ///
-/// In a terminal the view is updated until Ctrl-C. Sizes and keys are those of the first endpoint that responds. Watchers and
+/// In a terminal the view is updated until q or Ctrl-C. Sizes and keys are those of the first endpoint that responds. Watchers and
 /// clients are summed over all endpoints, so name every member. Only root can see them.
 ///
 /// Tables shorten long keys; JSON has complete keys and exact numbers. Both escape backslashes and what is not printable.
@@ -70,16 +71,12 @@ enum Format {
     Json,
 }
 
-/// Gives `--from` the name and the default that the flag has in etcdctl.
+/// Gives `--from` the name that the flag has in etcdctl.
 fn endpoints_flag(from: Arg) -> Arg {
-    let with_tls = |flag| (flag, ArgPredicate::IsPresent, "https://127.0.0.1:2379");
     from.long("endpoints")
         .alias("from")
         .value_name("URLS")
-        .help("Client URLs of the members, separated by commas")
-        .required(false)
-        .default_value("127.0.0.1:2379")
-        .default_value_ifs(["cacert", "cert"].map(with_tls))
+        .help(format!("Client URLs of the members, separated by commas. By default ETCDCTL_ENDPOINTS, or {DEFAULT_ENDPOINT}"))
 }
 
 fn parse_interval(text: &str) -> anyhow::Result<Duration> {
@@ -109,7 +106,7 @@ async fn ask_members(arguments: &Arguments) -> anyhow::Result<()> {
         depth: arguments.depth.unwrap_or(0),
         keys: arguments.keys,
     };
-    let mut members = Members::new(&arguments.cluster.access()?, request)?;
+    let mut members = Members::new(&arguments.cluster.access_or(DEFAULT_ENDPOINT)?, request)?;
     let first = members.sample().await?;
     if io::stdout().is_terminal() && !arguments.once && arguments.write_out == Format::Table {
         return live::show(members, first, arguments.interval.unwrap_or(LIVE_INTERVAL)).await;
@@ -157,18 +154,6 @@ mod tests {
 
     fn parse(line: &str) -> Result<Arguments, clap::Error> {
         Arguments::try_parse_from(line.split(' '))
-    }
-
-    #[test]
-    fn the_default_endpoint_has_tls_if_certificates_are_given() {
-        for (line, endpoints) in [
-            ("top", "http://127.0.0.1:2379"),
-            ("top --cacert ca.crt", "https://127.0.0.1:2379"),
-            ("top --endpoints a:1,https://b:2", "http://a:1 https://b:2"),
-        ] {
-            let access = parse(line).unwrap().cluster.access().unwrap();
-            assert_eq!(access.endpoints.join(" "), endpoints);
-        }
     }
 
     #[test]

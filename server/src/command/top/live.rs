@@ -1,15 +1,16 @@
 //! The live view, which is redrawn in place on the terminal's alternate screen.
 //!
-//! The view changes no other mode of the terminal between two frames, so that a shell stays usable even after Ctrl-Z or
-//! SIGKILL.
+//! Guarantees: the terminal's content and modes are restored when the view ends, and while Ctrl-Z suspends it.
 
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
+use rustix::process::{Signal, getpgrp, getpid, getsid, kill_process};
 use rustix::termios::tcgetwinsize;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::keyboard::Keyboard;
 use super::layout::{Line, Style, shorten};
 use super::members::Members;
 use super::report::Report;
@@ -28,11 +29,34 @@ const END_FRAME: &str = "\x1b[J\x1b[?7h\x1b[?25h";
 const END_LINE: &str = "\x1b[m\x1b[K";
 
 /// The alternate screen. Dropping it restores what the terminal has shown before.
-struct Screen;
+struct Screen {
+    keyboard: Option<Keyboard>,
+}
 
 impl Screen {
     fn enter() -> io::Result<Self> {
-        write_output(ENTER_SCREEN).map(|()| Self)
+        let keyboard = Keyboard::open();
+        write_output(ENTER_SCREEN).map(|()| Self { keyboard })
+    }
+
+    /// Returns the terminal to the shell until it continues the process.
+    fn suspend(self) -> io::Result<Self> {
+        // Without a shell's job control, as in `kubectl exec`, nothing would continue it.
+        if getsid(None)? == getpgrp() {
+            return Ok(self);
+        }
+        drop(self);
+        kill_process(getpid(), Signal::STOP)?;
+        Self::enter()
+    }
+
+    async fn wait_for_quit(&mut self) -> io::Result<()> {
+        // The shell may have moved the process to the foreground.
+        self.keyboard = self.keyboard.take().or_else(Keyboard::open);
+        match &self.keyboard {
+            Some(keyboard) => keyboard.wait_for_quit().await,
+            None => std::future::pending().await,
+        }
     }
 
     fn draw(&self, report: &Report) -> io::Result<()> {
@@ -62,7 +86,7 @@ impl Drop for Screen {
     }
 }
 
-/// Shows the report and updates it until a signal ends the command. While no member responds, the last figures stay.
+/// Shows the report and updates it until `q` or a signal ends the command. While no member responds, the last figures stay.
 pub(super) async fn show(
     mut members: Members,
     mut report: Report,
@@ -72,7 +96,9 @@ pub(super) async fn show(
     let mut terminate = signal(SignalKind::terminate())?;
     let mut quit = signal(SignalKind::quit())?;
     let mut resize = signal(SignalKind::window_change())?;
-    let screen = Screen::enter()?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    let mut suspend = signal(SignalKind::from_raw(Signal::TSTP.as_raw()))?;
+    let mut screen = Screen::enter()?;
     loop {
         let mut next = pin!(async {
             tokio::time::sleep(interval).await;
@@ -82,6 +108,9 @@ pub(super) async fn show(
             screen.draw(&report)?;
             tokio::select! {
                 result = &mut next => break result,
+                result = screen.wait_for_quit() => return Ok(result?),
+                _ = suspend.recv() => screen = screen.suspend()?,
+                _ = hangup.recv() => return Ok(()),
                 _ = resize.recv() => {}
                 _ = interrupt.recv() => return Ok(()),
                 _ = terminate.recv() => return Ok(()),

@@ -42,7 +42,7 @@ impl Members {
             let mut access = access.clone();
             access.endpoints = vec![url.clone()];
             if request.depth > 0 {
-                access.timeouts.request = SCAN_TIMEOUT;
+                access.timeouts.request = access.timeouts.request.max(SCAN_TIMEOUT);
             }
             anyhow::Ok(Arc::new(Member {
                 url: url.clone(),
@@ -59,7 +59,7 @@ impl Members {
         })
     }
 
-    /// Returns a report, with the writes a second since the previous call.
+    /// Returns a report, with the rates since the previous call.
     ///
     /// # Errors
     /// No member gives its usage. The error has a line for each.
@@ -136,7 +136,7 @@ fn explain(error: &anyhow::Error) -> String {
             .to_owned()
     } else if status.code() == Code::PermissionDenied || message == NO_USER {
         format!(
-            "{message}: only the role root sees the usage; set METASTORE_SOURCE_USER=name:password, or use --cert and --key"
+            "{message}: only the role root sees the usage; set ETCDCTL_USER=name:password, or use --cert and --key"
         )
     } else if status.source().is_some() {
         error.root_cause().to_string()

@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Instant;
 
-use metastore_proto::metastorepb::{GroupUsage, KeyUsage, PrefixUsage, UsageResponse};
+use metastore_proto::metastorepb::{ClientUsage, GroupUsage, KeyUsage, PrefixUsage, UsageResponse};
 use metastore_proto::printable_key;
 use serde::Serialize;
 
@@ -42,7 +42,7 @@ pub(super) struct Report {
     pub(super) notes: Vec<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Group {
     pub(super) prefix: String,
     pub(super) is_other: bool,
@@ -83,6 +83,10 @@ pub(super) struct Client {
     pub(super) received_bytes: u64,
     pub(super) sent_bytes: u64,
     pub(super) microseconds: u64,
+    pub(super) requests_per_second: Option<f64>,
+    pub(super) received_bytes_per_second: Option<f64>,
+    pub(super) sent_bytes_per_second: Option<f64>,
+    pub(super) microseconds_per_second: Option<f64>,
 }
 
 impl Report {
@@ -107,19 +111,30 @@ impl Report {
                 let note = format!("{url}: it belongs to another cluster");
                 report.notes.push(note);
             } else if ids.insert(member) {
-                members.push(&sample.usage);
+                members.push(sample);
             }
         }
-        let watchers = sum_by_group(&members, |group| group.watchers);
-        let previous = previous.iter().find(|sample| sample.ids() == first.ids());
-        let rates = previous.map(|previous| write_rates(previous, first));
+        let mut watchers = sum_watchers(&members, &first.usage);
+        let rates = first
+            .since(previous)
+            .map(|(earlier, seconds)| write_rates(earlier, &first.usage, seconds));
         let mut rates = rates.into_iter().flatten();
         for (group, usage) in report.groups.iter_mut().zip(&first.usage.groups) {
-            group.watchers = watchers.get(&group_id(usage)).copied();
+            group.watchers = watchers.remove(&group_id(usage));
             group.writes_per_second = rates.next().flatten();
         }
+        // These groups are empty, and only other members have watchers for them.
+        watchers.retain(|_, watchers| *watchers > 0);
+        for ((is_other, prefix), watchers) in watchers {
+            report.groups.push(Group {
+                prefix: printable_key(prefix),
+                is_other,
+                watchers: Some(watchers),
+                ..Group::default()
+            });
+        }
         report.members = members.len();
-        report.clients = sum_clients(&members);
+        report.clients = sum_clients(&members, previous);
         Some(report)
     }
 
@@ -171,6 +186,12 @@ impl Report {
 }
 
 impl Sample {
+    /// Returns the earlier sample of the same member, and the seconds since then.
+    fn since<'s>(&self, previous: &'s [Self]) -> Option<(&'s UsageResponse, f64)> {
+        let earlier = previous.iter().find(|sample| sample.ids() == self.ids())?;
+        Some((&earlier.usage, (self.time - earlier.time).as_secs_f64()))
+    }
+
     /// Returns the ids of the cluster and of the member.
     fn ids(&self) -> (u64, u64) {
         let header = self.usage.header.unwrap_or_default();
@@ -188,47 +209,108 @@ fn group_id(group: &GroupUsage) -> GroupId<'_> {
     (group.is_other, &group.prefix)
 }
 
-fn sum_by_group<'u>(
-    members: &[&'u UsageResponse],
-    figure: fn(&GroupUsage) -> u64,
-) -> HashMap<GroupId<'u>, u64> {
-    let mut sums = HashMap::new();
-    for group in members.iter().flat_map(|usage| &usage.groups) {
-        *sums.entry(group_id(group)).or_default() += figure(group);
+/// The sum of the groups that a member does not list.
+const OTHER: GroupId<'static> = (true, &[]);
+
+/// Returns the watchers of all members. Those of a group that `shown` has summed up with others are counted there, too.
+fn sum_watchers<'u>(members: &[&'u Sample], shown: &UsageResponse) -> BTreeMap<GroupId<'u>, u64> {
+    let listed: HashSet<_> = shown.groups.iter().map(group_id).collect();
+    let mut sums = BTreeMap::new();
+    for group in members.iter().flat_map(|member| &member.usage.groups) {
+        let id = group_id(group);
+        let is_summed = group.keys > 0 && !listed.contains(&id) && listed.contains(&OTHER);
+        *sums.entry(if is_summed { OTHER } else { id }).or_default() += group.watchers;
     }
     sums
 }
 
-/// Returns the writes a second of each group of `current`. A group has none if its counter has fallen, as after a restart.
-fn write_rates(previous: &Sample, current: &Sample) -> Vec<Option<f64>> {
-    let before = sum_by_group(&[&previous.usage], |group| group.writes);
-    let seconds = current.time.duration_since(previous.time).as_secs_f64();
-    let rate = |group: &GroupUsage| {
-        let before = before.get(&group_id(group)).copied().unwrap_or(0);
-        Some(group.writes.checked_sub(before)? as f64 / seconds)
-    };
-    current.usage.groups.iter().map(rate).collect()
+/// Returns the increase of a counter a second; `None` if it has fallen, as after a restart.
+fn rate(before: u64, now: u64, seconds: f64) -> Option<f64> {
+    Some(now.checked_sub(before)? as f64 / seconds)
 }
 
-/// Returns the clients of all members, longest time first.
-fn sum_clients(members: &[&UsageResponse]) -> Vec<Client> {
-    let mut sums = BTreeMap::new();
-    for client in members.iter().flat_map(|usage| &usage.clients) {
-        let names = [&client.common_name, &client.user, &client.address];
-        let sum = sums.entry((client.is_other, names)).or_insert_with(|| {
-            let [common_name, user, address] = names.map(|name| printable_key(name.as_bytes()));
-            Client {
-                common_name,
-                user,
-                address,
-                is_other: client.is_other,
-                ..Client::default()
+/// Returns the writes a second of each group of `current`.
+fn write_rates(earlier: &UsageResponse, current: &UsageResponse, seconds: f64) -> Vec<Option<f64>> {
+    let groups = earlier.groups.iter();
+    let before: HashMap<_, _> = groups
+        .map(|group| (group_id(group), group.writes))
+        .collect();
+    // A group that was not listed is new, unless it was among the others.
+    let unlisted = (!before.contains_key(&OTHER)).then_some(0);
+    let of_group = |group: &GroupUsage| {
+        let before = before.get(&group_id(group)).copied().or(unlisted)?;
+        rate(before, group.writes, seconds)
+    };
+    current.groups.iter().map(of_group).collect()
+}
+
+fn client_id(client: &ClientUsage) -> (bool, [&str; 3]) {
+    (
+        client.is_other,
+        [&client.common_name, &client.user, &client.address],
+    )
+}
+
+impl Client {
+    fn new(usage: &ClientUsage) -> Self {
+        let (is_other, names) = client_id(usage);
+        let [common_name, user, address] = names.map(|name| printable_key(name.as_bytes()));
+        Self {
+            common_name,
+            user,
+            address,
+            is_other,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the counters of one member, and their rates if it has an earlier sample.
+    fn add(&mut self, now: &ClientUsage, earlier: Option<(&ClientUsage, f64)>) {
+        let add = |sum: &mut u64, rates: &mut Option<f64>, counter: fn(&ClientUsage) -> u64| {
+            *sum += counter(now);
+            if let Some((before, seconds)) = earlier
+                && let Some(rate) = rate(counter(before), counter(now), seconds)
+            {
+                *rates.get_or_insert_default() += rate;
             }
-        });
-        sum.requests += client.requests;
-        sum.received_bytes += client.received_bytes;
-        sum.sent_bytes += client.sent_bytes;
-        sum.microseconds += client.microseconds;
+        };
+        add(
+            &mut self.requests,
+            &mut self.requests_per_second,
+            |client| client.requests,
+        );
+        add(
+            &mut self.received_bytes,
+            &mut self.received_bytes_per_second,
+            |client| client.received_bytes,
+        );
+        add(
+            &mut self.sent_bytes,
+            &mut self.sent_bytes_per_second,
+            |client| client.sent_bytes,
+        );
+        add(
+            &mut self.microseconds,
+            &mut self.microseconds_per_second,
+            |client| client.microseconds,
+        );
+    }
+}
+
+/// Returns the clients of all members, longest time first. Rates are computed for each member, so that one that fails or
+/// returns causes no jump.
+fn sum_clients(members: &[&Sample], previous: &[Sample]) -> Vec<Client> {
+    let (mut sums, new) = (BTreeMap::new(), ClientUsage::default());
+    for member in members {
+        let earlier = member.since(previous);
+        let known = earlier.iter().flat_map(|(usage, _)| &usage.clients);
+        let known: HashMap<_, _> = known.map(|client| (client_id(client), client)).collect();
+        for client in &member.usage.clients {
+            let id = client_id(client);
+            let before = known.get(&id).copied().unwrap_or(&new);
+            let sum = sums.entry(id).or_insert_with(|| Client::new(client));
+            sum.add(client, earlier.map(|(_, seconds)| (before, seconds)));
+        }
     }
     let mut clients: Vec<_> = sums.into_values().collect();
     clients.sort_by_key(|client| Reverse(client.microseconds));
@@ -240,7 +322,6 @@ pub(super) mod tests {
     use std::time::Duration;
 
     use metastore_proto::etcdserverpb::ResponseHeader;
-    use metastore_proto::metastorepb::ClientUsage;
     use serde_json::json;
 
     use super::*;
@@ -319,6 +400,8 @@ pub(super) mod tests {
             "clients": [{
                 "common_name": "/a/", "user": "", "address": "10.0.0.1", "is_other": false, "requests": 18,
                 "received_bytes": 2_000, "sent_bytes": 6_000, "microseconds": 3_000_000,
+                "requests_per_second": null, "received_bytes_per_second": null, "sent_bytes_per_second": null,
+                "microseconds_per_second": null,
             }],
             "notes": ["http://m3: it belongs to another cluster"],
         });
@@ -351,5 +434,31 @@ pub(super) mod tests {
         let escaped = r"\\u{1b}[2J\\u{7f}\\u{9b}\\u{202e}";
         assert_eq!(text.matches(escaped).count(), 7, "{text}");
         assert!(text.is_ascii(), "{text}");
+    }
+
+    #[test]
+    fn a_member_that_restarts_or_returns_adds_nothing_to_the_rates_of_a_client() {
+        let previous = [1, 2, 3].map(|id| sample(id, "/a/"));
+        let mut current = [1, 2, 3, 4].map(|id| sample(id, "/a/"));
+        for (at, requests) in [19, 13, 1].into_iter().enumerate() {
+            current[at].time = previous[at].time + Duration::from_secs(2);
+            current[at].usage.clients[0].requests = requests;
+        }
+        let client = &Report::of_members(&current, &previous).unwrap().clients[0];
+        assert_eq!(client.requests_per_second, Some(7.0));
+        assert_eq!(client.sent_bytes_per_second, Some(0.0));
+    }
+
+    #[test]
+    fn watchers_of_groups_that_only_other_members_list_are_shown() {
+        let mut samples = [sample(1, ""), sample(2, "/small/"), sample(3, "/empty/")];
+        samples[0].usage.groups[0].is_other = true;
+        samples[2].usage.groups[0].keys = 0;
+        let groups = Report::of_members(&samples, &[]).unwrap().groups;
+        let rows: Vec<_> = groups
+            .iter()
+            .map(|group| (group.prefix.as_str(), group.watchers))
+            .collect();
+        assert_eq!(rows, [("", Some(4)), ("/empty/", Some(2))]);
     }
 }

@@ -1,11 +1,15 @@
 //! The text of a report: a summary, and a table for each of its lists.
 
+use std::cmp::Reverse;
+
 use super::layout::{self, Line, Style, Table};
 use super::report::{Client, Group, Key, PrefixQuota, Report};
 use crate::command::print::size;
 
 /// The cell of a figure or a name that does not exist.
 const NONE: &str = "-";
+/// Width from which all totals of clients fit beside their rates.
+const MIN_WIDE_COLUMNS: usize = 110;
 
 /// Returns at most `rows` lines, whose tables have at most `columns`. Rows at the end of tables are left out to fit.
 pub(super) fn lines(report: &Report, columns: usize, rows: usize) -> Vec<Line> {
@@ -15,7 +19,7 @@ pub(super) fn lines(report: &Report, columns: usize, rows: usize) -> Vec<Line> {
         prefix_quotas(&report.prefix_quotas),
         keys("LARGEST KEY", &report.largest_keys),
         keys("MOST REWRITTEN KEY", &report.most_rewritten_keys),
-        clients(&report.clients),
+        clients(&report.clients, columns),
     ];
     let remaining = rows.saturating_sub(lines.len());
     lines.extend(layout::arrange(tables.into(), columns, remaining));
@@ -127,12 +131,20 @@ fn keys(title: &str, keys: &[Key]) -> Table {
     table
 }
 
-fn clients(clients: &[Client]) -> Table {
-    let figures = ["REQUESTS", "IN", "OUT", "TIME"];
+/// Returns the clients, the currently busiest first.
+fn clients(clients: &[Client], columns: usize) -> Table {
+    let is_wide = columns >= MIN_WIDE_COLUMNS;
+    let totals: &[&str] = if is_wide { &["IN", "OUT", "TIME"] } else { &[] };
+    let figures = [&["REQUESTS"], totals, &["REQ/S", "IN/S", "OUT/S", "TIME/S"]].concat();
     let mut table = Table::new(&["CLIENT", "USER", "ADDRESS"], &figures);
     let name = |name: &str| or_none((!name.is_empty()).then_some(name));
+    let whole = |rate: Option<f64>| rate.map(|rate| rate.round() as u64);
+    let mut clients = Vec::from_iter(clients);
+    clients.sort_by_key(|client| {
+        Reverse([client.microseconds_per_second, client.sent_bytes_per_second].map(whole))
+    });
     for client in clients {
-        let cells = vec![
+        let mut cells = vec![
             name(if client.is_other {
                 "(other clients)"
             } else {
@@ -141,10 +153,17 @@ fn clients(clients: &[Client]) -> Table {
             name(&client.user),
             name(&client.address),
             client.requests.to_string(),
-            size(client.received_bytes),
-            size(client.sent_bytes),
-            duration(client.microseconds),
         ];
+        if is_wide {
+            cells.extend([client.received_bytes, client.sent_bytes].map(size));
+            cells.push(duration(client.microseconds));
+        }
+        cells.extend([
+            or_none(client.requests_per_second.map(|rate| format!("{rate:.1}"))),
+            or_none(whole(client.received_bytes_per_second).map(size)),
+            or_none(whole(client.sent_bytes_per_second).map(size)),
+            or_none(whole(client.microseconds_per_second).map(duration)),
+        ]);
         table.push(Style::Plain, cells);
     }
     table
@@ -190,20 +209,20 @@ size 620 kB of 1.0 MB (62 %): keys 50, current 100 kB, history 500 kB
 ! exceeds the share of one group, with history: 500 kB, not enforced
 note: http://m3: no response
 
-GROUP                 KEYS  CURRENT  HISTORY  WRITES/S  WATCHERS
-! /registry/pods/       50   100 kB   500 kB      12.3         4
+GROUP                      KEYS  CURRENT  HISTORY  WRITES/S  WATCHERS
+! /registry/pods/            50   100 kB   500 kB      12.3         4
 
-PREFIX QUOTA          KEYS  CURRENT  HISTORY  MAX KEYS  MAX SIZE
-/registry/pods/         50   100 kB   500 kB        60         -
+PREFIX QUOTA               KEYS  CURRENT  HISTORY  MAX KEYS  MAX SIZE
+/registry/pods/              50   100 kB   500 kB        60         -
 
-LARGEST KEY                          CURRENT  HISTORY  REVISIONS
-/registry/pods/                       2.0 kB    48 kB         25
+LARGEST KEY                               CURRENT  HISTORY  REVISIONS
+/registry/pods/                            2.0 kB    48 kB         25
 
-MOST REWRITTEN KEY                   CURRENT  HISTORY  REVISIONS
-/registry/pods/                       2.0 kB    48 kB         25
+MOST REWRITTEN KEY                        CURRENT  HISTORY  REVISIONS
+/registry/pods/                            2.0 kB    48 kB         25
 
-CLIENT           USER  ADDRESS   REQUESTS      IN     OUT   TIME
-/registry/pods/  -     10.0.0.1        18  2.0 kB  6.0 kB  3.0 s
+CLIENT           USER  ADDRESS   REQUESTS  REQ/S  IN/S  OUT/S  TIME/S
+/registry/pods/  -     10.0.0.1        18      -     -      -       -
 "
         );
     }
@@ -223,5 +242,22 @@ GROUP        KEYS  CURRENT  HISTORY  REVISIONS
 (no prefix)    50   100 kB   500 kB        300
 "
         );
+    }
+
+    #[test]
+    fn the_client_that_is_busy_now_comes_first() {
+        let mut report = Report::of_members(&[sample(1, "a"), sample(2, "b")], &[]).unwrap();
+        let client = &mut report.clients[1];
+        client.requests_per_second = Some(2.5);
+        client.received_bytes_per_second = Some(100.0);
+        client.sent_bytes_per_second = Some(2e3);
+        client.microseconds_per_second = Some(4e4);
+        let expected = "\
+CLIENT  USER  ADDRESS   REQUESTS      IN     OUT   TIME  REQ/S   IN/S   OUT/S  TIME/S
+b       -     10.0.0.1         9  1.0 kB  3.0 kB  1.5 s    2.5  100 B  2.0 kB   40 ms
+a       -     10.0.0.1         9  1.0 kB  3.0 kB  1.5 s      -      -       -       -
+";
+        let text = text(&report, MIN_WIDE_COLUMNS, 99);
+        assert!(text.ends_with(expected), "{text}");
     }
 }
