@@ -24,7 +24,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use metastore_data_dir::Location;
-use metastore_node::{AutoCompaction, ConsistencyChecks, MemberRules, QuotaRules, RaftSettings};
+use metastore_node::{
+    AutoCompaction, ConsistencyChecks, GroupLabels, MemberRules, QuotaRules, RaftSettings,
+};
 use metastore_transport::tls::TlsOptions;
 use metastore_transport::url::Url;
 
@@ -51,6 +53,7 @@ pub struct Config {
     pub peer_tls: TlsOptions,
     pub limits: Limits,
     pub quota_rules: QuotaRules,
+    pub group_labels: GroupLabels,
     pub grpc: Grpc,
     pub http: Http,
     pub auth: Auth,

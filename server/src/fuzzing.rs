@@ -86,7 +86,8 @@ pub const JWT_KEY: Decoder = Decoder {
 const FILES: [&str; 3] = [
     "name: a\ndata-dir: /tmp/a\nheartbeat-interval: 0x64\nquota-backend-bytes: 4_294_967_296\n\
      listen-peer-urls: http://127.0.0.1:2380,https://[::1]:2380\nlog-outputs: [stderr, 'a\\b']\n\
-     feature-gates: CompactHashCheck=true\nunknown: {a: [1, 2.5, ~]}\n",
+     feature-gates: CompactHashCheck=true\nunknown: {a: [1, 2.5, ~]}\n\
+     prefix-quota-bytes: [/a/=1 /b/=2, {/c/: 1Gi}]\nvalue-cache-bytes: 1.5Mi\n",
     "client-transport-security: &tls\n  cert-file: \"a\\u0041\"\n  client-cert-auth: yes\n\
      peer-transport-security: *tls\nsocket-options:\n  reuse-port: true\nname: |\n  a\n  b\n",
     "{\"name\": \"json\", \"discovery-config\": {\"client\": {\"endpoints\": [\"a\"]}}}",

@@ -51,6 +51,7 @@ pub(crate) struct NodeInner {
     pub(crate) metrics: Arc<NodeMetrics>,
     pub(crate) tokens: Arc<SimpleTokens>,
     pub(crate) token_file: TokenFile,
+    pub(crate) label_policy: usage::LabelPolicy,
     pub(crate) limits: Limits,
     /// The limit of the engine's memory.
     pub(crate) engine_memory_bytes: u64,
@@ -472,7 +473,17 @@ impl Collect for Node {
         self.inner.store.collect_metrics(scrape);
         self.inner.watchable.collect_metrics(scrape);
         self.inner.quota.collect_metrics(scrape);
-        usage::report_groups(self.store(), self.watchable(), scrape);
+        // A member that catches up can have keys before it has the entry that enables authentication.
+        let may_have_auth =
+            !self.inner.was_ready.load(Ordering::Relaxed) || self.view().is_auth_enabled();
+        let policy = &self.inner.label_policy;
+        usage::report_groups(
+            self.store(),
+            self.watchable(),
+            policy,
+            may_have_auth,
+            scrape,
+        );
         let (status, members) = (self.status(), self.view().members());
         let indexes = self.reported_indexes(&status);
         let hex = |id: u64| format!("{id:x}");

@@ -64,6 +64,17 @@ pub struct PrefixQuota {
     pub max_keys: Option<u64>,
 }
 
+/// The groups of keys that metrics name. The others are summed up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum GroupLabels {
+    /// The resources of Kubernetes, and the prefixes that quotas name.
+    Public,
+    /// The public ones while authentication is enabled, and otherwise all.
+    #[default]
+    AllWithoutAuth,
+    All,
+}
+
 /// The history that automatic compaction retains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AutoCompaction {
@@ -114,6 +125,7 @@ pub struct Options {
     pub member_rules: MemberRules,
     pub limits: Limits,
     pub quota_rules: QuotaRules,
+    pub group_labels: GroupLabels,
     /// Interval of progress notifications for watches with progress_notify.
     pub watch_progress_interval: Duration,
     /// Interval of lease checkpoints, if they are enabled (feature gate LeaseCheckpoint).

@@ -29,6 +29,7 @@ use crate::quota::Quota;
 use crate::simple_tokens::{SimpleTokens, TokenApplyObserver};
 use crate::status::Status;
 use crate::token_file::TokenFile;
+use crate::usage::LabelPolicy;
 use crate::versions::Version;
 
 #[derive(Debug, thiserror::Error)]
@@ -139,6 +140,7 @@ impl Node {
                 metrics,
                 tokens,
                 token_file,
+                label_policy: LabelPolicy::new(&options),
                 limits: options.limits,
                 engine_memory_bytes: options.engine_options.memory_budget_bytes as u64,
                 value_cache_bytes: options.store_options.value_cache_bytes as u64,

@@ -1,18 +1,25 @@
 //! Reports what fills the store: to root with the names of keys, and as metrics without them.
 
+mod labels;
+
+use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use bytes::Bytes;
 use metastore_metrics::{Scrape, report};
-use metastore_mvcc::{Group, Grouping, Store, Usage};
+use metastore_mvcc::{Group, Grouping, Store};
 use metastore_proto::metastorepb::{GroupUsage, KeyUsage, UsageRequest, UsageResponse};
 use metastore_proto::printable_key;
+use metastore_proto::requests::prefix_end;
 use metastore_watch::WatchableStore;
 
 use crate::quota::Quota;
+pub(crate) use labels::LabelPolicy;
 
 /// Maximum number of keys in each list of a response.
 const MAX_KEYS: usize = 100;
+/// Number of groups that are listed only because they are watched.
+const MAX_EMPTY_GROUPS: usize = 1024;
 /// Number of groups that have metrics of their own.
 const MAX_GROUPS_IN_METRICS: usize = 100;
 
@@ -23,7 +30,7 @@ pub(crate) fn describe(
     quota: &Quota,
 ) -> UsageResponse {
     let (grouping, groups) = match request.depth as usize {
-        0 => (store.grouping(), store.groups()),
+        0 => (store.grouping(), largest_groups(store)),
         depth => (
             Grouping::Segments(depth),
             store.scan_groups(Grouping::Segments(depth)),
@@ -40,27 +47,47 @@ pub(crate) fn describe(
         top_keys.map(|keys| keys.into_iter().map(key_usage).collect());
     UsageResponse {
         size: store.logical_bytes(),
-        groups: with_watchers(groups, grouping, watchable),
+        groups: with_watchers(groups, grouping, store, watchable),
         largest_keys,
         most_rewritten_keys,
         ..quota.describe()
     }
 }
 
-pub(crate) fn report_groups(store: &Store, watchable: &WatchableStore, scrape: &mut Scrape) {
-    let (mut groups, mut other) = (Vec::new(), None::<Usage>);
-    for group in store.groups() {
-        if group.prefix.is_some() && groups.len() < MAX_GROUPS_IN_METRICS {
+/// Returns the groups that the store counts. If it has too many, it counts the first ones, and only a scan finds the largest.
+fn largest_groups(store: &Store) -> Vec<Group> {
+    let counted = store.groups();
+    if counted.iter().all(|group| group.prefix.is_some()) {
+        return counted;
+    }
+    store.scan_groups(store.grouping())
+}
+
+/// Reports the groups anew for each scrape, so no series outlasts the permission to name its group.
+pub(crate) fn report_groups(
+    store: &Store,
+    watchable: &WatchableStore,
+    policy: &LabelPolicy,
+    may_have_auth: bool,
+    scrape: &mut Scrape,
+) {
+    let is_named = |group: &GroupUsage| {
+        let is_stored = group.bytes + group.history_bytes > 0;
+        (is_stored && policy.allows_all(may_have_auth)) || policy.is_public(&group.prefix, store)
+    };
+    let (mut groups, mut other) = (Vec::new(), None);
+    for group in with_watchers(store.groups(), store.grouping(), store, watchable) {
+        if !group.is_other && groups.len() < MAX_GROUPS_IN_METRICS && is_named(&group) {
             groups.push(group);
         } else {
-            *other.get_or_insert_default() += group.usage;
+            let other = other.get_or_insert_with(|| empty_group(None, 0));
+            other.keys += group.keys;
+            other.bytes += group.bytes;
+            other.history_bytes += group.history_bytes;
+            other.watchers += group.watchers;
         }
     }
-    groups.extend(other.map(|usage| Group {
-        prefix: None,
-        usage,
-    }));
-    let groups = with_watchers(groups, store.grouping(), watchable);
+    groups.extend(other);
     let each = |value: fn(&GroupUsage) -> Option<u64>| {
         groups
             .iter()
@@ -85,9 +112,11 @@ fn label(group: &GroupUsage) -> String {
     }
 }
 
+/// Returns the groups, followed by the empty ones that are watched. Each watcher is counted in exactly one row.
 fn with_watchers(
     groups: Vec<Group>,
     grouping: Grouping,
+    store: &Store,
     watchable: &WatchableStore,
 ) -> Vec<GroupUsage> {
     let mut watchers: HashMap<&[u8], u64> = HashMap::new();
@@ -98,8 +127,7 @@ fn with_watchers(
     let describe = |Group { prefix, usage }| GroupUsage {
         watchers: prefix
             .as_deref()
-            .and_then(|prefix| watchers.get(prefix))
-            .copied()
+            .and_then(|prefix| watchers.remove(prefix))
             .unwrap_or(0),
         is_other: prefix.is_none(),
         prefix: prefix.map_or_else(Bytes::new, Bytes::from),
@@ -108,5 +136,33 @@ fn with_watchers(
         history_bytes: usage.history_bytes,
         writes: usage.writes,
     };
-    groups.into_iter().map(describe).collect()
+    let mut groups: Vec<_> = groups.into_iter().map(describe).collect();
+    let other = groups.iter().position(|group| group.is_other);
+    let is_empty =
+        |prefix: &[u8]| other.is_none() || store.count_keys(prefix, &prefix_end(prefix)) == 0;
+    let mut unlisted = Vec::from_iter(watchers);
+    unlisted.sort_unstable_by_key(|&(prefix, watchers)| (Reverse(watchers), prefix));
+    let mut other_watchers = 0;
+    for (rank, (prefix, watchers)) in unlisted.into_iter().enumerate() {
+        if rank < MAX_EMPTY_GROUPS && is_empty(prefix) {
+            groups.push(empty_group(Some(prefix), watchers));
+        } else {
+            other_watchers += watchers;
+        }
+    }
+    match other {
+        Some(at) => groups[at].watchers = other_watchers,
+        None if other_watchers > 0 => groups.push(empty_group(None, other_watchers)),
+        None => {}
+    }
+    groups
+}
+
+fn empty_group(prefix: Option<&[u8]>, watchers: u64) -> GroupUsage {
+    GroupUsage {
+        is_other: prefix.is_none(),
+        prefix: Bytes::copy_from_slice(prefix.unwrap_or_default()),
+        watchers,
+        ..GroupUsage::default()
+    }
 }

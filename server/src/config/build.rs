@@ -47,7 +47,8 @@ pub(super) fn build(
         client_tls: client_tls(values, source),
         peer_tls: peer_tls(values, source),
         limits: limits(values, memory),
-        quota_rules: quota::rules(values)?,
+        quota_rules: quota::rules(values, events)?,
+        group_labels: quota::group_labels(values),
         grpc: grpc(values),
         http: http(values),
         auth: Auth {

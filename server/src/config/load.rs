@@ -49,6 +49,7 @@ pub fn load(
         log: log.clone(),
     };
     warnings::warn_ineffective_flags(&values, events);
+    warnings::warn_replaced_lists(&values, events);
     warnings::warn_name_with_separator(&values, events);
     check::check(&values, source).map_err(with_log)?;
     let config = build::build(&values, source, events).map_err(with_log)?;
@@ -74,6 +75,7 @@ fn collect_values(
         .some_text("config-file")
         .or(variable.filter(|path| !path.is_empty()));
     if let Some(path) = path {
+        warnings::warn_flags_beside_file(&values, environment, events);
         let values = file::load(Path::new(path), events)?;
         events.push(
             DeferredEvent::info(
@@ -345,7 +347,7 @@ mod tests {
             ("log-rotation-config-json", _) => "{\"maxsize\":7}",
             (_, Kind::Bool) if flag.default == "true" => "false",
             (_, Kind::Bool) => "true",
-            (_, Kind::Signed(_) | Kind::Unsigned(_) | Kind::Unsigned32) => "7",
+            (_, Kind::Signed(_) | Kind::Unsigned(_) | Kind::Unsigned32 | Kind::Bytes) => "7",
             (_, Kind::Duration) => "7m",
             (_, Kind::Urls(_)) => "http://127.0.0.1:7",
             (_, Kind::OneOf(values)) => values[1],
@@ -369,6 +371,35 @@ mod tests {
                 format!("{config:?} {log:?}")
             };
             assert_ne!(config_text(&all), config_text(required), "{argument}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_does_not_apply_is_reported() {
+        for (arguments, warning) in [
+            (
+                ["--config-file=/dev/null", "--prefix-quota-keys=/a/=1"],
+                "set it in that file",
+            ),
+            (
+                ["--client-cert-allowed-cn=a", "--client-cert-allowed-cn=b"],
+                "only its last list",
+            ),
+            (
+                ["--group-quota-enforce", "--group-quota-percent=0"],
+                "no share",
+            ),
+            (
+                ["--group-quota-enforce", "--quota-backend-bytes=-1"],
+                "no share",
+            ),
+        ] {
+            let warns =
+                |arguments| format!("{:?}", load(arguments).expect("valid").2).contains(warning);
+            assert!(
+                warns(&arguments[..]) && !warns(&arguments[..1]),
+                "{warning}"
+            );
         }
     }
 }

@@ -5,7 +5,7 @@ use metastore_transport::url::Scheme;
 
 use super::Config;
 use crate::flag::values::Values;
-use crate::flag::{Effect, Section};
+use crate::flag::{Effect, Flag, Section, usage};
 use crate::logging::DeferredEvent;
 
 const RECOMMENDED_REQUEST_BYTES: usize = 10 << 20;
@@ -19,6 +19,35 @@ pub(super) fn warn_ineffective_flags(values: &Values, events: &mut Vec<DeferredE
                 .with("flags", flags),
         );
     }
+}
+
+pub(super) fn warn_replaced_lists(values: &Values, events: &mut Vec<DeferredEvent>) {
+    let message = "a flag is repeated, and only its last list applies; give it once, with commas";
+    let warning = |flag| DeferredEvent::warn(message).with("flag", flag);
+    events.extend(values.replaced_lists().map(warning));
+}
+
+/// Adds a warning for each of MetaStore's own flags that is set beside a configuration file, which another tool may have
+/// written for etcd.
+pub(super) fn warn_flags_beside_file(
+    values: &Values,
+    environment: &[(String, String)],
+    events: &mut Vec<DeferredEvent>,
+) {
+    let is_set = |flag: &&Flag| {
+        let variable = flag.environment_variable();
+        let mut variables = environment.iter();
+        values.is_set(flag.name)
+            || variables.any(|(key, value)| *key == variable && !value.is_empty())
+    };
+    let message =
+        "a flag or its variable is ignored because of the configuration file; set it in that file";
+    let warning = |flag: &Flag| DeferredEvent::warn(message).with("flag", flag.name);
+    events.extend(
+        usage::of_section(Section::MetaStore)
+            .filter(is_set)
+            .map(warning),
+    );
 }
 
 /// Adds a warning if the name cannot be written in `--initial-cluster`. The error that follows is about a URL.

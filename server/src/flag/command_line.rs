@@ -1,7 +1,7 @@
 //! The command line, in the syntax of Go's `flag` package.
 //!
 //! `-f v`, `--f v`, `-f=v`, `--f=v`, `--f` and `--f=false` for booleans. The flags end at `--` or at the first argument
-//! that is not a flag. The last value of a flag wins.
+//! that is not a flag. The last value of a flag wins, except that feature gates and limits add up.
 
 use super::table::{self, FLAGS};
 use super::values::Values;

@@ -318,6 +318,7 @@ mod tests {
             ("pre-vote: 'true'", "pre-vote: true"),
             ("name: 5", "name: \"5\""),
             ("log-outputs: stderr", "log-outputs: [\"stderr\"]"),
+            ("cipher-suites: a, b", "cipher-suites: [\"a\", \"b\"]"),
             ("listen-peer-urls: [a, b]", "listen-peer-urls: \"a,b\""),
             (
                 "client-transport-security: {cert-file: 1}",
@@ -500,5 +501,15 @@ mod tests {
             client-transport-security:\n  cert-file:\n  client-cert-auth: false\npeer-transport-security:\n  cert-file:\n  allowed-cn:\n\
             auto-compaction-retention: \"1\"\ncipher-suites: [\n  TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,\n]\ntls-max-version: 'TLS1.3'\n";
         assert_eq!(values(sample).text("auto-compaction-retention"), "1");
+    }
+
+    #[test]
+    fn only_the_sizes_that_etcd_lacks_have_units() {
+        for size in ["2048", "2_048", "'0x800'", "2Ki"] {
+            let values = values(&format!("value-cache-bytes: {size}"));
+            assert_eq!(values.unsigned("value-cache-bytes"), 2048);
+        }
+        assert!(error("value-cache-bytes: 2x").contains("such as 512Mi"));
+        assert!(error("quota-backend-bytes: 2Gi").contains("of type int64"));
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use metastore_transport::url::{self, Url};
 
 use super::feature_gates::FeatureGates;
+use super::limits;
 use super::number::{Failure, parse_bool, parse_signed, parse_unsigned};
 use crate::duration::GoDuration;
 
@@ -22,6 +23,10 @@ pub enum Kind {
     Unsigned(&'static str),
     /// etcd's own 32-bit type, which has its own messages.
     Unsigned32,
+    /// A `uint64`, or a size with a unit.
+    Bytes,
+    /// Items of the form `prefix=limit`. The flag can be repeated.
+    Limits,
     /// Go's `time.Duration`.
     Duration,
     /// URLs, sorted and without duplicates. The given string is accepted too, and means no URL.
@@ -48,12 +53,14 @@ pub enum Value {
     /// Of [`Kind::Text`] and [`Kind::OneOf`].
     Text(String),
     Signed(i64),
-    /// Of [`Kind::Unsigned`] and [`Kind::Unsigned32`].
+    /// Of [`Kind::Unsigned`], [`Kind::Unsigned32`] and [`Kind::Bytes`].
     Unsigned(u64),
     Duration(GoDuration),
     Urls(UrlSet),
     /// Of [`Kind::List`] and [`Kind::SomeOf`].
     List(Vec<String>),
+    /// The items of each occurrence of the flag.
+    Limits(Vec<Vec<String>>),
     Set(BTreeSet<String>),
     Gates(FeatureGates),
     Ignored,
@@ -80,6 +87,10 @@ pub enum Error {
     /// The message of `strconv.ParseUint`, which etcd's 32-bit type passes on.
     #[error("strconv.ParseUint: parsing {text:?}: {reason}")]
     Unsigned32 { text: String, reason: Failure },
+    #[error("expected a number of bytes, or a size such as 512Mi, 1.5Gi or 100MB")]
+    Size,
+    #[error("expected a list such as [\"/a/=100\", \"/b/=200\"]")]
+    Limits,
     #[error(transparent)]
     Url(#[from] url::Error),
     /// The value is not one of the allowed values.
@@ -107,7 +118,7 @@ impl Kind {
         matches!(self, Self::Bool | Self::Switch | Self::Ignored)
     }
 
-    /// Parses `text` and combines it with `current`, the current value: lists are replaced, gates are added, and a
+    /// Parses `text` and combines it with `current`, the current value: lists are replaced, gates and limits are added, and a
     /// string that stands for no URL keeps the URLs (`pkg/flags/unique_urls.go`).
     ///
     /// # Errors
@@ -122,6 +133,22 @@ impl Kind {
                 let number = parse_unsigned(text, u32::MAX.into());
                 let text = text.to_owned();
                 Value::Unsigned(number.map_err(|reason| Error::Unsigned32 { text, reason })?)
+            }
+            Self::Bytes => {
+                let bytes = parse_unsigned(text, u64::MAX).ok();
+                Value::Unsigned(
+                    bytes
+                        .or_else(|| limits::parse_size(text))
+                        .ok_or(Error::Size)?,
+                )
+            }
+            Self::Limits => {
+                let mut lists = match current {
+                    Value::Limits(lists) => lists.clone(),
+                    _ => Vec::new(),
+                };
+                lists.push(limits::split_value(text));
+                Value::Limits(lists)
             }
             Self::Duration => Value::Duration(GoDuration::parse(text).map_err(|_| Error::Parse)?),
             Self::Urls(instead) => Value::Urls(read_urls(text, instead, current)?),
@@ -158,7 +185,8 @@ impl Kind {
             Self::Bool | Self::Switch => Value::Bool(false),
             Self::Text | Self::OneOf(_) => Value::Text(String::new()),
             Self::Signed(_) => Value::Signed(0),
-            Self::Unsigned(_) | Self::Unsigned32 => Value::Unsigned(0),
+            Self::Unsigned(_) | Self::Unsigned32 | Self::Bytes => Value::Unsigned(0),
+            Self::Limits => Value::Limits(Vec::new()),
             Self::Duration => Value::Duration(GoDuration::default()),
             Self::Urls(_) => Value::Urls(UrlSet::default()),
             Self::List | Self::SomeOf(_) => Value::List(Vec::new()),

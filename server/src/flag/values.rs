@@ -15,6 +15,7 @@ use crate::duration::GoDuration;
 pub struct Values {
     values: Vec<Value>,
     set: Vec<bool>,
+    replaced_lists: BTreeSet<&'static str>,
 }
 
 impl Default for Values {
@@ -23,6 +24,7 @@ impl Default for Values {
         Self {
             values,
             set: vec![false; FLAGS.len()],
+            replaced_lists: BTreeSet::new(),
         }
     }
 }
@@ -31,7 +33,7 @@ fn default_of(flag: &Flag) -> Value {
     let empty = flag.kind.empty();
     let list = matches!(
         flag.kind,
-        Kind::Urls(_) | Kind::List | Kind::Set | Kind::SomeOf(_)
+        Kind::Urls(_) | Kind::List | Kind::Set | Kind::SomeOf(_) | Kind::Limits
     );
     if flag.kind == Kind::Ignored || (list && flag.default.is_empty()) {
         return empty;
@@ -48,6 +50,10 @@ impl Values {
     /// The string is not a valid value of the flag's kind; then nothing has changed.
     pub fn read(&mut self, position: usize, text: &str) -> Result<(), Error> {
         let value = FLAGS[position].kind.read(text, &self.values[position])?;
+        let is_list = matches!(value, Value::List(_) | Value::Set(_));
+        if is_list && self.set[position] && value != self.values[position] {
+            self.replaced_lists.insert(FLAGS[position].name);
+        }
         self.put(position, value);
         Ok(())
     }
@@ -61,6 +67,11 @@ impl Values {
     /// Returns whether the flag was set, even to its default.
     pub fn is_set(&self, name: &str) -> bool {
         self.set[flag_index(name)]
+    }
+
+    /// Returns the flags that were given with several lists, of which only the last one applies.
+    pub fn replaced_lists(&self) -> impl Iterator<Item = &'static str> {
+        self.replaced_lists.iter().copied()
     }
 
     pub fn set_flags(&self) -> impl Iterator<Item = &'static Flag> {
@@ -129,6 +140,13 @@ impl Values {
     pub fn list(&self, name: &str) -> &[String] {
         match self.get(name) {
             Value::List(value) => value,
+            other => panic_wrong_kind(name, other),
+        }
+    }
+
+    pub fn limits(&self, name: &str) -> &[Vec<String>] {
+        match self.get(name) {
+            Value::Limits(value) => value,
             other => panic_wrong_kind(name, other),
         }
     }

@@ -1,13 +1,14 @@
 //! A YAML document, interpreted as by etcd's YAML library when it converts to JSON.
 //!
-//! The last of several equal keys wins. The words that only YAML 1.1 accepts as booleans count as booleans if a boolean
-//! is expected.
+//! The last of several equal keys wins, except for limits. The words that only YAML 1.1 accepts as booleans count as
+//! booleans if a boolean is expected.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::number;
+use super::value::Kind;
+use super::{number, table};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -19,6 +20,8 @@ pub(super) enum YamlValue {
     Text(String),
     Sequence(Vec<YamlValue>),
     Map(BTreeMap<String, YamlValue>),
+    /// The values of all occurrences of a key of [`Kind::Limits`].
+    Repeated(Vec<YamlValue>),
 }
 
 impl YamlValue {
@@ -42,7 +45,7 @@ impl YamlValue {
             Self::Float(value) if numeric => format!("number {}", float_text(*value)),
             Self::Integer(_) | Self::Float(_) => "number".to_owned(),
             Self::Text(_) => "string".to_owned(),
-            Self::Sequence(_) => "array".to_owned(),
+            Self::Sequence(_) | Self::Repeated(_) => "array".to_owned(),
             Self::Map(_) => "object".to_owned(),
         }
     }
@@ -180,8 +183,19 @@ impl<'de> Visitor<'de> for ValueReader<'_> {
                 }
                 other => format!("{other:?}"),
             };
-            nodes.insert(key, node);
+            insert(&mut nodes, key, node);
         }
         self.count(0, YamlValue::Map(nodes))
+    }
+}
+
+fn insert(nodes: &mut BTreeMap<String, YamlValue>, key: String, node: YamlValue) {
+    let name = key.to_ascii_lowercase();
+    if table::position(&name).is_none_or(|at| table::FLAGS[at].kind != Kind::Limits) {
+        nodes.insert(key, node);
+    } else if let Some(YamlValue::Repeated(earlier)) = nodes.get_mut(&name) {
+        earlier.push(node);
+    } else {
+        nodes.insert(name, YamlValue::Repeated(vec![node]));
     }
 }

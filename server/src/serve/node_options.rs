@@ -54,6 +54,7 @@ pub(super) async fn node_options(
             quota_backend_bytes: config.limits.quota_backend_bytes.unwrap_or(0),
         },
         quota_rules: config.quota_rules.clone(),
+        group_labels: config.group_labels,
         watch_progress_interval: config.watch_progress_interval,
         lease_checkpoint_interval: lease_checkpoint_interval(config),
         checks: config.checks,

@@ -287,6 +287,7 @@ fn options(
         },
         auto_compaction: None,
         quota_rules: metastore_node::QuotaRules::default(),
+        group_labels: metastore_node::GroupLabels::default(),
         limits: Limits {
             max_request_bytes: 1_572_864,
             max_txn_ops: 128,

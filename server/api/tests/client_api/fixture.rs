@@ -178,6 +178,7 @@ fn node_options(directory: &std::path::Path) -> metastore_node::Options {
         },
         auto_compaction: None,
         quota_rules: QuotaRules::default(),
+        group_labels: metastore_node::GroupLabels::default(),
         limits: Limits {
             max_request_bytes: 1_572_864,
             max_txn_ops: 128,

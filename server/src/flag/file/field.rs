@@ -2,7 +2,7 @@
 
 use super::super::value::{self, Kind, Value};
 use super::super::yaml_value::YamlValue;
-use super::super::{FileKey, Flag};
+use super::super::{FileKey, Flag, limits};
 use super::Error;
 use super::yaml_path::{self, YamlPath};
 use crate::duration::GoDuration;
@@ -33,6 +33,20 @@ impl Field<'_> {
             Kind::Text | Kind::OneOf(_) => Value::Text(self.text()?.to_owned()),
             Kind::Signed(_) => Value::Signed(self.integer()?),
             Kind::Unsigned(_) => Value::Unsigned(self.integer()?),
+            Kind::Bytes => match self.node {
+                YamlValue::Text(text) if self.node.integer().is_none() => {
+                    let bytes = flag.kind.read(text, current);
+                    bytes.map_err(|error| self.invalid_value(text, error))?
+                }
+                _ => Value::Unsigned(self.integer()?),
+            },
+            Kind::Limits => {
+                let YamlValue::Repeated(nodes) = self.node else {
+                    return Err(self.mismatch());
+                };
+                let lists = nodes.iter().map(|node| self.limits(node));
+                Value::Limits(lists.collect::<Result<_, _>>()?)
+            }
             Kind::Unsigned32 => Value::Unsigned(u64::from(self.integer::<u32>()?)),
             Kind::Duration => Value::Duration(GoDuration(self.integer()?)),
             Kind::List => Value::List(self.texts()?),
@@ -69,6 +83,30 @@ impl Field<'_> {
             other => Err(self.mismatch_of(other, "string")),
         };
         nodes.iter().map(text).collect()
+    }
+
+    /// Returns the items of a text as for the flag, of a list, or of a map from prefixes to limits.
+    fn limits(&self, node: &YamlValue) -> Result<Vec<String>, Error> {
+        let invalid = |text: &str| self.invalid_value(text, value::Error::Limits);
+        let entry = |(prefix, limit): (&String, &YamlValue)| match (limit.integer(), limit) {
+            (Some(number), _) => Ok(format!("{prefix}={number}")),
+            (None, YamlValue::Text(size)) if !size.contains('=') => Ok(format!("{prefix}={size}")),
+            _ => Err(invalid(prefix)),
+        };
+        let element = |node: &YamlValue| match node {
+            YamlValue::Text(text) => Ok(limits::split_element(text)),
+            other => self.limits(other),
+        };
+        match node {
+            YamlValue::Null => Ok(Vec::new()),
+            YamlValue::Text(text) => Ok(limits::split_value(text)),
+            YamlValue::Map(map) => map.iter().map(entry).collect(),
+            YamlValue::Sequence(nodes) => {
+                let lists: Result<Vec<_>, _> = nodes.iter().map(element).collect();
+                Ok(lists?.concat())
+            }
+            other => Err(invalid(&other.describe("int"))),
+        }
     }
 
     fn integer<T: TryFrom<i128>>(&self) -> Result<T, Error> {

@@ -5,6 +5,7 @@ use super::super::Flag;
 use super::super::number;
 use super::super::value::Kind;
 use super::super::yaml_value::YamlValue;
+use super::yaml_path;
 use crate::duration::GoDuration;
 
 /// Returns whether a file has lines such as `ETCD_NAME="a"`, like Debian's `/etc/default/etcd`, instead of YAML.
@@ -41,7 +42,13 @@ pub(super) fn line(flag: &Flag, path: &str, node: &YamlValue) -> Option<String> 
             number::parse_signed(text.trim()).ok()?.to_string()
         }
         (Kind::Bool, YamlValue::Text(text)) => number::parse_bool(text).ok()?.to_string(),
-        (Kind::List | Kind::Set, YamlValue::Text(text)) => format!("[{text:?}]"),
+        (Kind::List | Kind::Set, YamlValue::Text(text)) => {
+            format!("{:?}", text.split(',').map(str::trim).collect::<Vec<_>>())
+        }
+        // The remaining lines have a string.
+        _ if yaml_path::go_type(flag) != "string" && !matches!(flag.kind, Kind::SomeOf(_)) => {
+            return None;
+        }
         (_, YamlValue::Integer(number)) => format!("\"{number}\""),
         (_, YamlValue::Bool(value)) => format!("\"{value}\""),
         (_, YamlValue::Sequence(nodes)) => {

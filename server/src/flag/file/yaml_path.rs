@@ -109,7 +109,8 @@ pub(super) fn go_type(flag: &Flag) -> &'static str {
         Kind::Unsigned32 => "uint32",
         Kind::Duration => "time.Duration",
         Kind::Set if flag.file == FileKey::ConfigJson => "string",
-        Kind::List | Kind::Set => "[]string",
+        Kind::Bytes => "uint64",
+        Kind::List | Kind::Set | Kind::Limits => "[]string",
         Kind::SomeOf(_) => "config.V2DeprecationEnum",
     }
 }
