@@ -1,6 +1,9 @@
 //! Prepares the next segment before it is needed, deletes purged ones, and monitors the free disk space.
 //!
 //! Guarantees that a log without a prepared segment reports [`LogSpace::Full`] while a whole segment is still free.
+//!
+//! A file system that copies on write, such as btrfs or ZFS, needs free space even to overwrite a segment. There the prepared
+//! segment is the reserve: it is deleted when a write finds no space.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,6 +46,8 @@ struct ManagerState {
     next_bytes: u64,
     /// The writer waits for a segment of at least this length.
     needed_bytes: Option<u64>,
+    /// The writer waits for disk space within its current segment.
+    is_write_blocked: bool,
     /// Segments to be deleted, oldest first.
     removals: VecDeque<Arc<SegmentFile>>,
     space: LogSpace,
@@ -62,6 +67,7 @@ impl SegmentManager {
             next_id: current.id + 1,
             next_bytes,
             needed_bytes: None,
+            is_write_blocked: false,
             removals: VecDeque::new(),
             space: LogSpace::Available,
             failed: None,
@@ -107,7 +113,38 @@ impl SegmentManager {
         }
     }
 
-    /// Makes [`Self::next_segment`] fail while the disk is full.
+    /// Repeats `write` while it finds no disk space. Such a write has left at most a part of its bytes, like a crash.
+    pub(super) fn write_when_space(
+        &self,
+        write: impl Fn() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut result = write();
+        match &result {
+            Err(error) if error.is_out_of_space() => {
+                self.set_write_blocked(true);
+                tracing::warn!(%error, "failed to write the raft log; waiting for disk space");
+            }
+            _ => return result,
+        }
+        while result.as_ref().is_err_and(Error::is_out_of_space) {
+            let mut state = self.state.lock();
+            if state.closing {
+                return result;
+            }
+            self.changed.wait_for(&mut state, POLL_INTERVAL);
+            drop(state);
+            result = write();
+        }
+        self.set_write_blocked(false);
+        result
+    }
+
+    fn set_write_blocked(&self, is_blocked: bool) {
+        self.state.lock().is_write_blocked = is_blocked;
+        self.changed.notify_all();
+    }
+
+    /// Makes [`Self::next_segment`] and [`Self::write_when_space`] fail while the disk is full.
     pub(super) fn close(&self) {
         self.state.lock().closing = true;
         self.changed.notify_all();
@@ -132,7 +169,11 @@ impl SegmentManager {
                 tracing::warn!(%error, "failed to delete a segment of the raft log; retrying");
             }
             last_succeeded = result.is_ok();
-            self.prepare_next_segment(directory);
+            if self.state.lock().is_write_blocked {
+                self.release_prepared_segment(directory);
+            } else {
+                self.prepare_next_segment(directory);
+            }
             let mut state = self.state.lock();
             if state.stopping {
                 return;
@@ -154,6 +195,18 @@ impl SegmentManager {
             };
             directory.remove(file.id)?;
             self.state.lock().removals.pop_front();
+        }
+    }
+
+    fn release_prepared_segment(&self, directory: &Directory) {
+        // New commands must not use up the space.
+        self.report_space(LogSpace::Full);
+        let prepared = self.state.lock().prepared.take();
+        // The file is closed first, because an open one would keep its space.
+        if let Some(id) = prepared.map(|file| file.id) {
+            // The next segment replaces a file that remains.
+            let _ = directory.remove(id);
+            self.changed.notify_all();
         }
     }
 
@@ -259,4 +312,35 @@ fn next_segment_bytes(bytes: u64, options: &Options) -> u64 {
     bytes
         .saturating_mul(SEGMENT_GROWTH_FACTOR)
         .min(options.segment_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_without_space_gets_that_of_the_prepared_segment_and_fails_only_at_the_end() {
+        let path = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(path.path()).expect("opened");
+        let current = directory.create_segment(1, 4096, &[], &mut || FillStep::Continue);
+        let manager =
+            SegmentManager::new(Options::new(path.path().into()), &current.unwrap().unwrap());
+        manager.prepare_next_segment(&directory);
+        let prepared = directory.path_of(2);
+        assert!(prepared.exists());
+        let no_space = || Err(Error::io("write", path.path(), rustix::io::Errno::NOSPC));
+        let is_released = || !prepared.exists() && manager.space() == LogSpace::Full;
+        let (written, next) = std::thread::scope(|scope| {
+            scope.spawn(|| manager.run(&directory));
+            let written =
+                manager.write_when_space(|| if is_released() { Ok(()) } else { no_space() });
+            let next = manager.next_segment(1);
+            manager.stop();
+            (written, next)
+        });
+        written.expect("repeated");
+        assert_eq!(next.expect("prepared again").id, 2);
+        manager.close();
+        assert!(manager.write_when_space(no_space).is_err());
+    }
 }

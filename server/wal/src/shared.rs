@@ -57,9 +57,7 @@ pub(super) struct Segment {
 impl<E> LogView<E> {
     /// Removes and returns the segments that have no entry after `index`.
     pub(super) fn take_purged(&mut self, index: u64) -> Vec<Arc<SegmentFile>> {
-        let is_purged = |last: Option<u64>| last.is_none_or(|last| last <= index);
-        let finished = self.segments.iter().map_while(|segment| segment.finished);
-        let count = finished.take_while(|last| is_purged(*last)).count();
+        let count = count_purged(&self.segments, index);
         let files: Vec<_> = self
             .segments
             .drain(..count)
@@ -78,6 +76,14 @@ impl<E> LogView<E> {
             .ok()?;
         self.segments.get(at)
     }
+}
+
+fn count_purged(segments: &VecDeque<Segment>, index: u64) -> usize {
+    let is_purged = |last: Option<u64>| last.is_none_or(|last| last <= index);
+    // Until the next segment has its first record, only this one has the vote and the end of the log.
+    let pairs = segments.iter().zip(segments.iter().skip(1));
+    let finished = pairs.map_while(|(segment, next)| segment.finished.filter(|_| next.end > 0));
+    finished.take_while(|last| is_purged(*last)).count()
 }
 
 /// An operation to be written.
@@ -180,5 +186,30 @@ impl<E> WalInner<E> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::FillStep;
+
+    #[test]
+    fn a_segment_is_not_purged_before_the_next_one_has_a_record() {
+        let path = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(path.path()).expect("opened");
+        let segment = |id, end, finished| {
+            let file = directory.create_segment(id, 4096, &[], &mut || FillStep::Continue);
+            Segment {
+                file: Arc::new(file.unwrap().unwrap()),
+                end,
+                finished,
+            }
+        };
+        let mut segments: VecDeque<_> =
+            [segment(1, 512, Some(Some(7))), segment(2, 0, None)].into();
+        assert_eq!(count_purged(&segments, 7), 0);
+        segments[1].end = 512;
+        assert_eq!([6, 7].map(|index| count_purged(&segments, index)), [0, 1]);
     }
 }

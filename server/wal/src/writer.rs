@@ -2,6 +2,7 @@
 //!
 //! Guarantees: operations that are queued together are written in order with one write and one sync, and a success is
 //! reported only after the sync. After a failed write or sync nothing more is written, and every caller gets the error.
+//! Only a write that finds no disk space is repeated.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -180,9 +181,12 @@ impl<E: Entry> Writer<E> {
         }
         let before = Instant::now();
         self.shared.counters.set_writing_since(Some(before));
-        self.cursor
-            .segment
-            .write_at(self.cursor.offset, &self.buffer)?;
+        let write = || {
+            self.cursor
+                .segment
+                .write_at(self.cursor.offset, &self.buffer)
+        };
+        self.shared.segment_manager.write_when_space(write)?;
         let entries = std::mem::take(&mut self.entries);
         let bytes = self.buffer.len() as u64;
         self.cursor

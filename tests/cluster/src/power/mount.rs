@@ -30,6 +30,7 @@ const CAPACITY: u64 = 8 << 30;
 pub struct Faults {
     syncs_fail: AtomicBool,
     writes_fail: AtomicBool,
+    is_full: AtomicBool,
     failed: AtomicU64,
 }
 
@@ -39,7 +40,12 @@ impl Faults {
         self.syncs_fail.store(fail, Ordering::SeqCst);
     }
 
-    /// Lets writes fail because the disk is full (ENOSPC).
+    /// Lets all writes fail with ENOSPC, like a full file system that copies on write.
+    pub fn set_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::SeqCst);
+    }
+
+    /// Lets writes fail (EIO).
     pub fn fail_writes(&self, fail: bool) {
         self.writes_fail.store(fail, Ordering::SeqCst);
     }
@@ -384,6 +390,9 @@ impl Filesystem for Mounted {
         reply: ReplyWrite,
     ) {
         if self.faults.is_injected(&self.faults.writes_fail) {
+            return reply.error(Errno::EIO);
+        }
+        if self.faults.is_injected(&self.faults.is_full) {
             return reply.error(Errno::ENOSPC);
         }
         lock(&self.state).record(Event::Write {

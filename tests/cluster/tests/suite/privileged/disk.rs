@@ -54,7 +54,7 @@ fn large_writes() -> LoadOptions {
 }
 
 /// Waits until a put is rejected because the disk is full.
-async fn wait_for_rejection(url: &str) -> Result<()> {
+pub(super) async fn wait_for_rejection(url: &str) -> Result<()> {
     retry("a put is refused", WAIT, async || {
         let mut clients = lazy_clients(url)?;
         let response = clients.kv.put(put("probe", vec![1; 1000])).await;

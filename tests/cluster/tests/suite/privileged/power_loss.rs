@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::lazy_clients;
+use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::power::{Disk, Loss, Recorder, Recording};
 use metastore_cluster_tests::verify::{verify_writes, wait_caught_up};
 use metastore_cluster_tests::{seeded_random, soak};
-use metastore_harness::requests::{IntoOp, delete, put, txn};
+use metastore_harness::requests::{IntoOp, delete, get, put, txn};
 use metastore_harness::{Clients, Cluster, Engine, Exit, Spec, Target, seed};
 use metastore_proto::etcdserverpb::{CompactionRequest, DefragmentRequest, HashKvRequest};
 use rand::rngs::StdRng;
@@ -369,6 +369,38 @@ async fn a_failed_log_write_stops_the_member_and_loses_nothing() -> Result<()> {
         disk.faults().fail_writes(fail)
     })
     .await
+}
+
+/// This disk reports free space, and has none even for bytes that are overwritten.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_write_without_disk_space_waits_and_loses_nothing() -> Result<()> {
+    let directory = TempDir::with_prefix("metastore-power-")?;
+    let recorder = Recorder::mount(&directory.path().join("mounted"), Disk::default())?;
+    let mut cluster = member_on(recorder.path(), Engine::Memory)?;
+    cluster.member(0).start().await?;
+    let urls = [cluster.members()[0].client_url().to_owned()];
+    let load = Load::start("full", &urls, &LoadOptions::default())?;
+    load.progress(20, WAIT).await?;
+    recorder.faults().set_full(true);
+    // A deletion is never rejected for lack of space, so it reaches the log.
+    let mut clients = cluster.clients(0).await?;
+    let mut kv = clients.kv.clone();
+    tokio::spawn(async move { kv.delete_range(delete("a")).await });
+    let process = cluster.member(0).process()?;
+    retry("the log waits", WAIT, async || {
+        ensure!(process.tail(1000).contains("waiting for disk space"));
+        Ok(())
+    })
+    .await?;
+    super::disk::wait_for_rejection(&urls[0]).await?;
+    clients.kv.range(get("a")).await?;
+    recorder.faults().set_full(false);
+    load.progress(100, WAIT).await?;
+    let writes = load.finish().await?;
+    cluster.member(0).kill()?;
+    cluster.member(0).start().await?;
+    verify_writes(&urls, &writes).await?;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
