@@ -56,15 +56,18 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[unsafe(export_name = "malloc_conf")]
 static ALLOCATOR_OPTIONS: &u8 = &b"narenas:1,dirty_decay_ms:0,muzzy_decay_ms:0\0"[0];
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
+/// The operator mostly waits for the API server and the members.
+const MAX_WORKERS: usize = 4;
+
+fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     tracing_subscriber::fmt()
         .json()
         .with_env_filter(tracing_subscriber::EnvFilter::new(&arguments.log))
         .with_writer(std::io::stderr)
         .init();
-    controller::run_operator(arguments).await
+    let runtime = metastore_machine::runtime_builder(MAX_WORKERS)?.build()?;
+    runtime.block_on(controller::run_operator(arguments))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Guarantees that etcd 3.7 would have started with the same configuration, and that what etcd rejects is rejected with
 //! its message ([`ConfigError`]). [`Config::members_of_new_cluster`] checks what only matters for an empty data
 //! directory (the initial cluster), because etcd ignores it otherwise. Opens no files except for the configuration
-//! file and the memory limit of the control group.
+//! file and those with the memory limit.
 
 mod advertise;
 mod auth;
@@ -31,6 +31,7 @@ use metastore_transport::tls::TlsOptions;
 use metastore_transport::url::Url;
 
 use crate::flag::feature_gates::FeatureGates;
+use crate::memory_limit::MemoryBudget;
 
 pub use bootstrap::{format_members, has_duplicate_url, parse_members, resolve_to_same_addresses};
 pub use discovery::{Discovery, Dns, Registry};
@@ -70,16 +71,16 @@ pub struct Config {
     pub features: FeatureGates,
     /// Lock all memory into RAM (--memory-mlock).
     pub lock_memory: bool,
+    /// --transparent-huge-pages.
+    pub huge_pages: bool,
+    /// With the limit at the start.
+    pub memory: MemoryBudget,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataStorage {
     /// --data-dir, or `<name>.etcd`; --wal-dir and --storage-engine.
     pub location: Location,
-    pub value_cache_bytes: usize,
-    pub engine_memory_bytes: usize,
-    /// Maximum size of the applied writes that wait for the engine.
-    pub pending_bytes: usize,
     /// --group-depth.
     pub group_depth: usize,
 }
@@ -146,9 +147,6 @@ pub struct Limits {
     pub max_concurrent_streams: u32,
     /// --quota-backend-bytes with the default applied; `None` if there is no quota.
     pub quota_backend_bytes: Option<u64>,
-    /// --response-memory-bytes with the default applied.
-    pub response_memory_bytes: u64,
-    pub max_response_memory_bytes: u64,
 }
 
 /// gRPC on the client port.

@@ -18,6 +18,13 @@ use metastore::{process, profiles, serve, version};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// Options of the allocator, which `MALLOC_CONF` overrides. It has the arenas and threads of a machine with two cores. Freed
+/// memory returns to the kernel after two seconds: a busy member reuses it before, and a peak is released soon.
+#[allow(unsafe_code, reason = "the allocator reads a symbol of this name")]
+#[unsafe(export_name = "malloc_conf")]
+static ALLOCATOR_OPTIONS: &u8 =
+    &b"narenas:8,background_thread:true,max_background_threads:2,dirty_decay_ms:2000\0"[0];
+
 /// Exit code for an invalid command line, as in Go's programs.
 const EXIT_USAGE: u8 = 2;
 
@@ -73,9 +80,6 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
     let options = match &loaded {
         Ok((_, options)) | Err(LoadError { log: options, .. }) => options,
     };
-    if let Err(error) = process::tune_allocator() {
-        events.push(DeferredEvent::warn("failed to tune the allocator").error(error));
-    }
     if let Err(error) = logging::start(options) {
         // A failure to open the log is reported on standard error.
         if logging::start(&LogOptions::default()).is_err() {
@@ -93,6 +97,11 @@ fn start(arguments: Vec<String>, line: CommandLine) -> ExitCode {
         DeferredEvent::warn("failed to sample allocations")
             .error(error)
             .log();
+    }
+    if config.huge_pages
+        && let Err(error) = metastore_machine::allow_huge_pages()
+    {
+        events.push(DeferredEvent::warn("failed to allow transparent huge pages").error(error));
     }
     events.iter().for_each(DeferredEvent::log);
     DeferredEvent::info("Running: ")

@@ -1,6 +1,9 @@
-//! The memory limit of this process, from its control group, and the sizes that follow from it.
+//! The memory that this process may use, by its control groups and its machine, and the sizes that follow from it.
 
+use std::io;
 use std::path::Path;
+
+use metastore_mvcc::MemorySizes;
 
 /// The limit for which the defaults of the flags are made.
 const USUAL_LIMIT_BYTES: u64 = 1 << 30;
@@ -11,61 +14,129 @@ const MAX_LIMIT_BYTES: u64 = 4 << 30;
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MemoryLimit(pub Option<u64>);
+pub struct MemoryLimit {
+    /// The lowest limit of the process's control group and its visible ancestors.
+    group: Option<u64>,
+    machine: Option<u64>,
+}
 
 impl MemoryLimit {
-    /// Returns the lowest limit of the process's control group and its visible parents.
-    pub fn detect() -> Self {
-        let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Self::read(&groups, Path::new("/sys/fs/cgroup"))
+    /// Returns the current limit. Files that are missing or forbidden set none.
+    ///
+    /// # Errors
+    /// A file cannot be read now, for example because no descriptor is left.
+    pub fn detect() -> io::Result<Self> {
+        Self::read(Path::new("/proc"), Path::new("/sys/fs/cgroup"))
     }
 
-    fn read(groups: &str, mount: &Path) -> Self {
-        let limits = groups.lines().filter_map(|line| {
-            let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-            let (root, file) = match controllers {
-                "" => (mount.to_owned(), "memory.max"),
+    fn read(proc: &Path, mount: &Path) -> io::Result<Self> {
+        let mut lowest = UNLIMITED_BYTES;
+        let groups = read_if_visible(&proc.join("self/cgroup"))?;
+        for (controllers, group) in groups
+            .lines()
+            .filter_map(|line| line.split_once(':')?.1.split_once(':'))
+        {
+            let (root, files): (_, &[_]) = match controllers {
+                "" => (mount.to_owned(), &["memory.max", "memory.high"]),
                 _ if controllers.split(',').any(|name| name == "memory") => {
-                    (mount.join("memory"), "memory.limit_in_bytes")
+                    (mount.join("memory"), &["memory.limit_in_bytes"])
                 }
-                _ => return None,
+                _ => continue,
             };
             // In a container the group can be mounted as the root, which is the last of its ancestors.
-            let ancestors = Path::new(group.trim_start_matches('/')).ancestors();
-            let read = |group| {
-                std::fs::read_to_string(root.join(group).join(file))
-                    .ok()?
-                    .trim()
-                    .parse::<u64>()
-                    .ok()
-            };
-            ancestors.filter_map(read).min()
-        });
-        Self(limits.min().filter(|limit| *limit < UNLIMITED_BYTES))
+            for ancestor in Path::new(group.trim_start_matches('/')).ancestors() {
+                for file in files {
+                    let text = read_if_visible(&root.join(ancestor).join(file))?;
+                    lowest = lowest.min(text.trim().parse().unwrap_or(UNLIMITED_BYTES));
+                }
+            }
+        }
+        Ok(Self {
+            group: (lowest < UNLIMITED_BYTES).then_some(lowest),
+            machine: parse_total_memory(&read_if_visible(&proc.join("meminfo"))?),
+        })
     }
 
-    /// Returns the size of a cache that has `usual_bytes` with a limit of 1 GiB, and without a limit.
-    pub fn cache_bytes(self, usual_bytes: usize) -> usize {
+    pub fn bytes(self) -> Option<u64> {
+        self.group.into_iter().chain(self.machine).min()
+    }
+
+    /// A large machine does not enlarge the caches: they are always in use, and its memory is not meant for this process alone.
+    fn cache_bytes(self, size: CacheSize) -> usize {
         let limit = self
-            .0
+            .group
             .unwrap_or(USUAL_LIMIT_BYTES)
+            .min(self.machine.unwrap_or(u64::MAX))
             .clamp(MIN_LIMIT_BYTES, MAX_LIMIT_BYTES);
-        (usual_bytes as u64 * limit / USUAL_LIMIT_BYTES) as usize
+        match size {
+            CacheSize::Fixed(bytes) => bytes,
+            CacheSize::Proportional(bytes) => (bytes as u64 * limit / USUAL_LIMIT_BYTES) as usize,
+        }
+    }
+}
+
+fn read_if_visible(path: &Path) -> io::Result<String> {
+    use io::ErrorKind::{NotFound, PermissionDenied};
+    match std::fs::read_to_string(path) {
+        Err(error) if matches!(error.kind(), NotFound | PermissionDenied) => Ok(String::new()),
+        result => result,
+    }
+}
+
+fn parse_total_memory(meminfo: &str) -> Option<u64> {
+    let total = meminfo
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.strip_suffix("kB")?.trim().parse().ok()?;
+    kib.checked_mul(1 << 10)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CacheSize {
+    Fixed(usize),
+    /// The size with a limit of 1 GiB.
+    Proportional(usize),
+}
+
+/// Divides a limit between the parts of a member. A size that a flag sets does not follow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryBudget {
+    pub limit: MemoryLimit,
+    /// --value-cache-bytes.
+    pub value_cache: CacheSize,
+    /// --engine-memory-bytes.
+    pub engine: CacheSize,
+    /// --response-memory-bytes.
+    pub responses: Option<u64>,
+}
+
+impl MemoryBudget {
+    pub fn store_sizes(&self) -> MemorySizes {
+        MemorySizes {
+            value_cache_bytes: self.limit.cache_bytes(self.value_cache),
+            engine_bytes: self.limit.cache_bytes(self.engine),
+            pending_bytes: self.write_queue_bytes(),
+        }
     }
 
     /// Returns the memory for unsent responses.
-    pub fn response_bytes(self) -> u64 {
-        (self.0.unwrap_or(u64::MAX) / 4).clamp(32 << 20, 1 << 30)
+    pub fn response_bytes(&self) -> u64 {
+        self.responses
+            .unwrap_or((self.limit_bytes() / 4).clamp(32 << 20, 1 << 30))
     }
 
     /// Returns the maximum memory for one response. The largest message of gRPC needs 4 GiB while it is built.
-    pub fn max_response_bytes(self) -> u64 {
-        (self.0.unwrap_or(u64::MAX) / 3 * 2).min(4 << 30)
+    pub fn max_response_bytes(&self) -> u64 {
+        (self.limit_bytes() / 3 * 2).min(4 << 30)
     }
 
     /// Returns the size of the writes that may wait for the log, and also of those that may wait for the engine.
-    pub fn write_queue_bytes(self) -> usize {
-        (self.0.unwrap_or(u64::MAX) / 8).clamp(32 << 20, 256 << 20) as usize
+    pub fn write_queue_bytes(&self) -> usize {
+        (self.limit_bytes() / 8).clamp(32 << 20, 256 << 20) as usize
+    }
+
+    fn limit_bytes(&self) -> u64 {
+        self.limit.bytes().unwrap_or(u64::MAX)
     }
 }
 
@@ -73,14 +144,18 @@ impl MemoryLimit {
 mod tests {
     use super::*;
 
-    fn read(groups: &str, files: &[(&str, &str)]) -> Option<u64> {
+    fn try_read(groups: &str, files: &[(&str, &str)]) -> io::Result<MemoryLimit> {
         let mount = tempfile::tempdir().unwrap();
-        for (path, content) in files {
+        for (path, content) in files.iter().chain(&[("self/cgroup", groups)]) {
             let path = mount.path().join(path);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, format!("{content}\n")).unwrap();
         }
-        MemoryLimit::read(groups, mount.path()).0
+        MemoryLimit::read(mount.path(), mount.path())
+    }
+
+    fn read(groups: &str, files: &[(&str, &str)]) -> Option<u64> {
+        try_read(groups, files).unwrap().bytes()
     }
 
     #[test]
@@ -88,31 +163,58 @@ mod tests {
         let nested = [
             ("a/memory.max", "5000"),
             ("a/b/memory.max", "max"),
+            ("a/b/memory.high", "6000"),
+            ("a/c/memory.high", "4000"),
             ("c/memory.max", "1"),
         ];
         assert_eq!(read("0::/a/b\n", &nested), Some(5000));
+        assert_eq!(read("0::/a/c/d\n", &nested), Some(4000));
         assert_eq!(read("0::/\n", &[("memory.max", "7000")]), Some(7000));
         assert_eq!(read("0::/\n", &[("memory.max", "max")]), None);
         let container = "5:cpu:/x\n4:memory:/kubepods/pod/container\n0::/\n";
         let v1 = |limit| read(container, &[("memory/memory.limit_in_bytes", limit)]);
         assert_eq!((v1("9000"), v1("9223372036854771712")), (Some(9000), None));
         assert_eq!(read("", &[]), None);
+        let machine = ("meminfo", "MemTotal:      4 kB\nMemFree:       1 kB");
+        assert_eq!(
+            read("0::/\n", &[machine, ("memory.max", "7000")]),
+            Some(4096)
+        );
     }
 
     #[test]
-    fn the_sizes_follow_the_limit_within_bounds() {
-        let mib = |limit: Option<u64>| {
-            let limit = MemoryLimit(limit.map(|mib| mib << 20));
+    fn a_failed_read_does_not_lift_the_limit() {
+        assert!(try_read("0::/\n", &[("memory.max/in-a-directory", "")]).is_err());
+    }
+
+    #[test]
+    fn the_sizes_follow_the_limit_within_bounds_unless_they_are_set() {
+        let mib = |group: Option<u64>, machine: u64| {
+            let mut budget = MemoryBudget {
+                limit: MemoryLimit {
+                    group: group.map(|mib| mib << 20),
+                    machine: Some(machine << 20),
+                },
+                value_cache: CacheSize::Fixed(7),
+                engine: CacheSize::Proportional(64 << 20),
+                responses: Some(8),
+            };
+            let store = budget.store_sizes();
+            assert_eq!((store.value_cache_bytes, budget.response_bytes()), (7, 8));
+            budget.responses = None;
             [
-                limit.cache_bytes(64 << 20) as u64,
-                limit.response_bytes(),
-                limit.write_queue_bytes() as u64,
+                store.engine_bytes as u64,
+                budget.response_bytes(),
+                store.pending_bytes as u64,
             ]
             .map(|bytes| bytes >> 20)
         };
-        assert_eq!(mib(None), [64, 1024, 256]);
-        assert_eq!(mib(Some(100)), [16, 32, 32]);
-        assert_eq!(mib(Some(1024)), [64, 256, 128]);
-        assert_eq!(mib(Some(65536)), [256, 1024, 256]);
+        assert_eq!(mib(None, 65536), [64, 1024, 256]);
+        assert_eq!(mib(None, 2048), [64, 512, 256]);
+        assert_eq!(mib(None, 512), [32, 128, 64]);
+        assert_eq!(mib(Some(100), 65536), [16, 32, 32]);
+        assert_eq!(mib(Some(1024), 65536), [64, 256, 128]);
+        assert_eq!(mib(Some(65536), 1024), [64, 256, 128]);
+        assert_eq!(mib(Some(65536), 65536), [256, 1024, 256]);
     }
 }

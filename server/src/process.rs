@@ -1,28 +1,12 @@
-//! Settings of the kernel and the allocator at the start of the process, and its exit.
+//! Settings of the kernel at the start of the process, and its exit.
 
 use std::io;
 
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tikv_jemalloc_ctl::{Access, AsName};
 
-/// Time after which freed memory is returned to the kernel. A busy member does not request it again immediately, and a
-/// peak is released within seconds.
-const DECAY_MILLISECONDS: isize = 2_000;
-
-/// Lets a background thread of jemalloc return freed memory. To be called before other threads start: then there is
-/// only one arena, and later ones inherit the setting.
-///
-/// # Errors
-/// jemalloc does not know one of the settings. The process can continue.
-pub fn tune_allocator() -> Result<(), tikv_jemalloc_ctl::Error> {
-    tikv_jemalloc_ctl::background_thread::write(true)?;
-    // A second phase (`muzzy_decay_ms`) would keep the pages resident for longer.
-    for name in [&b"arenas.dirty_decay_ms\0"[..], b"arena.0.dirty_decay_ms\0"] {
-        name.name().write(DECAY_MILLISECONDS)?;
-    }
-    Ok(())
-}
+/// The most workers of a member or a proxy. A few of them saturate raft's thread, and large reads have other threads.
+pub(crate) const MAX_WORKERS: usize = 16;
 
 /// Raises the limit of open files to the allowed maximum, as Go does for every program, and returns it.
 ///
@@ -52,7 +36,9 @@ pub fn file_limit() -> Option<u64> {
 /// # Errors
 /// The process is not allowed to lock enough memory.
 pub fn lock_memory() -> io::Result<()> {
-    Ok(mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE)?)
+    mlockall(MlockAllFlags::CURRENT)?;
+    // Without `ONFAULT` the whole stack of each thread would be resident.
+    Ok(mlockall(MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT)?)
 }
 
 /// Writes the last lines of the log, and exits without destructors: threads of RocksDB may still run, and must not access
@@ -65,14 +51,6 @@ pub fn exit(code: i32) -> ! {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn freed_memory_is_returned_by_a_background_thread() {
-        tune_allocator().expect("tuned");
-        let decay: isize = b"arenas.dirty_decay_ms\0".name().read().expect("a setting");
-        assert_eq!(decay, DECAY_MILLISECONDS);
-        assert!(tikv_jemalloc_ctl::background_thread::read().expect("a setting"));
-    }
 
     #[test]
     fn the_open_file_limit_is_raised_to_the_hard_limit() {

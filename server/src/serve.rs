@@ -6,6 +6,7 @@ mod corruption;
 mod etcd_import;
 mod identity;
 mod joining;
+mod memory;
 mod node_options;
 mod peer_port;
 mod switch;
@@ -50,8 +51,11 @@ const SPARE_THREADS: usize = 2;
 /// [`EXIT_DATA_CORRUPT`] if its data is the cause. After a signal, the process exits by that signal.
 pub fn run(config: Config, files: FileBudget) -> ! {
     let data_dir = config.data.location.directory.clone();
-    let runtime = reserve_threads(SPARE_THREADS)
-        .and_then(|()| start_runtime(&mut tokio::runtime::Builder::new_multi_thread()));
+    let runtime = reserve_threads(SPARE_THREADS).and_then(|()| {
+        start_runtime(&mut metastore_machine::runtime_builder(
+            process::MAX_WORKERS,
+        )?)
+    });
     let result = match runtime {
         Ok(runtime) => {
             let result = runtime.block_on(run_member(config, files));

@@ -2,7 +2,10 @@
 
 use std::process::ExitCode;
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    metastore_archive::run().await
+/// The main thread processes the data. The workers only drive its connections.
+const MAX_WORKERS: usize = 4;
+
+fn main() -> anyhow::Result<ExitCode> {
+    let runtime = metastore_machine::runtime_builder(MAX_WORKERS)?.build()?;
+    Ok(runtime.block_on(metastore_archive::run()))
 }

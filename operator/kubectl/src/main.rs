@@ -31,7 +31,7 @@ use clap::Parser as _;
 use crate::arguments::{Arguments, PluginCommand};
 use crate::kubernetes::KubeClient;
 
-#[tokio::main]
+#[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     match run(&Arguments::parse()).await {
         Ok(()) => ExitCode::SUCCESS,

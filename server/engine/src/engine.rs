@@ -172,6 +172,9 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
     /// Returns the bytes of memory that the engine uses.
     fn memory_bytes(&self) -> u64;
 
+    /// Replaces [`Options::memory_budget_bytes`], if the engine has such a limit.
+    fn set_memory_budget(&self, _bytes: usize) {}
+
     /// Returns how many writes were delayed or blocked since `open` because flushes or compactions were too slow.
     fn stalls(&self) -> u64;
 

@@ -47,7 +47,7 @@ pub(crate) struct RocksEngine {
     database: Arc<Database>,
     cache: Cache,
     memtables: WriteBufferManager,
-    options: Options,
+    options: Mutex<Options>,
     write_options: WriteOptions,
     /// Number of writes that waited for a flush.
     waits: AtomicU64,
@@ -100,7 +100,7 @@ impl RocksEngine {
             database,
             cache,
             memtables,
-            options: options.clone(),
+            options: Mutex::new(options.clone()),
             write_options,
             waits: AtomicU64::new(0),
             waited_nanos: AtomicU64::new(0),
@@ -144,16 +144,20 @@ impl RocksEngine {
         encoded
     }
 
+    fn resize_memtables(&self) {
+        let sst_bytes = self.sum(properties::LIVE_SST_FILES_SIZE);
+        self.memtables
+            .set_buffer_size(options::flush_bytes(&self.options.lock(), sst_bytes));
+    }
+
     /// Adapts the size of the memtables to that of the database. Flushes before a write if they have nearly used up the memory budget.
     fn wait_for_memory(&self) -> Result<(), Error> {
         let (used, max_bytes) = (
             self.memtables.get_usage(),
-            options::max_memtable_bytes(&self.options),
+            options::max_memtable_bytes(&self.options.lock()),
         );
         if used > self.memtables.get_buffer_size() / 2 {
-            let sst_bytes = self.sum(properties::LIVE_SST_FILES_SIZE);
-            self.memtables
-                .set_buffer_size(options::flush_bytes(&self.options, sst_bytes));
+            self.resize_memtables();
         }
         // The first number includes memtables that are already flushed but still used by a scan.
         if used < max_bytes || self.estimated_flush_bytes() < max_bytes as u64 {
@@ -323,7 +327,8 @@ impl Engine for RocksEngine {
     }
 
     fn open_files(&self) {
-        self.reader().open_tables(self.options.open_files as usize);
+        let open_files = self.options.lock().open_files;
+        self.reader().open_tables(open_files as usize);
     }
 
     fn is_gone(&self) -> bool {
@@ -346,6 +351,13 @@ impl Engine for RocksEngine {
     fn memory_bytes(&self) -> u64 {
         // The memory of the cache includes the memtables.
         self.cache.get_usage() as u64 + self.sum(properties::ESTIMATE_TABLE_READERS_MEM)
+    }
+
+    /// The memtable of a single column family keeps its maximum, because changing it would write a file.
+    fn set_memory_budget(&self, bytes: usize) {
+        self.options.lock().memory_budget_bytes = bytes;
+        self.cache.clone().set_capacity(bytes);
+        self.resize_memtables();
     }
 
     fn stalls(&self) -> u64 {
@@ -465,6 +477,33 @@ mod tests {
             tombstones.push(tables.iter().map(|table| table.num_deletions).sum::<u64>());
         }
         assert_eq!(tombstones[30..], [31, 0]);
+    }
+
+    #[test]
+    fn the_cache_and_the_memtables_follow_a_changed_budget() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();
+        let keys = || (0..1000u64).map(u64::to_be_bytes);
+        let mut batch = Batch::new();
+        for key in keys() {
+            batch.put(Keyspace::Record, &key, &[7; 4096]);
+        }
+        engine.write(&batch).unwrap();
+        engine.flush().unwrap();
+        // Flushed memtables count as cached until another thread frees them.
+        drop(engine);
+        let engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();
+        let cached_with = |budget| {
+            engine.set_memory_budget(budget);
+            for key in keys() {
+                engine.get(Keyspace::Record, &key).unwrap().unwrap();
+            }
+            engine.cache.get_usage()
+        };
+        assert!(cached_with(128 << 20) > 3 << 20);
+        assert_eq!(engine.memtables.get_buffer_size(), 6 << 20);
+        assert!(cached_with(1 << 20) < 2 << 20);
+        assert_eq!(engine.memtables.get_buffer_size(), 512 << 10);
     }
 
     #[test]

@@ -46,7 +46,7 @@ pub use import_export::{
 pub use index::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
 pub use largest_groups::LargestGroups;
 pub use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-pub use options::{Health, IndexSize, Options};
+pub use options::{Health, IndexSize, MemorySizes, Options};
 pub use query::{Query, RangeResult};
 pub use read::range_cursor::RangeCursor;
 pub use read::range_size::RangeSize;

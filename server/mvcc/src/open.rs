@@ -1,12 +1,12 @@
 //! Opens a store, or replaces its content, and starts its threads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 
 use arc_swap::ArcSwap;
 use metastore_blocking::{JoinHandle, spawn_thread};
 use metastore_engine::Engine;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::compaction;
 use crate::load::load;
@@ -18,7 +18,7 @@ use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
 use crate::shared::{Listeners, StoreInner};
 use crate::store::Store;
-use crate::{Error, Options, Writer};
+use crate::{Error, MemorySizes, Options, Writer};
 
 impl Store {
     /// Opens the store over an engine. Reads the index rows, but no values.
@@ -40,12 +40,14 @@ impl Store {
             let carried = CarriedState {
                 listeners: Arc::clone(&old.listeners),
                 metrics: Arc::clone(&old.metrics),
+                changed_sizes: Arc::clone(&old.changed_sizes),
             };
             (old.options.clone(), carried)
         };
         let (shared, threads) = start(engine, options, carried)?;
         let old = self.slot.swap(Arc::clone(&shared));
         old.stop();
+        self.apply_changed_sizes();
         shared.notify_commit(shared.revision());
         shared.notify_space_freed();
         let writer = Writer::new(self.clone(), shared, threads);
@@ -57,6 +59,7 @@ impl Store {
 struct CarriedState {
     listeners: Arc<Listeners>,
     metrics: Arc<StoreMetrics>,
+    changed_sizes: Arc<Mutex<Option<MemorySizes>>>,
 }
 
 /// Loads the content of an engine and starts the threads.
@@ -68,6 +71,8 @@ fn start(
     let loaded = load(&*engine, &options)?;
     let shared = Arc::new(StoreInner {
         engine,
+        changed_sizes: carried.changed_sizes,
+        max_pending_bytes: AtomicUsize::new(options.pending_bytes),
         options,
         committed_bytes: AtomicU64::new(loaded.index.logical_bytes()),
         index: RwLock::new(loaded.index),

@@ -55,6 +55,17 @@ impl Default for Options {
     }
 }
 
+/// The limits that can change while the store is in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemorySizes {
+    /// Replaces [`Options::value_cache_bytes`].
+    pub value_cache_bytes: usize,
+    /// Replaces [`Options::pending_bytes`].
+    pub pending_bytes: usize,
+    /// Replaces [`metastore_engine::Options::memory_budget_bytes`].
+    pub engine_bytes: usize,
+}
+
 /// Whether committed transactions can be written to the engine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Health {

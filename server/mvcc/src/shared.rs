@@ -7,10 +7,10 @@ pub(crate) mod checkpoints;
 pub(crate) mod compactor;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use metastore_engine::Engine;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::index::Index;
 use crate::metrics::StoreMetrics;
@@ -18,7 +18,7 @@ use crate::recent_events::RecentEvents;
 use crate::revision_pins::Pins;
 use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
-use crate::{Error, Health, Options};
+use crate::{Error, Health, MemorySizes, Options};
 
 type OnCommit = Arc<dyn Fn(i64) + Send + Sync>;
 type OnSpaceFreed = Arc<dyn Fn() + Send + Sync>;
@@ -35,6 +35,9 @@ pub(crate) struct Listeners {
 pub(crate) struct StoreInner {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) options: Options,
+    /// Overrides `options`, and is kept when the content is replaced. Locked before `index`.
+    pub(crate) changed_sizes: Arc<Mutex<Option<MemorySizes>>>,
+    pub(crate) max_pending_bytes: AtomicUsize,
     pub(crate) index: RwLock<Index>,
     pub(crate) recent: RwLock<RecentEvents>,
     /// The newest committed main revision. It is raised under the write lock of `index`, after its changes were added
@@ -61,6 +64,10 @@ impl StoreInner {
 
     pub(crate) fn compact_revision(&self) -> i64 {
         self.compact_revision.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn max_pending_bytes(&self) -> usize {
+        self.max_pending_bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn compacted_error(&self) -> Error {

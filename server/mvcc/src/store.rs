@@ -1,5 +1,6 @@
 //! The handle for reads of the store.
 
+mod memory;
 mod usage;
 
 use std::ops::ControlFlow;
@@ -290,9 +291,7 @@ impl Store {
     /// Returns whether the engine is so slow that writes may soon have to wait for it.
     pub fn is_engine_lagging(&self) -> bool {
         let shared = self.shared();
-        shared
-            .persister
-            .has_pending(shared.options.pending_bytes / 2)
+        shared.persister.has_pending(shared.max_pending_bytes() / 2)
     }
 
     pub fn health(&self) -> Health {

@@ -106,7 +106,12 @@ impl Writer {
         let bytes = std::mem::take(&mut self.uncheckpointed.bytes.pending);
         let options = &self.shared.options;
         let persister = &self.shared.persister;
-        persister.mark_part(self.uncheckpointed.end, bytes, options);
+        persister.mark_part(
+            self.uncheckpointed.end,
+            bytes,
+            options,
+            self.shared.max_pending_bytes(),
+        );
     }
 
     /// Sets the one row of `System` that changes with each checkpoint. Unlike with [`Txn::put_system`], the engine receives
@@ -124,7 +129,7 @@ impl Writer {
             std::mem::take(&mut self.uncheckpointed.bytes),
             (&mut self.system, &self.running_row),
             applied,
-            self.shared.options.pending_bytes,
+            self.shared.max_pending_bytes(),
         );
     }
 

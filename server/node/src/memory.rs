@@ -7,6 +7,10 @@ use metastore_state_machine::LeaseTableSize;
 
 /// The binary, its threads, the recent changes, the newest entries of the log, and the buffers of usual requests.
 const BASE_BYTES: u64 = 88 << 20;
+/// The workers that [`BASE_BYTES`] includes.
+const BASE_WORKERS: u64 = 2;
+/// Memory of a further worker: its stack, its cache in the allocator, and its share of the threads for large reads.
+const WORKER_BYTES: u64 = 2 << 20;
 /// Memory of a cache in percent of its limit. It includes the headers of cached values and the allocator's rounding.
 const CACHE_PERCENT: u64 = 125;
 /// Memory of a key in the index, in addition to its length.
@@ -39,6 +43,7 @@ pub(crate) struct MemoryDemand {
     pub(crate) leases: LeaseTableSize,
     pub(crate) watches: u64,
     pub(crate) connections: u64,
+    pub(crate) workers: u64,
 }
 
 impl MemoryDemand {
@@ -48,6 +53,7 @@ impl MemoryDemand {
         let caches = self.engine_bytes.saturating_add(cached);
         [
             BASE_BYTES,
+            self.workers.saturating_sub(BASE_WORKERS) * WORKER_BYTES,
             caches.saturating_mul(CACHE_PERCENT) / 100,
             self.keys * KEY_BYTES + self.key_bytes,
             self.old_revisions * OLD_REVISION_BYTES,
@@ -69,6 +75,7 @@ mod tests {
     fn the_documentation_has_the_same_formula() {
         let numbers = [
             format!("| {} MiB |", BASE_BYTES >> 20),
+            format!("| {} MiB |", WORKER_BYTES >> 20),
             format!("| {CACHE_PERCENT} % "),
             format!("| {KEY_BYTES} bytes"),
             format!("| {OLD_REVISION_BYTES} bytes |"),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use metastore_blocking::TaskThread;
 use metastore_engine::Kind;
 use metastore_metrics::{Collect, Scrape, report};
-use metastore_mvcc::{HashKv, Store};
+use metastore_mvcc::{HashKv, MemorySizes, Store};
 use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{
@@ -53,10 +53,10 @@ pub(crate) struct NodeInner {
     pub(crate) token_file: TokenFile,
     pub(crate) label_policy: usage::LabelPolicy,
     pub(crate) limits: Limits,
-    /// The limit of the engine's memory.
-    pub(crate) engine_memory_bytes: u64,
-    /// The limit of cached values.
-    pub(crate) value_cache_bytes: u64,
+    /// The sizes with which the store was opened.
+    pub(crate) initial_sizes: MemorySizes,
+    /// Number of threads that serve clients.
+    pub(crate) workers: u64,
     pub(crate) versions: Versions,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) min_lease_ttl: i64,
@@ -286,12 +286,14 @@ impl Node {
     pub fn required_memory(&self, connections: u64) -> u64 {
         let (store, engine) = (self.store(), self.store().engine());
         let index = store.index_size();
+        let sizes = store.changed_sizes().unwrap_or(self.inner.initial_sizes);
         let demand = MemoryDemand {
             engine_bytes: match engine.kind() {
-                Kind::RocksDb => self.inner.engine_memory_bytes,
+                Kind::RocksDb => sizes.engine_bytes as u64,
                 Kind::Memory => engine.memory_bytes(),
             },
-            value_cache_bytes: self.inner.value_cache_bytes,
+            value_cache_bytes: sizes.value_cache_bytes as u64,
+            workers: self.inner.workers,
             data_bytes: store.in_use_bytes(),
             keys: index.keys,
             key_bytes: index.key_bytes,
@@ -301,6 +303,14 @@ impl Node {
             connections,
         };
         demand.bytes()
+    }
+
+    /// Changes the memory of the store, and the size of the writes that may wait for the log.
+    pub async fn resize_memory(&self, sizes: MemorySizes, max_queued_bytes: usize) {
+        self.inner.raft.set_max_queued_bytes(max_queued_bytes);
+        let store = self.store().clone();
+        // This fails only when the runtime is shut down.
+        let _ = metastore_blocking::spawn_blocking(move || store.resize(sizes)).await;
     }
 
     /// Returns a new unique lease id. Like those of etcd, it is positive (server/etcdserver/v3_server.go LeaseGrant).

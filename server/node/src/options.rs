@@ -137,3 +137,13 @@ pub struct Options {
     /// Opens connections to other members.
     pub connect: Connect,
 }
+
+impl Options {
+    pub(crate) fn memory_sizes(&self) -> metastore_mvcc::MemorySizes {
+        metastore_mvcc::MemorySizes {
+            value_cache_bytes: self.store_options.value_cache_bytes,
+            pending_bytes: self.store_options.pending_bytes,
+            engine_bytes: self.engine_options.memory_budget_bytes,
+        }
+    }
+}

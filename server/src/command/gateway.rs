@@ -66,9 +66,7 @@ fn serve(start: &Start) -> anyhow::Result<()> {
     logging::start(&LogOptions::default())?;
     let limit = process::raise_file_limit()?;
     let configured = start.endpoints.iter().map(|text| endpoint(text));
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
+    let runtime = metastore_machine::runtime_builder(crate::process::MAX_WORKERS)?.build()?;
     runtime.block_on(async {
         let discovery = ClientDiscovery {
             domain: &start.discovery_srv,

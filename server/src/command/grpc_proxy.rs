@@ -55,9 +55,7 @@ fn serve(start: &Start) -> anyhow::Result<()> {
     }
     let limit = process::raise_file_limit()?;
     let signals = Signals::catch()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
+    let runtime = metastore_machine::runtime_builder(crate::process::MAX_WORKERS)?.build()?;
     let signal = runtime.block_on(async {
         let scheme = if start.has_listener_tls() {
             "https"

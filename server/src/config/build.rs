@@ -16,7 +16,7 @@ use super::{
 };
 use crate::flag::values::Values;
 use crate::logging::DeferredEvent;
-use crate::memory_limit::MemoryLimit;
+use crate::memory_limit::{CacheSize, MemoryBudget, MemoryLimit};
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
 const DEFAULT_WATCH_PROGRESS: Duration = Duration::from_secs(600);
@@ -36,17 +36,17 @@ pub(super) fn build(
     let gates = values.gates("feature-gates").clone();
     let positive =
         |flag: &str, default: Duration| values.duration(flag).positive().unwrap_or(default);
-    let memory = MemoryLimit::detect();
+    let memory = memory(values);
     Ok(Config {
-        data: data(values, &name, memory, events),
-        raft: raft(values, memory, events),
+        data: data(values, &name, events),
+        raft: raft(values, &memory, events),
         peer_dial: peer_dial(values, &addresses.advertise, events),
         listen: listen(values),
         cluster: cluster(values, source, &addresses),
         advertise: addresses.advertise,
         client_tls: client_tls(values, source),
         peer_tls: peer_tls(values, source),
-        limits: limits(values, memory),
+        limits: limits(values),
         quota_rules: quota::rules(values, events)?,
         group_labels: quota::group_labels(values),
         grpc: grpc(values),
@@ -80,6 +80,8 @@ pub(super) fn build(
         profiles: values.bool("enable-pprof") || values.text("log-level") == "debug",
         features: gates,
         lock_memory: values.bool("memory-mlock"),
+        huge_pages: values.bool("transparent-huge-pages"),
+        memory,
         name,
     })
 }
@@ -96,16 +98,21 @@ fn path(values: &Values, flag: &str) -> Option<PathBuf> {
     values.some_text(flag).map(PathBuf::from)
 }
 
-fn data(
-    values: &Values,
-    name: &str,
-    memory: MemoryLimit,
-    events: &mut Vec<DeferredEvent>,
-) -> DataStorage {
-    let cache_bytes = |flag| match size(values, flag) {
-        bytes if values.is_set(flag) => bytes,
-        default => memory.cache_bytes(default),
+fn memory(values: &Values) -> MemoryBudget {
+    let cache_size = |flag| match size(values, flag) {
+        bytes if values.is_set(flag) => CacheSize::Fixed(bytes),
+        default => CacheSize::Proportional(default),
     };
+    MemoryBudget {
+        // A running member reads it again.
+        limit: MemoryLimit::detect().unwrap_or_default(),
+        value_cache: cache_size("value-cache-bytes"),
+        engine: cache_size("engine-memory-bytes"),
+        responses: Some(values.unsigned("response-memory-bytes")).filter(|bytes| *bytes > 0),
+    }
+}
+
+fn data(values: &Values, name: &str, events: &mut Vec<DeferredEvent>) -> DataStorage {
     let directory = path(values, "data-dir").unwrap_or_else(|| {
         let directory = format!("{name}.etcd");
         events.push(
@@ -123,9 +130,6 @@ fn data(
                 .parse()
                 .expect("the table lists only valid engines"),
         },
-        value_cache_bytes: cache_bytes("value-cache-bytes"),
-        engine_memory_bytes: cache_bytes("engine-memory-bytes"),
-        pending_bytes: memory.write_queue_bytes(),
         group_depth: size(values, "group-depth"),
     }
 }
@@ -140,7 +144,7 @@ fn raft_timeout(values: &Values, flag: &str, events: &mut Vec<DeferredEvent>) ->
     duration.max(MIN_RAFT_TIMEOUT)
 }
 
-fn raft(values: &Values, memory: MemoryLimit, events: &mut Vec<DeferredEvent>) -> RaftSettings {
+fn raft(values: &Values, memory: &MemoryBudget, events: &mut Vec<DeferredEvent>) -> RaftSettings {
     let heartbeat = values.unsigned("heartbeat-interval");
     // As in etcd, the election timeout is a whole number of heartbeats.
     let ticks = values.unsigned("election-timeout") / heartbeat;
@@ -278,7 +282,7 @@ fn allowed(names: &[String], source: Source) -> Vec<String> {
     }
 }
 
-fn limits(values: &Values, memory: MemoryLimit) -> Limits {
+fn limits(values: &Values) -> Limits {
     Limits {
         max_request_bytes: size(values, "max-request-bytes"),
         max_txn_ops: size(values, "max-txn-ops"),
@@ -288,11 +292,6 @@ fn limits(values: &Values, memory: MemoryLimit) -> Limits {
             ..0 => None,
             0 => Some(DEFAULT_QUOTA),
             quota => Some(quota.unsigned_abs()),
-        },
-        max_response_memory_bytes: memory.max_response_bytes(),
-        response_memory_bytes: match values.unsigned("response-memory-bytes") {
-            0 => memory.response_bytes(),
-            bytes => bytes,
         },
     }
 }

@@ -42,6 +42,7 @@ const FLAG_TESTS: &[FlagTest] = &[
     ("raft-write-timeout", "server/src/serve/node_options.rs", "an_unread_peer_connection_is_closed_after_raft_write_timeout"),
     ("feature-gates", "server/src/serve/node_options.rs", "feature_gates_enable_lease_checkpoints_and_the_local_address"),
     ("storage-engine", DISK, "a_data_directory_keeps_its_engine"),
+    ("transparent-huge-pages", DISK, "the_memory_of_a_member_does_not_depend_on_the_machine"),
     ("value-cache-bytes", "server/src/serve/node_options.rs", "the_store_has_the_bounds_of_the_flags"),
     ("engine-memory-bytes", DISK, "the_write_buffers_follow_the_engine_memory_flag"),
     ("response-memory-bytes", "server/tests/flags/requests.rs", "the_response_budget_follows_its_flag"),

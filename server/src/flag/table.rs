@@ -101,6 +101,7 @@ pub const FLAGS: &[Flag] = {
         flag(Member, "feature-gates", Kind::Gates, "", ConfigJson, Effective, "Feature gates, as A=true,B=false."),
         //
         flag(MetaStore, "storage-engine", Kind::OneOf(&["rocksdb", "memory"]), "rocksdb", Config, Effective, "Where the state is kept: rocksdb, or memory (durable by the log and its snapshots). The engine of a data directory cannot be changed."),
+        flag(MetaStore, "transparent-huge-pages", Kind::Bool, "false", Config, Effective, "Let the kernel's setting decide whether the member gets transparent huge pages, which need more memory."),
         flag(MetaStore, "value-cache-bytes", Kind::Bytes, "41943040", Config, Effective, "Size of the cache for the values of current keys, in bytes. If it is not set, it follows the memory limit."),
         flag(MetaStore, "engine-memory-bytes", Kind::Bytes, "67108864", Config, Effective, "Bytes of memory for RocksDB's write buffers and block cache together. If it is not set, it follows the memory limit."),
         flag(MetaStore, "response-memory-bytes", Kind::Bytes, "0", Config, Effective, "Bytes of memory for large responses that are not sent yet; 0 means a quarter of the memory limit, between 32 MiB and 1 GiB."),

@@ -15,6 +15,7 @@ use metastore_transport::url::{self, Url};
 use rustls_pki_types::CertificateDer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::{AuthToken, Config};
 use crate::file_budget::FileBudget;
@@ -68,6 +69,8 @@ pub(super) async fn serve_clients(
         .transpose()?;
     let options = client_api_options(config, tokens, trace_exporter.as_ref());
     let client_api = ClientApi::new(node.clone(), options)?;
+    let resizing = super::memory::follow_limit(config.memory, node.clone(), client_api.clone());
+    let _resizing = AbortOnDropHandle::new(tokio::spawn(resizing));
     let mut ports = JoinSet::new();
     let mut serve = |listeners: Vec<BoundListener>, traffic| {
         for opened in listeners {
@@ -226,8 +229,8 @@ fn client_api_options(
         features: features(config),
         watch_progress_interval: config.watch_progress_interval,
         snapshot_read_timeout: SNAPSHOT_CLIENT_TIMEOUT,
-        response_memory_bytes: config.limits.response_memory_bytes,
-        max_response_memory_bytes: config.limits.max_response_memory_bytes,
+        response_memory_bytes: config.memory.response_bytes(),
+        max_response_memory_bytes: config.memory.max_response_bytes(),
         response_stall_timeout: RESPONSE_STALL_TIMEOUT,
         access: AccessControl {
             hosts: config.http.hosts.iter().cloned().collect(),

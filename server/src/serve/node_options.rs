@@ -24,7 +24,7 @@ pub(super) async fn node_options(
     let connect = connector(dialer);
     let identity = load_or_create_identity(config, &connect).await?;
     let engine_options = metastore_engine::Options {
-        memory_budget_bytes: config.data.engine_memory_bytes,
+        memory_budget_bytes: config.memory.store_sizes().engine_bytes,
         ..metastore_engine::Options::default()
     };
     Ok(Options {
@@ -79,9 +79,10 @@ fn store_options(config: &Config) -> metastore_mvcc::Options {
         sleep_interval,
         ..
     } = config.compaction;
+    let sizes = config.memory.store_sizes();
     metastore_mvcc::Options {
-        value_cache_bytes: config.data.value_cache_bytes,
-        pending_bytes: config.data.pending_bytes,
+        value_cache_bytes: sizes.value_cache_bytes,
+        pending_bytes: sizes.pending_bytes,
         grouping: metastore_mvcc::Grouping::Resources(config.data.group_depth),
         compaction_rows: batch_limit.unwrap_or(defaults.compaction_rows),
         compaction_pause: sleep_interval.unwrap_or(defaults.compaction_pause),

@@ -149,3 +149,30 @@ async fn a_member_without_fsync_keeps_its_data_after_an_orderly_stop() -> Result
     ensure!(page.count == 1, "{page:?}");
     Ok(())
 }
+
+/// The loader and jemalloc silently ignore a section or a symbol that they do not find.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_memory_of_a_member_does_not_depend_on_the_machine() -> Result<()> {
+    let kernel_has_huge_pages = Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+    for (flags, is_enabled) in [
+        (&[][..], false),
+        (&["--transparent-huge-pages"], kernel_has_huge_pages),
+    ] {
+        let mut cluster = Cluster::prepare(&member(Engine::Memory, flags))?;
+        let member = cluster.member(0);
+        member
+            .environment_mut()
+            .push(("MALLOC_CONF".into(), "confirm_conf:true".into()));
+        member.start().await?;
+        let status = fs::read_to_string(format!("/proc/{}/status", member.process()?.id()))?;
+        ensure!(
+            status.contains("THP_enabled:\t1") == is_enabled,
+            "{flags:?}: {status}"
+        );
+        let log = member.process()?.tail(1000);
+        for option in ["narenas", "max_background_threads", "dirty_decay_ms"] {
+            ensure!(log.contains(&format!("Set conf value: {option}:")), "{log}");
+        }
+    }
+    Ok(())
+}

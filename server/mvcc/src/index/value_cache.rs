@@ -46,6 +46,14 @@ impl Index {
         }
     }
 
+    pub(crate) fn set_cache_budget(&mut self, bytes: usize) {
+        self.cache.budget = bytes;
+    }
+
+    pub(crate) fn is_clock_hand_at_start(&self) -> bool {
+        self.cache.hand.is_empty()
+    }
+
     pub(crate) fn is_cache_enabled(&self) -> bool {
         self.cache.budget > 0
     }
@@ -64,7 +72,7 @@ impl Index {
 
     /// Visits one leaf: keeps the values that were read since the last visit and evicts the others. Skips a leaf that a
     /// reader is using.
-    fn advance_clock_hand(&mut self) {
+    pub(crate) fn advance_clock_hand(&mut self) {
         let (leaf, fence) = self.tree.leaf_mut(&self.cache.hand);
         self.cache.hand = fence.unwrap_or_default();
         let Some(leaf) = Arc::get_mut(leaf) else {

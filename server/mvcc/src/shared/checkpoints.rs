@@ -157,8 +157,8 @@ impl Persister {
 
     /// Adds a part: the changes below `end` can be written to the engine before the next checkpoint is complete. Waits
     /// until the previous parts are written. If the engine's disk is full, it waits only while more than
-    /// `pending_bytes` are pending.
-    pub(crate) fn mark_part(&self, end: u64, bytes: usize, options: &Options) {
+    /// `bound` bytes are pending.
+    pub(crate) fn mark_part(&self, end: u64, bytes: usize, options: &Options, bound: usize) {
         let mut state = self.state.lock();
         let number = state.newest_checkpoint;
         state.pending_bytes += bytes;
@@ -177,8 +177,8 @@ impl Persister {
         {
             self.progress.wait(&mut state);
         }
-        if state.pending_bytes > options.pending_bytes {
-            self.wait_for_backlog(state, options.pending_bytes);
+        if state.pending_bytes > bound {
+            self.wait_for_backlog(state, bound);
         }
     }
 

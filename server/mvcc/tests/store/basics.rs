@@ -223,6 +223,41 @@ fn commits_are_notified_in_order() {
 }
 
 #[test]
+fn a_resized_cache_evicts_at_once_and_keeps_its_size_with_another_engine() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let fill = |writer: &mut metastore_mvcc::Writer| {
+        for number in 0..1000 {
+            writer
+                .begin()
+                .put(format!("k{number}"), vec![b'x'; 1000], 0);
+        }
+        writer.set_applied(&[1]);
+    };
+    let (store, mut writer) = open_store(&directories[0], Options::default());
+    let cached = || store.metric("metastore_store_cached_bytes");
+    let resize = |value_cache_bytes| {
+        store.resize(metastore_mvcc::MemorySizes {
+            value_cache_bytes,
+            pending_bytes: 32 << 20,
+            engine_bytes: 16 << 20,
+        })
+    };
+    fill(&mut writer);
+    store.flush().unwrap();
+    store.range(&Query::range("a", "\0")).unwrap();
+    assert!(cached() > 1e6);
+    resize(200_000);
+    assert!((1e5..=2e5).contains(&cached()), "{}", cached());
+    resize(0);
+    let (_, mut writer) = store.replace_engine(open_engine(&directories[1])).unwrap();
+    fill(&mut writer);
+    assert_eq!(cached(), 0.0);
+    resize(2 << 20);
+    fill(&mut writer);
+    assert!(cached() > 1e6);
+}
+
+#[test]
 fn values_beyond_the_cache_are_read_from_the_engine() {
     let reads_with = |value_cache_bytes| {
         let directory = tempfile::tempdir().unwrap();

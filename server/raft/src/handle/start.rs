@@ -78,7 +78,7 @@ impl RaftHandle {
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
         let files = FileCheck::start(&replica, &store, directory.path(), &options.log_directory);
-        let receiver = Arc::new(SnapshotReceiver::new(directory));
+        let receiver = Arc::new(SnapshotReceiver::new(directory, store.clone()));
         let retention = LogRetention {
             replica: replica.clone(),
             files: files.clone(),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt};
 use metastore_engine::Batch;
+use metastore_mvcc::Store;
 use metastore_proto::peerpb::{SnapshotChunk, SnapshotHeader};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
@@ -35,6 +36,7 @@ struct PartialSnapshot {
 
 pub(crate) struct SnapshotReceiver {
     directory: Arc<StateDirectory>,
+    store: Store,
     partial: Mutex<Option<PartialSnapshot>>,
     busy: tokio::sync::Mutex<()>,
     /// The number of the latest transfer. Older ones are cancelled.
@@ -42,9 +44,10 @@ pub(crate) struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    pub(crate) fn new(directory: Arc<StateDirectory>) -> Self {
+    pub(crate) fn new(directory: Arc<StateDirectory>, store: Store) -> Self {
         Self {
             directory,
+            store,
             partial: Mutex::default(),
             busy: tokio::sync::Mutex::default(),
             newest: watch::Sender::default(),
@@ -175,6 +178,9 @@ impl SnapshotReceiver {
             return Ok(());
         }
         let staged = self.directory.stage().map_err(internal)?;
+        if let Some(sizes) = self.store.changed_sizes() {
+            staged.engine.set_memory_budget(sizes.engine_bytes);
+        }
         *self.partial.lock() = Some(PartialSnapshot {
             snapshot_id: header.snapshot_id,
             staged,

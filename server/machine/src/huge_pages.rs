@@ -1,0 +1,33 @@
+//! With `transparent_hugepage=always`, the first byte of each arena and of many stacks costs 2 MiB, and the kernel fills the
+//! gaps that the allocator has returned. So the process opts out.
+
+use std::io;
+
+/// The constructors of shared libraries allocate before `main`, and the loader calls only this section earlier.
+#[allow(unsafe_code, reason = "the function needs no initialized library")]
+#[unsafe(link_section = ".preinit_array")]
+#[used]
+static DISABLE_AT_START: extern "C" fn() = disable;
+
+extern "C" fn disable() {
+    // A sandbox may refuse the call. The process then only needs more memory.
+    let _ = set_disabled(true);
+}
+
+/// Lets the kernel's setting decide again whether this process gets transparent huge pages.
+///
+/// # Errors
+/// The kernel rejects the change.
+pub fn allow_huge_pages() -> io::Result<()> {
+    set_disabled(false)
+}
+
+#[allow(unsafe_code, reason = "a system call")]
+fn set_disabled(is_disabled: bool) -> io::Result<()> {
+    let (value, unused): (libc::c_ulong, libc::c_ulong) = (is_disabled.into(), 0);
+    // SAFETY: this operation takes only numbers, and accesses no memory.
+    match unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, value, unused, unused, unused) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}

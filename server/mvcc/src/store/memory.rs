@@ -1,0 +1,52 @@
+//! Changes the limits of memory while the store is in use.
+
+use std::sync::atomic::Ordering;
+
+use parking_lot::RwLockWriteGuard;
+
+use super::Store;
+use crate::MemorySizes;
+
+/// The clock hand starts anywhere, and spares a value that was read once. Later writes evict what readers still use then.
+const MAX_EVICTION_ROUNDS: usize = 3;
+
+impl Store {
+    /// Returns the sizes of the last [`Store::resize`].
+    pub fn changed_sizes(&self) -> Option<MemorySizes> {
+        *self.shared().changed_sizes.lock()
+    }
+
+    /// Replaces the sizes with which the store and its engine were opened, also for later engines. Blocks while it evicts
+    /// the cached values that no longer fit.
+    pub fn resize(&self, sizes: MemorySizes) {
+        *self.shared().changed_sizes.lock() = Some(sizes);
+        self.apply_changed_sizes();
+    }
+
+    pub(crate) fn apply_changed_sizes(&self) {
+        let shared = self.slot.load_full();
+        let changed = shared.changed_sizes.lock();
+        let Some(sizes) = *changed else { return };
+        shared.engine.set_memory_budget(sizes.engine_bytes);
+        shared
+            .max_pending_bytes
+            .store(sizes.pending_bytes, Ordering::Relaxed);
+        shared
+            .index
+            .write()
+            .set_cache_budget(sizes.value_cache_bytes);
+        drop(changed);
+        let mut rounds = 0;
+        while rounds < MAX_EVICTION_ROUNDS {
+            let mut index = shared.index.write();
+            if index.has_room(0) {
+                return;
+            }
+            index.advance_clock_hand();
+            rounds += usize::from(index.is_clock_hand_at_start());
+            let evicted = index.take_evicted();
+            RwLockWriteGuard::unlock_fair(index);
+            drop(evicted);
+        }
+    }
+}
