@@ -97,6 +97,17 @@ async fn the_revision_is_raised_once_and_only_if_voters_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_kubernetes_is_recognized_below_any_prefix() {
+    let member = Member::with_voters(&[1, 2, 3]).await;
+    let namespace = put("/tenant-a/namespaces/kube-system", "");
+    member.append(Request::Put(namespace)).await;
+    let member = member.restart(Some(&bump(100, &["other"]))).await;
+    assert_eq!(member.revisions(), (103, 103));
+    let member = member.restart(None).await;
+    assert!(member.machine.store().has_system_namespace());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn any_start_completes_an_interrupted_attempt() {
     let bump = bump(100, &[]);
     for (steps, revision) in [(1, 102), (2, 102), (3, 102), (4, 202)] {
