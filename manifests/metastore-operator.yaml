@@ -3103,7 +3103,7 @@ spec:
                       `/registry/` are grouped; 1 if absent.
                     format: int32
                     maximum: 8
-                    minimum: 1
+                    minimum: 0
                     type: integer
                   groupMode:
                     description: Whether a group above its share only causes a warning,
@@ -3150,6 +3150,9 @@ spec:
                           - message: a prefix cannot contain commas or control characters,
                               or start or end with a space
                             rule: '!self.matches(''[,\\p{Cc}]|^\\p{Z}|\\p{Z}$'')'
+                          - message: members would read this prefix as a list of limits;
+                              give each prefix an item of its own
+                            rule: '!self.matches(''=[0-9][0-9A-Za-z._]*[;\\p{Z}]'')'
                       required:
                       - prefix
                       type: object
@@ -5551,7 +5554,7 @@ spec:
                       `/registry/` are grouped; 1 if absent.
                     format: int32
                     maximum: 8
-                    minimum: 1
+                    minimum: 0
                     type: integer
                   groupMode:
                     description: Whether a group above its share only causes a warning,
@@ -5598,6 +5601,9 @@ spec:
                           - message: a prefix cannot contain commas or control characters,
                               or start or end with a space
                             rule: '!self.matches(''[,\\p{Cc}]|^\\p{Z}|\\p{Z}$'')'
+                          - message: members would read this prefix as a list of limits;
+                              give each prefix an item of its own
+                            rule: '!self.matches(''=[0-9][0-9A-Za-z._]*[;\\p{Z}]'')'
                       required:
                       - prefix
                       type: object

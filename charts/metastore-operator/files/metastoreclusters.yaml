@@ -916,7 +916,7 @@ spec:
                     description: Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
                     format: int32
                     maximum: 8.0
-                    minimum: 1.0
+                    minimum: 0.0
                     type: integer
                   groupMode:
                     description: Whether a group above its share only causes a warning, or cannot grow; `Warn` if absent.
@@ -958,6 +958,8 @@ spec:
                           x-kubernetes-validations:
                           - message: a prefix cannot contain commas or control characters, or start or end with a space
                             rule: '!self.matches(''[,\\p{Cc}]|^\\p{Z}|\\p{Z}$'')'
+                          - message: members would read this prefix as a list of limits; give each prefix an item of its own
+                            rule: '!self.matches(''=[0-9][0-9A-Za-z._]*[;\\p{Z}]'')'
                       required:
                       - prefix
                       type: object
@@ -2897,7 +2899,7 @@ spec:
                     description: Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
                     format: int32
                     maximum: 8.0
-                    minimum: 1.0
+                    minimum: 0.0
                     type: integer
                   groupMode:
                     description: Whether a group above its share only causes a warning, or cannot grow; `Warn` if absent.
@@ -2939,6 +2941,8 @@ spec:
                           x-kubernetes-validations:
                           - message: a prefix cannot contain commas or control characters, or start or end with a space
                             rule: '!self.matches(''[,\\p{Cc}]|^\\p{Z}|\\p{Z}$'')'
+                          - message: members would read this prefix as a list of limits; give each prefix an item of its own
+                            rule: '!self.matches(''=[0-9][0-9A-Za-z._]*[;\\p{Z}]'')'
                       required:
                       - prefix
                       type: object

@@ -28,7 +28,7 @@ pub struct Quotas {
     pub group_mode: Option<GroupQuotaMode>,
     /// Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 8))]
+    #[schemars(range(min = 0, max = 8))]
     pub group_depth: Option<i32>,
     /// Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,6 +44,8 @@ pub struct PrefixQuota {
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = Rule::new(r"!self.matches('[,\\p{Cc}]|^\\p{Z}|\\p{Z}$')")
         .message("a prefix cannot contain commas or control characters, or start or end with a space"))]
+    #[x_kube(validation = Rule::new(r"!self.matches('=[0-9][0-9A-Za-z._]*[;\\p{Z}]')")
+        .message("members would read this prefix as a list of limits; give each prefix an item of its own"))]
     pub prefix: String,
     /// Maximum size of the keys and their values, such as `512Mi`; no limit if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]

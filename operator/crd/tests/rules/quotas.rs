@@ -45,3 +45,13 @@ fn the_bytes_of_a_prefix_are_positive_and_do_not_overflow() {
         assert!(result.ends_with("such as 512Mi"), "{bytes}: {result}");
     }
 }
+
+#[test]
+fn a_prefix_is_not_a_list_of_limits() {
+    let validate = |prefix: &str| validate_prefix(&format!("prefix: '{prefix}', keys: 1"));
+    assert_eq!(validate("/a=1/b c/"), "accepted");
+    for prefix in ["/a/=1 /b/", "/a/=1.5Gi;/b/"] {
+        let result = validate(prefix);
+        assert!(result.ends_with("an item of its own"), "{prefix}: {result}");
+    }
+}
