@@ -85,7 +85,7 @@ pub trait ReadRows {
 
 /// An immutable view of the engine at one point in time. The engine retains all data that was replaced since then, so
 /// drop it soon.
-pub trait EngineSnapshot: ReadRows + Send {}
+pub trait EngineSnapshot: ReadRows + Send + Sync {}
 
 /// What is left of an engine that may be corrupt.
 pub struct SalvagedRows {

@@ -11,6 +11,7 @@
 //! deleted in the order of a key's revisions, and only after the engine contains the compaction revision.
 
 mod change_scan;
+mod detach;
 
 use std::time::{Duration, Instant};
 
@@ -37,10 +38,11 @@ pub(crate) fn run(shared: &StoreInner) {
             return;
         }
         finish_last_hash(shared);
+        let deadline = Instant::now() + shared.options.pin_timeout;
+        detach::detach_cursors(shared, scheduled, deadline);
+        let timeout = deadline.saturating_duration_since(Instant::now());
         let stopped = || shared.compaction.is_stopped();
-        shared
-            .pins
-            .wait_until_unpinned(scheduled, shared.options.pin_timeout, stopped);
+        shared.pins.wait_until_unpinned(scheduled, timeout, stopped);
         match compact(shared, finished, scheduled) {
             Ok(Some(hash)) => {
                 shared.compaction.finish(scheduled, hash);

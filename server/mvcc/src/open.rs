@@ -1,7 +1,7 @@
 //! Opens a store, or replaces its content, and starts its threads.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use metastore_blocking::{JoinHandle, spawn_thread};
@@ -16,6 +16,7 @@ use crate::recent_events::RecentEvents;
 use crate::revision_pins::Pins;
 use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
+use crate::shared::open_cursors::OpenCursors;
 use crate::shared::{Listeners, StoreInner};
 use crate::store::Store;
 use crate::{Error, MemorySizes, Options, Writer};
@@ -37,7 +38,9 @@ impl Store {
     pub fn replace_engine(&self, engine: Arc<dyn Engine>) -> Result<(Self, Writer), Error> {
         let (options, carried) = {
             let old = self.shared();
+            let in_use = old.replaced.iter().filter(|older| older.strong_count() > 0);
             let carried = CarriedState {
+                replaced: in_use.cloned().chain([Arc::downgrade(&old)]).collect(),
                 listeners: Arc::clone(&old.listeners),
                 metrics: Arc::clone(&old.metrics),
                 changed_sizes: Arc::clone(&old.changed_sizes),
@@ -57,6 +60,7 @@ impl Store {
 
 #[derive(Default)]
 struct CarriedState {
+    replaced: Vec<Weak<StoreInner>>,
     listeners: Arc<Listeners>,
     metrics: Arc<StoreMetrics>,
     changed_sizes: Arc<Mutex<Option<MemorySizes>>>,
@@ -80,6 +84,8 @@ fn start(
         revision: AtomicI64::new(loaded.revision),
         compact_revision: AtomicI64::new(loaded.scheduled),
         pins: Arc::new(Pins::new(loaded.scheduled)),
+        cursors: OpenCursors::default(),
+        replaced: carried.replaced,
         persister: Persister::new(loaded.applied.clone()),
         compaction: Compactor::resume_from(loaded.scheduled, loaded.finished),
         listeners: carried.listeners,

@@ -30,6 +30,8 @@ pub struct Options {
     /// Maximum time for which a compaction does not remove anything, because readers at older revisions or watches
     /// still need it. After that their reads fail.
     pub pin_timeout: Duration,
+    /// Number of keys in all cursors that a compaction has passed, unless the store has more. Further cursors delay it.
+    pub detached_keys: usize,
     /// The groups whose usage is counted.
     pub grouping: Grouping,
     /// Prefixes whose usage is counted, too. Each write is compared with all of them.
@@ -49,6 +51,7 @@ impl Default for Options {
             compaction_pause: Duration::from_millis(1),
             hashed_bytes: 256 << 20,
             pin_timeout: Duration::from_secs(10),
+            detached_keys: 1 << 20,
             grouping: Grouping::default(),
             tracked_prefixes: Vec::new(),
         }

@@ -107,6 +107,12 @@ impl Pin {
     }
 }
 
+impl Clone for Pin {
+    fn clone(&self) -> Self {
+        self.pins.add(self.at)
+    }
+}
+
 impl Drop for Pin {
     fn drop(&mut self) {
         let mut pinned = self.pins.pinned.lock();

@@ -1,13 +1,14 @@
 //! The state that readers, the writer and the threads of a store share.
 //!
-//! Lock order: `index`, `recent`, then the locks inside `pins` and `persister`. Engine calls and callbacks are made
+//! Lock order: `index`, `recent`, then the locks inside `cursors`, `pins` and `persister`. Engine calls and callbacks are made
 //! without locks.
 
 pub(crate) mod checkpoints;
 pub(crate) mod compactor;
+pub(crate) mod open_cursors;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use metastore_engine::Engine;
 use parking_lot::{Mutex, RwLock};
@@ -18,6 +19,7 @@ use crate::recent_events::RecentEvents;
 use crate::revision_pins::Pins;
 use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
+use crate::shared::open_cursors::OpenCursors;
 use crate::{Error, Health, MemorySizes, Options};
 
 type OnCommit = Arc<dyn Fn(i64) + Send + Sync>;
@@ -48,6 +50,9 @@ pub(crate) struct StoreInner {
     /// A copy of the size in `index`. It is set under its write lock.
     pub(crate) committed_bytes: AtomicU64,
     pub(crate) pins: Arc<Pins>,
+    pub(crate) cursors: OpenCursors,
+    /// The earlier contents of the store, which readers may still use.
+    pub(crate) replaced: Vec<Weak<StoreInner>>,
     pub(crate) persister: Persister,
     pub(crate) compaction: Compactor,
     pub(crate) listeners: Arc<Listeners>,

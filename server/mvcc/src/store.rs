@@ -74,6 +74,13 @@ impl Store {
         RangeCursor::new(shared, query)
     }
 
+    /// Returns whether slow cursors should be dropped: they delay a compaction, or keep the index of replaced content.
+    pub fn is_retaining_too_much(&self) -> bool {
+        let shared = self.shared();
+        shared.cursors.is_at_limit.load(Ordering::Relaxed)
+            || shared.replaced.iter().any(|old| old.strong_count() > 0)
+    }
+
     /// Returns an upper bound for the memory that [`Store::range`] needs now, without reading values. Returns `None` if
     /// the request visits more than about `max_entries` keys.
     pub fn range_memory(&self, query: &Query, max_entries: usize) -> Result<Option<u64>, Error> {

@@ -2,50 +2,59 @@
 
 use std::sync::Arc;
 
+use metastore_engine::Keyspace;
 use metastore_proto::KeyRange;
+use parking_lot::Mutex;
 
 use crate::read::count::count_from_index;
-use crate::read::range::{RangeResultBuilder, ReadRevision, TAG_RANGE_KVS};
+use crate::read::range::{RangeResultBuilder, TAG_RANGE_KVS};
 use crate::read::range_size::RangeSize;
 use crate::read::scan::Scan;
+use crate::record::{KeyValue, put_element};
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
+use crate::shared::open_cursors::{CursorSource, DetachedResult, OpenCursor};
 use crate::{Error, Query, RangeResult, SortTarget};
 
-/// A long result at one revision. It holds no lock between two calls, but it delays compactions beyond its revision.
-/// Drop it when it is not needed.
+/// A long result at one revision. It holds no lock between two calls. If a compaction passes its revision, it continues on a
+/// snapshot of the engine, so drop it when it is not needed.
 pub struct RangeCursor {
     shared: Arc<StoreInner>,
-    query: Query,
-    read_revision: ReadRevision,
+    open: Arc<OpenCursor>,
+    /// The revision for the header.
+    revision: i64,
     count: i64,
     sent: usize,
+    sent_bytes: u64,
     resume: Option<Vec<u8>>,
-    pin: Option<Pin>,
-    done: bool,
 }
 
 impl RangeCursor {
     pub(crate) fn new(shared: Arc<StoreInner>, query: Query) -> Result<Self, Error> {
-        let key_range = KeyRange::decode(&query.key, &query.end);
         let index = shared.index.read();
         let read_revision = shared.resolve_read_revision(query.revision, None)?;
-        let pin = shared.pins.pin(read_revision.at);
-        let count = count_from_index(&index, key_range, read_revision.at);
+        let at = read_revision.at;
+        let pin = shared.pins.pin(at);
+        let source = Mutex::new(Some(CursorSource::Index(pin.clone())));
+        let open = Arc::new(OpenCursor { query, at, source });
+        if !is_one_part(&open.query) {
+            shared.cursors.add(&open);
+        }
+        let key_range = KeyRange::decode(&open.query.key, &open.query.end);
+        let count = count_from_index(&index, key_range, at);
         drop(index);
         let count = match count {
             Some(count) => count,
-            None => shared.count_at(key_range, read_revision.at, &pin)?,
+            None => shared.count_at(key_range, at, &pin)?,
         };
         Ok(Self {
             shared,
-            query,
-            read_revision,
+            open,
+            revision: read_revision.current,
             count,
             sent: 0,
+            sent_bytes: 0,
             resume: None,
-            pin: Some(pin),
-            done: false,
         })
     }
 
@@ -53,58 +62,70 @@ impl RangeCursor {
     /// `None` after the last part. Every part contains the range's `count` and the `revision` for the header; the last
     /// one also has `more`.
     pub fn next(&mut self, byte_budget: usize) -> Result<Option<RangeResult>, Error> {
-        if self.done {
-            return Ok(None);
+        let (part, is_last) = match self.open.source() {
+            None => return Ok(None),
+            Some(_) if is_one_part(&self.open.query) => {
+                let query = Query {
+                    revision: self.open.at,
+                    ..self.open.query.clone()
+                };
+                (self.shared.range(&query, None)?, true)
+            }
+            Some(CursorSource::Index(pin)) => self.read_index(pin, byte_budget)?,
+            Some(CursorSource::Detached(result)) => self.read_detached(&result, byte_budget)?,
+        };
+        self.sent += part.kv_count;
+        self.sent_bytes += part.kvs.len() as u64;
+        if is_last {
+            // A snapshot is released without the lock.
+            let _source = self.open.source.lock().take();
         }
-        if self.query.count_only || self.query.target != SortTarget::Key {
-            self.done = true;
-            let query = Query {
-                revision: self.read_revision.at,
-                ..self.query.clone()
-            };
-            let page = self.shared.range(&query, None)?;
-            return Ok(Some(RangeResult {
-                revision: self.read_revision.current,
-                ..page
-            }));
-        }
-        self.next_by_key(byte_budget).map(Some)
+        Ok(Some(RangeResult {
+            count: self.count,
+            revision: self.revision,
+            ..part
+        }))
     }
 
     /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. The keys must be sorted by key.
-    pub fn remaining(&mut self) -> Result<RangeSize, Error> {
-        if self.done {
-            return Ok(RangeSize::default());
+    pub fn remaining(&self) -> Result<RangeSize, Error> {
+        let query = &self.open.query;
+        match self.open.source() {
+            None => Ok(RangeSize::default()),
+            Some(CursorSource::Index(pin)) => {
+                let mut scan = self.scan(pin, usize::MAX);
+                self.shared
+                    .measure(query, &mut scan, query.max_keys() - self.sent, usize::MAX)
+            }
+            Some(CursorSource::Detached(result)) => Ok(RangeSize {
+                bytes: result.bytes - self.sent_bytes,
+                kv_count: result.revisions.len() - self.sent,
+                more: result.more,
+                ..RangeSize::default()
+            }),
         }
-        let query = &self.query;
-        let mut scan = Scan::resumed(
-            KeyRange::decode(&query.key, &query.end),
-            self.read_revision.at,
-            query.direction(),
-            (self.resume.clone(), self.pin.take()),
-            usize::MAX,
-        );
-        let size = self
-            .shared
-            .measure(query, &mut scan, query.max_keys() - self.sent, usize::MAX);
-        self.pin = scan.suspend().1;
-        size
     }
 
     pub fn is_done(&self) -> bool {
-        self.done
+        self.open.source.lock().is_none()
     }
 
-    fn next_by_key(&mut self, byte_budget: usize) -> Result<RangeResult, Error> {
-        let key_range = KeyRange::decode(&self.query.key, &self.query.end);
-        let mut builder = RangeResultBuilder::after(&self.query, TAG_RANGE_KVS, self.sent);
-        let mut scan = Scan::resumed(
+    fn scan(&self, pin: Pin, step_bytes: usize) -> Scan<'_> {
+        let OpenCursor { query, at, .. } = &*self.open;
+        let key_range = KeyRange::decode(&query.key, &query.end);
+        Scan::resumed(
             key_range,
-            self.read_revision.at,
-            self.query.direction(),
-            (self.resume.take(), self.pin.take()),
-            byte_budget,
-        );
+            *at,
+            query.direction(),
+            (self.resume.clone(), pin),
+            step_bytes,
+        )
+    }
+
+    /// Returns the next part, and whether it is the last one.
+    fn read_index(&mut self, pin: Pin, byte_budget: usize) -> Result<(RangeResult, bool), Error> {
+        let mut builder = RangeResultBuilder::after(&self.open.query, TAG_RANGE_KVS, self.sent);
+        let mut scan = self.scan(pin, byte_budget);
         // After the limit is reached, one more step determines whether there are more keys.
         while !scan.is_done() && (builder.out.len() < byte_budget || builder.is_full()) {
             scan.step(&self.shared, builder.keys_to_scan(), &mut |scanned| {
@@ -112,18 +133,48 @@ impl RangeCursor {
             })?;
             builder.fetch_missing_values(&self.shared, &scan)?;
         }
-        let page = RangeResult {
+        let part = RangeResult {
             kvs: builder.out,
             kv_count: builder.kv_count,
             more: builder.more,
-            count: self.count,
-            revision: self.read_revision.current,
+            ..RangeResult::default()
         };
-        self.sent += page.kv_count;
-        self.done = scan.is_done();
-        let (resume, pin) = scan.suspend();
-        self.resume = resume;
-        self.pin = pin.filter(|_| !self.done);
-        Ok(page)
+        let is_last = scan.is_done();
+        self.resume = scan.suspend();
+        Ok((part, is_last))
     }
+
+    fn read_detached(
+        &self,
+        result: &DetachedResult,
+        byte_budget: usize,
+    ) -> Result<(RangeResult, bool), Error> {
+        let (mut part, mut read_bytes) = (RangeResult::default(), 0);
+        for revision in &result.revisions[self.sent..] {
+            if read_bytes >= byte_budget {
+                return Ok((part, false));
+            }
+            let missing = || self.shared.missing_value_error(*revision);
+            let record = result
+                .snapshot
+                .rows
+                .get(Keyspace::Record, &revision.to_key())?;
+            let mut record = record.ok_or_else(missing)?;
+            read_bytes += record.len();
+            if self.open.query.keys_only {
+                let whole = std::mem::take(&mut record);
+                let mut kv = KeyValue::decode(&whole).ok_or_else(missing)?;
+                (kv.value, kv.lease) = (&[], 0);
+                kv.encode(&mut record);
+            }
+            put_element(&mut part.kvs, TAG_RANGE_KVS, &record);
+            part.kv_count += 1;
+        }
+        part.more = result.more;
+        Ok((part, true))
+    }
+}
+
+fn is_one_part(query: &Query) -> bool {
+    query.count_only || query.target != SortTarget::Key
 }

@@ -19,11 +19,16 @@ pub struct RangeSize {
     /// Whether there are more keys than the limit.
     pub more: bool,
     /// The length of the largest key-value.
-    largest: u64,
+    pub(crate) largest: u64,
 }
 
 impl RangeSize {
-    fn add(&mut self, query: &Query, limit: usize, scanned: &ScannedKey<'_>) -> ScanControl {
+    pub(crate) fn add(
+        &mut self,
+        query: &Query,
+        limit: usize,
+        scanned: &ScannedKey<'_>,
+    ) -> ScanControl {
         let version = scanned.version;
         if !query.matches_revision_filters(version.create, version.main) {
             return ScanControl::Continue(0);

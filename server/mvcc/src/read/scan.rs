@@ -73,19 +73,19 @@ impl<'k> Scan<'k> {
         key_range: KeyRange<&'k [u8]>,
         at: i64,
         direction: Direction,
-        (resume, pin): (Option<Vec<u8>>, Option<Pin>),
+        (resume, pin): (Option<Vec<u8>>, Pin),
         step_bytes: usize,
     ) -> Self {
         Self {
             resume,
-            pin,
+            pin: Some(pin),
             step_bytes: step_bytes.clamp(1, BYTES_PER_LOCK),
             ..Self::new(key_range, at, direction)
         }
     }
 
-    pub(crate) fn suspend(self) -> (Option<Vec<u8>>, Option<Pin>) {
-        (self.resume, self.pin)
+    pub(crate) fn suspend(self) -> Option<Vec<u8>> {
+        self.resume
     }
 
     pub(crate) fn pin(&self) -> Option<&Pin> {

@@ -9,5 +9,6 @@ mod large_deletion;
 mod model;
 mod naive;
 mod recording;
+mod slow_cursors;
 mod support;
 mod usage;

@@ -1,0 +1,112 @@
+//! Moves the cursors that a compaction passes from the index to a snapshot of the engine.
+//!
+//! Guarantees: such a cursor returns the same result, and does not delay the compaction. The memory and the disk space of all
+//! detached cursors are limited.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use metastore_proto::KeyRange;
+
+use crate::Error;
+use crate::read::range_size::RangeSize;
+use crate::read::scan::Scan;
+use crate::shared::StoreInner;
+use crate::shared::open_cursors::{CursorSource, DetachedResult, OpenCursor, RetainedSnapshot};
+
+/// The snapshots may retain this multiple of the store's size, and always [`MIN_RETAINED_BYTES`].
+const RETAINED_FACTOR: u64 = 4;
+const MIN_RETAINED_BYTES: u64 = 256 << 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Detaches the cursors below `revision`, which the engine must contain. At a limit it waits for others to end, until `deadline`.
+pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Instant) {
+    loop {
+        match detach_within_limits(shared, revision) {
+            Ok(true) => break,
+            Ok(false) => shared.cursors.is_at_limit.store(true, Relaxed),
+            Err(error) => {
+                tracing::warn!(%error, "failed to retain data for open lists; slow ones fail");
+                break;
+            }
+        }
+        if Instant::now() >= deadline || !shared.compaction.sleep_unless_stopped(RETRY_INTERVAL) {
+            break;
+        }
+    }
+    shared.cursors.is_at_limit.store(false, Relaxed);
+}
+
+/// Returns whether all cursors are detached.
+fn detach_within_limits(shared: &StoreInner, revision: i64) -> Result<bool, Error> {
+    let (bytes, keys) = {
+        let index = shared.index.read();
+        (index.logical_bytes(), index.size().keys as usize)
+    };
+    let mut free_keys = keys.max(shared.options.detached_keys);
+    let (mut passed, mut retained) = (Vec::new(), BTreeMap::new());
+    for cursor in shared.cursors.list() {
+        match cursor.source() {
+            Some(CursorSource::Index(pin)) if cursor.at < revision && pin.is_valid() => {
+                passed.push(cursor)
+            }
+            Some(CursorSource::Detached(result)) => {
+                free_keys = free_keys.saturating_sub(result.revisions.len());
+                retained.insert(Arc::as_ptr(&result.snapshot), result.snapshot.bytes);
+            }
+            _ => {}
+        }
+    }
+    let max_bytes = MIN_RETAINED_BYTES.max(RETAINED_FACTOR * bytes);
+    if passed.is_empty() || retained.values().sum::<u64>() + bytes > max_bytes {
+        return Ok(passed.is_empty());
+    }
+    let rows = shared.engine.snapshot()?;
+    let snapshot = Arc::new(RetainedSnapshot { rows, bytes });
+    for cursor in passed {
+        let Some(result) = list_records(shared, &cursor, &snapshot, free_keys)? else {
+            return Ok(false);
+        };
+        free_keys -= result.revisions.len();
+        if let Some(source) = &mut *cursor.source.lock() {
+            *source = CursorSource::Detached(Arc::new(result));
+        }
+    }
+    Ok(true)
+}
+
+/// Returns the result of a cursor, unless it has more than `max_keys`.
+fn list_records(
+    shared: &StoreInner,
+    OpenCursor { query, at, .. }: &OpenCursor,
+    snapshot: &Arc<RetainedSnapshot>,
+    max_keys: usize,
+) -> Result<Option<DetachedResult>, Error> {
+    let mut scan = Scan::new(
+        KeyRange::decode(&query.key, &query.end),
+        *at,
+        query.direction(),
+    );
+    let (mut size, mut revisions) = (RangeSize::default(), Vec::new());
+    while !scan.is_done() {
+        scan.step(shared, usize::MAX, &mut |scanned| {
+            let control = size.add(query, query.max_keys(), &scanned);
+            if size.kv_count > revisions.len() {
+                revisions.push(scanned.version.revision());
+            }
+            control
+        })?;
+        if revisions.len() > max_keys {
+            return Ok(None);
+        }
+    }
+    revisions.shrink_to_fit();
+    Ok(Some(DetachedResult {
+        snapshot: snapshot.clone(),
+        revisions,
+        bytes: size.bytes,
+        more: size.more,
+    }))
+}
