@@ -10,7 +10,7 @@ use std::sync::Arc;
 use metastore_mvcc::EventKind;
 
 use crate::event_encoding::{EventList, WatchEvent};
-use crate::event_source::{Commit, PrevKvNotLoaded};
+use crate::event_source::{Commit, CommitPin, PrevKvNotLoaded};
 use crate::ring::Ring;
 use crate::watcher_group::{SetId, WatcherGroup};
 use crate::watches::{EVENT_LIST_VARIANTS, Watch, WatchKey};
@@ -68,6 +68,8 @@ pub(crate) struct EventBatch {
     revisions: Vec<i64>,
     /// The commits in the same order, if they are not in the ring.
     retained_commits: Option<Vec<Arc<Commit>>>,
+    /// Keeps the previous key-values in the store.
+    pin: Option<CommitPin>,
     /// The watcher sets with events in the batch, while it is being built.
     matched_sets: Vec<SetId>,
     lists: Vec<Vec<ChangeRef>>,
@@ -174,6 +176,11 @@ impl EventBatch {
         events
     }
 
+    /// Keeps a pin until the sealed batch is delivered.
+    pub(crate) fn keep_pin(&mut self, pin: Option<CommitPin>) {
+        self.pin = pin.filter(|_| !self.ready.is_empty());
+    }
+
     pub(crate) fn next_watch(&self) -> Option<NextWatch> {
         self.ready.front().copied()
     }
@@ -192,7 +199,7 @@ impl EventBatch {
             self.shared = SharedEventLists::default();
         }
         if self.ready.is_empty() {
-            self.retained_commits = None;
+            (self.retained_commits, self.pin) = (None, None);
         }
         self.lists[finished.list as usize].len()
     }
@@ -210,8 +217,8 @@ impl EventBatch {
         self.shared.event_lists[watch.event_list_variant()].clone()
     }
 
-    /// Creates the event list of a watch. Returns `None` if its filters exclude all events. Previous key-values are not
-    /// available for revisions up to `compact_revision`, because they are compacted.
+    /// Creates the event list of a watch. Returns `None` if its filters exclude all events. Previous key-values are
+    /// omitted for revisions up to `compact_revision`.
     pub(crate) fn make_event_list(
         &mut self,
         ready: NextWatch,

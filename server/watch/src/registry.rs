@@ -26,7 +26,7 @@ pub(crate) struct Registry {
     waiting: Vec<(i64, Arc<RevisionQueue>)>,
     /// The revision of a large commit of which only some changes are matched.
     partial: Option<i64>,
-    /// Keeps the commits that are not matched yet. `None` if there are no watches.
+    /// Keeps the commits that are not matched yet, and their previous key-values. `None` if there are no watches.
     pub(crate) unmatched: Option<CommitPin>,
 }
 
@@ -152,13 +152,13 @@ impl Registry {
         }
     }
 
-    /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams read a large commit from
-    /// the store, so they keep it until then.
+    /// Adds the recorded revisions to the queues, and the streams to wake to `wakers`. The streams read a large commit and
+    /// previous key-values from the store, so they keep these until then.
     pub(crate) fn deliver(&mut self, wakers: &mut Vec<Waker>) {
-        let large = self.partial.take().zip(self.unmatched.clone());
+        let (pin, is_large) = (self.unmatched.as_ref(), self.partial.take().is_some());
         for id in self.marked_streams.drain(..) {
             if let Some(entry) = &mut self.streams[id as usize] {
-                wakers.extend(entry.queue.mark_and_pin(&entry.marks, large.clone()));
+                wakers.extend(entry.queue.mark_and_pin(&entry.marks, pin, is_large));
                 entry.marks.clear();
                 entry.marks.shrink_to(MAX_REUSED_CAPACITY);
             }

@@ -1,7 +1,8 @@
 //! The revisions with events for a stream, as reported by the dispatcher.
 //!
 //! Guarantees: the size is bounded, even if the stream is not read. Then revisions are no longer listed, only their
-//! range is stored, and the stream later searches the whole range. Large commits are pinned until the stream has them.
+//! range is stored, and the stream later searches the whole range. Large commits are pinned until the stream has them,
+//! and so are previous key-values while it keeps up.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -13,6 +14,8 @@ use crate::event_source::CommitPin;
 
 /// Maximum number of listed revisions, and of pinned ones.
 pub(crate) const MAX_MARKS: usize = 256;
+/// Number of pins from which small commits share the newest one. So a stream that is not read delays at most two compactions.
+const MAX_SMALL_PINS: usize = 2;
 
 /// Shared by the dispatcher, which adds revisions, and one stream, which removes them.
 #[derive(Debug, Default)]
@@ -35,9 +38,17 @@ pub(crate) struct StreamCounters {
 struct PendingRevisions {
     marks: VecDeque<i64>,
     unlisted: Option<RevisionSpan>,
-    /// The large commits that the stream has not read yet, oldest first.
-    pins: VecDeque<(i64, CommitPin)>,
+    /// The commits that the stream has not read yet, oldest first.
+    pins: VecDeque<PinnedCommits>,
+    needs_prev_kv: bool,
     waker: Option<Waker>,
+}
+
+#[derive(Debug)]
+struct PinnedCommits {
+    through: i64,
+    is_large: bool,
+    pin: CommitPin,
 }
 
 /// The revisions from `first` to `last`, both included.
@@ -57,25 +68,38 @@ pub(crate) enum QueueHead {
 }
 
 impl RevisionQueue {
-    /// Adds revisions in ascending order, all greater than the previous ones. If the last one is a large commit, it comes
-    /// with its pin. Returns the waker to call.
+    /// Makes the queue pin small commits, too.
+    pub(crate) fn keep_prev_kvs(&self) {
+        self.state.lock().needs_prev_kv = true;
+    }
+
+    /// Adds revisions in ascending order, all greater than the previous ones, and keeps their pin if the stream needs it.
+    /// `is_large` describes the last commit. Returns the waker to call.
     pub(crate) fn mark_and_pin(
         &self,
         revisions: &[i64],
-        pin: Option<(i64, CommitPin)>,
+        pin: Option<&CommitPin>,
+        is_large: bool,
     ) -> Option<Waker> {
         let mut state = self.state.lock();
-        if state.pins.len() < MAX_MARKS {
-            state.pins.extend(pin);
+        if (is_large || state.needs_prev_kv && state.unlisted.is_none())
+            && let (Some(pin), Some(&through)) = (pin, revisions.last())
+        {
+            state.add_pin(pin, through, is_large);
         }
         let PendingRevisions {
-            marks, unlisted, ..
+            marks,
+            unlisted,
+            pins,
+            ..
         } = &mut *state;
         for &revision in revisions {
             match unlisted {
                 Some(span) => span.last = revision,
                 None if marks.len() < MAX_MARKS => marks.push_back(revision),
                 None => {
+                    // A stream that has fallen behind must not delay compactions.
+                    pins.retain(|pinned| pinned.is_large);
                     *unlisted = Some(RevisionSpan {
                         first: revision,
                         last: revision,
@@ -110,17 +134,19 @@ impl RevisionQueue {
         self.state.lock().next()
     }
 
-    /// Releases the large commits up to `through`. The stream calls it when the cache has its next commits, because until
-    /// then it may also need smaller ones from the store.
-    pub(crate) fn unpin(&self, through: i64) {
+    /// Releases the commits up to `through`. The stream calls it when the cache has its next commits, because until then it
+    /// may also need smaller ones from the store. Returns the pin that it needs for their previous key-values.
+    pub(crate) fn unpin(&self, through: i64) -> Option<CommitPin> {
         let mut state = self.state.lock();
+        let oldest = state.pins.front()?.pin.clone();
         while state
             .pins
             .front()
-            .is_some_and(|(revision, _)| *revision <= through)
+            .is_some_and(|pinned| pinned.through <= through)
         {
             state.pins.pop_front();
         }
+        state.needs_prev_kv.then_some(oldest)
     }
 
     /// Registers `waker` for new revisions. Returns what is already available.
@@ -186,6 +212,19 @@ impl RevisionQueue {
 }
 
 impl PendingRevisions {
+    fn add_pin(&mut self, pin: &CommitPin, through: i64, is_large: bool) {
+        let max_pins = if is_large { MAX_MARKS } else { MAX_SMALL_PINS };
+        if self.pins.len() < max_pins {
+            self.pins.push_back(PinnedCommits {
+                through,
+                is_large,
+                pin: pin.clone(),
+            });
+        } else if let Some(newest) = self.pins.back_mut() {
+            newest.through = through;
+        }
+    }
+
     fn next(&self) -> QueueHead {
         match (self.marks.front(), self.unlisted) {
             (Some(&mark), _) => QueueHead::Mark(mark),
@@ -205,7 +244,7 @@ mod tests {
     fn full_list_continues_as_a_span_until_it_is_scanned() {
         let queue = RevisionQueue::default();
         let revisions_in_order: Vec<i64> = (0..MAX_MARKS as i64 + 3).map(|at| at * 2).collect();
-        queue.mark_and_pin(&revisions_in_order, None);
+        queue.mark_and_pin(&revisions_in_order, None, false);
         let (first, last) = (MAX_MARKS as i64 * 2, MAX_MARKS as i64 * 2 + 4);
         let mut revisions = VecDeque::new();
         queue.take_marks(&mut revisions);
@@ -214,15 +253,29 @@ mod tests {
             queue.next(),
             QueueHead::Unlisted(RevisionSpan { first, last })
         );
-        queue.mark_and_pin(&[last + 1], None);
+        queue.mark_and_pin(&[last + 1], None, false);
         let remaining = RevisionSpan {
             first: first + 2,
             last: last + 1,
         };
         assert_eq!(queue.span_scanned(first + 1), Some(remaining));
         assert_eq!(queue.span_scanned(last + 1), None);
-        queue.mark_and_pin(&[last + 7], None);
+        queue.mark_and_pin(&[last + 7], None, false);
         assert_eq!(queue.next(), QueueHead::Mark(last + 7), "listed again");
+    }
+
+    #[test]
+    fn previous_key_values_are_pinned_only_while_the_stream_keeps_up() {
+        let queue = RevisionQueue::default();
+        let pin: CommitPin = Arc::new(());
+        let pins_after = |revision| {
+            queue.mark_and_pin(&[revision], Some(&pin), false);
+            Arc::strong_count(&pin) - 1
+        };
+        assert_eq!(pins_after(1), 0);
+        queue.keep_prev_kvs();
+        let pins: Vec<_> = (2..MAX_MARKS as i64 + 3).map(pins_after).collect();
+        assert!(matches!(pins[..], [1, 2, .., 2, 0, 0]), "{pins:?}");
     }
 
     #[test]
@@ -230,7 +283,7 @@ mod tests {
         let queue = RevisionQueue::default();
         let pin: CommitPin = Arc::new(());
         for revision in [3, 5, 7] {
-            queue.mark_and_pin(&[revision], Some((revision, pin.clone())));
+            queue.mark_and_pin(&[revision], Some(&pin), true);
         }
         let pins = || Arc::strong_count(&pin) - 1;
         queue.unpin(2);
@@ -240,7 +293,7 @@ mod tests {
         queue.unpin(7);
         assert_eq!(pins(), 0);
         for revision in 10..10 + 2 * MAX_MARKS as i64 {
-            queue.mark_and_pin(&[revision], Some((revision, pin.clone())));
+            queue.mark_and_pin(&[revision], Some(&pin), true);
         }
         assert_eq!(pins(), MAX_MARKS);
         queue.clear();
@@ -250,9 +303,9 @@ mod tests {
     #[test]
     fn unmatched_revisions_follow_earlier_marks() {
         let queue = RevisionQueue::default();
-        queue.mark_and_pin(&[3], None);
+        queue.mark_and_pin(&[3], None, false);
         queue.mark_unmatched(RevisionSpan { first: 4, last: 9 });
-        queue.mark_and_pin(&[12], None);
+        queue.mark_and_pin(&[12], None, false);
         let mut revisions = VecDeque::new();
         assert_eq!(queue.next(), QueueHead::Mark(3));
         queue.take_marks(&mut revisions);
@@ -265,10 +318,10 @@ mod tests {
     #[test]
     fn collapsed_span_covers_removed_and_remaining_marks() {
         let queue = RevisionQueue::default();
-        queue.mark_and_pin(&[3, 5], None);
+        queue.mark_and_pin(&[3, 5], None, false);
         let mut revisions = VecDeque::new();
         queue.take_marks(&mut revisions);
-        queue.mark_and_pin(&[8], None);
+        queue.mark_and_pin(&[8], None, false);
         assert_eq!(
             queue.collapse_to_span(5, &mut revisions),
             RevisionSpan { first: 5, last: 8 }
@@ -282,7 +335,7 @@ mod tests {
         assert_eq!(queue.next(), QueueHead::Nothing);
 
         let queue = RevisionQueue::default();
-        queue.mark_and_pin(&[3, 5], None);
+        queue.mark_and_pin(&[3, 5], None, false);
         queue.take_marks(&mut revisions);
         assert_eq!(
             queue.collapse_to_span(3, &mut revisions),

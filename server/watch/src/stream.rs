@@ -119,6 +119,9 @@ impl WatchStream {
         let range =
             decode_key_range(&request.key, &request.range_end).ok_or(CreateError::EmptyRange)?;
         let id = self.watches.assign_id(request.watch_id)?;
+        if request.prev_kv {
+            self.queue.keep_prev_kvs();
+        }
         let set_id = self.find_or_add_set(range);
         // Read it after the range is registered: the dispatcher reports all later commits.
         let revision = self.core.source.revision();

@@ -246,7 +246,7 @@ impl Dispatcher {
             self.notifier.has_watches.store(true, Ordering::Relaxed);
             fence(Ordering::SeqCst);
             self.skip_to(self.source.revision(), &mut registry, &mut wakers);
-            registry.unmatched = Some(self.source.pin(self.matched() + 1));
+            registry.unmatched = Some(self.source.pin(self.matched()));
         }
         registry.add_range(id, range);
         drop(registry);
@@ -359,7 +359,7 @@ impl Dispatcher {
         );
         self.matched.store(revision, Ordering::Release);
         // The old pin is dropped after the new one exists, so a compaction cannot start between them.
-        registry.unmatched = (!registry.is_idle()).then(|| self.source.pin(revision + 1));
+        registry.unmatched = (!registry.is_idle()).then(|| self.source.pin(revision));
         registry.take_waiters(revision, wakers);
     }
 

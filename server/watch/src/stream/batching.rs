@@ -180,7 +180,7 @@ impl WatchStream {
         ) {
             (Some(last), _) => {
                 let through = self.build_batch(Reader::Synced, 0, last, &commits, false);
-                self.queue.unpin(through);
+                self.batch.keep_pin(self.queue.unpin(through));
                 let remaining = commits
                     .iter()
                     .rev()
@@ -203,7 +203,7 @@ impl WatchStream {
         if let Some(through) = self.collect_from_ring(span.first, span.last) {
             let commits = std::mem::take(&mut self.scratch);
             let through = self.build_batch(Reader::Synced, span.first, through, &commits, false);
-            self.queue.unpin(through);
+            self.batch.keep_pin(self.queue.unpin(through));
             self.queue.span_scanned(through);
             self.recycle_commits(commits);
             return FetchStep::Progressed;

@@ -69,7 +69,11 @@ impl WatchStream {
         if let Some(shared) = self.batch.shared_event_list(ready, watch) {
             return Ok(shared);
         }
-        let compact_revision = self.core.source.compact_revision();
+        // In etcd a synced watch has its previous key-values before a client can compact them. A full store compacts at once.
+        let compact_revision = match watch.mode {
+            Mode::Synced => 0,
+            _ => self.core.source.compact_revision(),
+        };
         self.batch
             .make_event_list(ready, watch, compact_revision, &self.core.ring())
     }

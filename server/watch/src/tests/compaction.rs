@@ -113,3 +113,37 @@ async fn compaction_waits_until_commits_are_matched() {
     assert_eq!(summary(&mut stream).await, "0@4: a=1 a=2 a=3");
     wait_for(removed).await;
 }
+
+#[tokio::test]
+async fn a_synced_watch_gets_the_previous_values_of_a_compacted_deletion() {
+    // The commit is cached, too large to be matched at once, or evicted.
+    for (commit_events, ring_bytes) in [(KEYS, 1 << 30), (3, 1 << 30), (KEYS, 1)] {
+        let mut member = member_with_pin_timeout(Duration::from_secs(3600));
+        put_keys(
+            &mut member.writer,
+            (0..KEYS).map(|number| format!("a{number:04}")),
+        );
+        let options = Options {
+            commit_events,
+            ring_bytes,
+            ..Options::default()
+        };
+        let watchable = WatchableStore::with_source(Arc::new(member.store.clone()), options);
+        let mut stream = watchable.stream(StreamOptions::default());
+        stream.create(with_prev(range("a", "b"))).unwrap();
+        member.writer.begin().delete_range("a", "b", false).unwrap();
+        member.writer.begin().put("other", "", 0);
+        let removed = compact(&mut member, 3);
+        watchable.match_pending();
+        let Decoded::Events { events, .. } = Decoded::of(stream.next().await) else {
+            panic!("no events");
+        };
+        assert_eq!(
+            events.iter().filter(|event| event.prev.is_some()).count(),
+            KEYS
+        );
+        let next = std::future::poll_fn(|cx| Poll::Ready(stream.poll_next(cx))).await;
+        assert!(next.is_pending());
+        wait_for(removed).await;
+    }
+}

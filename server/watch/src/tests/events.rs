@@ -163,7 +163,13 @@ fn compacted_previous_key_values_are_omitted() {
         fixture.put_all(["1", "2", "3", "4"]);
         // etcd reads the previous value at the revision before the event: 3 is compacted here, 4 is not.
         fixture.store.compact(4);
-        assert_eq!(fixture.summary(&mut stream), ["0@5: a=1 a=2 a=3 a=4(3)"]);
+        // A synced watch gets those that still exist.
+        let synced = if hide_prevs {
+            "0@5: a=1 a=2 a=3 a=4(3)"
+        } else {
+            "0@5: a=1 a=2(1) a=3(2) a=4(3)"
+        };
+        assert_eq!(fixture.summary(&mut stream), [synced]);
         let mut new_stream = fixture.stream();
         new_stream.create(with_prev(from(4, on("a")))).unwrap();
         assert_eq!(fixture.summary(&mut new_stream), ["0@5: a=3 a=4(3)"]);
