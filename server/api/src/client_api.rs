@@ -38,13 +38,11 @@ pub struct Options {
     pub features: Vec<Feature>,
     /// Interval of progress notifications for idle watches that request them (`--watch-progress-notify-interval`).
     pub watch_progress_interval: Duration,
-    /// Maximum time in which a client must read one MiB of a snapshot.
-    pub snapshot_read_timeout: Duration,
     /// Memory for large responses that are not sent yet (`--response-memory-bytes`).
     pub response_memory_bytes: u64,
     /// Maximum memory for one response that is built as a whole.
     pub max_response_memory_bytes: u64,
-    /// Time without progress after which a large response is cut off.
+    /// Time in which a client must read one MiB of a large response or a snapshot, if others wait for it.
     pub response_stall_timeout: Duration,
     /// Parses the peer URLs of a new member.
     pub read_peer_urls: ReadPeerUrls,
@@ -78,7 +76,7 @@ impl ClientApi {
     pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
         let clients = Arc::<Clients>::default();
         let exporter = Exporter {
-            responses: Arc::new(response_budget(&options)),
+            responses: Arc::new(response_budget(node.clone(), &options)),
             node: node.clone(),
             metrics: Arc::new(Metrics::default()),
             calls: Arc::new(CallMetrics::new(options.extensive_metrics)),
@@ -105,7 +103,6 @@ impl ClientApi {
         };
         let service_options = services::Options {
             watch_progress_interval: options.watch_progress_interval,
-            snapshot_read_timeout: options.snapshot_read_timeout,
             read_peer_urls: options.read_peer_urls,
             bcrypt_cost: options.bcrypt_cost,
             clients: clients.clone(),
@@ -148,17 +145,24 @@ impl ClientApi {
             clients,
         }))
     }
+
+    /// Changes [`Options::response_memory_bytes`] and [`Options::max_response_memory_bytes`]. Responses in progress keep their
+    /// memory.
+    pub fn resize_response_budget(&self, bytes: u64, max_response_bytes: u64) {
+        self.exporter.responses.resize(bytes, max_response_bytes);
+    }
 }
 
-fn response_budget(options: &Options) -> ResponseBudget {
+fn response_budget(node: Node, options: &Options) -> ResponseBudget {
     // Half of the threads remain for other work. With two readers, one long sort does not stop all lists.
     let readers = (tokio::runtime::Handle::current().metrics().num_workers() / 2).max(2);
-    ResponseBudget::new(
+    let needs_space = move || node.needs_retained_space();
+    let budget = ResponseBudget::new(readers, options.response_stall_timeout, needs_space);
+    budget.resize(
         options.response_memory_bytes,
         options.max_response_memory_bytes,
-        readers,
-        options.response_stall_timeout,
-    )
+    );
+    budget
 }
 
 impl Collect for ClientApi {

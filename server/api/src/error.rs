@@ -106,7 +106,6 @@ table! {
     TOO_MANY_LEARNERS = FailedPrecondition, "etcdserver: too many learner members in cluster";
 
     REQUEST_TOO_LARGE = InvalidArgument, "etcdserver: request is too large";
-    REQUEST_TOO_MANY_REQUESTS = ResourceExhausted, "etcdserver: too many requests";
 
     ROOT_USER_NOT_EXIST = FailedPrecondition, "etcdserver: root user does not exist";
     ROOT_ROLE_NOT_EXIST = FailedPrecondition, "etcdserver: root user does not have root role";
@@ -147,9 +146,6 @@ table! {
     CONTEXT_DEADLINE_EXCEEDED = DeadlineExceeded, "context deadline exceeded";
 
     UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
-
-    // A MetaStore-specific error. etcd lets such a client block its database without a limit.
-    SNAPSHOT_TOO_SLOW = DeadlineExceeded, "etcdserver: the snapshot was read too slowly";
 
     // This error has no specific code: etcd returns its client-side error here, which gRPC does not recognise.
     TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
@@ -317,11 +313,9 @@ mod tests {
     /// `toGRPCErrorMap` contains the client's `rpctypes.ErrTooManyRequests`, whose code gRPC does not recognise. Go
     /// clients identify it by its message.
     #[test]
-    fn too_many_requests_has_the_codes_of_etcd() {
+    fn too_many_requests_has_the_code_of_etcd() {
         let text = "etcdserver: too many requests";
         let error = RpcError::from(node::Error::TooManyRequests);
         assert_eq!(error, RpcError::new(Code::Unknown, text));
-        let expected = RpcError::new(Code::ResourceExhausted, text);
-        assert_eq!(REQUEST_TOO_MANY_REQUESTS, expected);
     }
 }

@@ -113,8 +113,7 @@ async fn call_route(
             let message = messages.into_first().await?;
             let call = interceptor.intercept(route.method, &metadata, None, connection)?;
             let response = interceptor.run_unary(call, async { Ok(message) }).await?;
-            let (message, reservation) = response.into_whole(connection).await?;
-            return Ok(reply::unary(route.response, message, reservation).await);
+            return reply::unary(route.response, response, connection).await;
         }
         Kind::ServerStream => {
             let message = messages.into_first().await?;

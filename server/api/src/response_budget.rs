@@ -3,85 +3,42 @@
 //! Half of the budget is for responses that need little memory at a time: pages, and lists that are sent as they are read.
 //! The other half is for those that are built as a whole, so that a huge one never blocks the first kind.
 //!
-//! Guarantees: a request waits first for its connection's share and then for the member's, both in order of arrival. So a
-//! connection is ahead of the others with at most its share. A response that exceeds its half runs alone in it.
+//! Guarantees: a response is cut off only if its client is slow, and another request or the member needs what it has reserved.
 
+mod pool;
 mod progress;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use metastore_grpc::Code;
 use metastore_metrics::{Collect, Scrape, metrics, report};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{RpcError, TOO_MANY_REQUESTS, internal_error};
+use pool::{Demand, Permit, Pool, PoolShare};
 pub(crate) use progress::Progress;
 
 /// Responses up to this size are not counted.
 pub(crate) const MAX_UNCOUNTED_BYTES: usize = 64 << 10;
 /// Maximum memory of a reservation in the first half.
 const MAX_PAGE_MEMORY: u64 = 4 << 20;
-/// The fractions of each half that one connection can use.
-const PAGES_SHARE: u32 = 8;
-const WHOLE_SHARE: u32 = 2;
+/// A connection with several responses leaves this multiple of their memory free in each half.
+const PAGES_FREE_FACTOR: u64 = 2;
+const WHOLE_FREE_FACTOR: u64 = 1;
+/// Maximum number of snapshots that are sent at a time. Each has a thread.
+const MAX_SNAPSHOTS: u64 = 8;
 /// Size of the unread values of single keys from which their connection must wait.
-const VALUES_KIB: u32 = 16 << 10;
+const VALUES_BYTES: u32 = 16 << 20;
 /// Maximum size of the writes of one connection that wait for memory for their responses. More are rejected.
 const WAITING_WRITES_KIB: u32 = 64 << 10;
 
 metrics! {
     struct BudgetMetrics {
         waits: Counter = "metastore_response_waits_total", "Requests that had to wait for memory for their response.";
-        stalls: Counter = "metastore_response_stalls_total", "Responses that were cut off because their client had stopped reading.";
-    }
-}
-
-/// A number of KiB that requests wait for in turn.
-struct Pool {
-    free: Arc<Semaphore>,
-    kib: u32,
-    /// Has a receiver for each waiting request.
-    waiting: watch::Sender<()>,
-}
-
-impl Pool {
-    fn new(kib: u32) -> Self {
-        let kib = kib.max(1);
-        let free = Arc::new(Semaphore::new(kib as usize));
-        let waiting = watch::Sender::new(());
-        Self { free, kib, waiting }
-    }
-
-    /// Returns the permits for a size: all of them for one that exceeds the pool.
-    fn permits(&self, bytes: u64) -> u32 {
-        bytes.div_ceil(1 << 10).min(self.kib.into()) as u32
-    }
-
-    fn try_take(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
-        self.free
-            .clone()
-            .try_acquire_many_owned(self.permits(bytes))
-            .ok()
-    }
-
-    async fn take(&self, bytes: u64, metrics: &BudgetMetrics) -> Option<OwnedSemaphorePermit> {
-        if let Some(permit) = self.try_take(bytes) {
-            return Some(permit);
-        }
-        metrics.waits.inc();
-        let _waiting = self.waiting.subscribe();
-        // The semaphore is never closed.
-        self.free
-            .clone()
-            .acquire_many_owned(self.permits(bytes))
-            .await
-            .ok()
-    }
-
-    fn reserved_bytes(&self) -> u64 {
-        (u64::from(self.kib) - self.free.available_permits() as u64) << 10
+        stalls: Counter = "metastore_response_stalls_total", "Responses that were cut off because their client was too slow while others waited.";
     }
 }
 
@@ -89,29 +46,44 @@ impl Pool {
 pub(crate) struct ResponseBudget {
     pages: Pool,
     whole: Pool,
-    max_response_memory: u64,
+    snapshots: Pool,
+    /// The size of the large responses that do not wait for the budget.
+    exempt_bytes: AtomicU64,
+    max_response_memory: AtomicU64,
     readers: Arc<Semaphore>,
     stall_timeout: Duration,
+    needs_retained_space: Box<dyn Fn() -> bool + Send + Sync>,
     metrics: BudgetMetrics,
 }
 
 impl ResponseBudget {
-    /// Large reads use at most `readers` threads. A response that needs more than `max_response_memory` is rejected.
+    /// Creates an empty budget. Large reads use at most `readers` threads. Slow clients are cut off while
+    /// `needs_retained_space` returns true.
     pub(crate) fn new(
-        bytes: u64,
-        max_response_memory: u64,
         readers: usize,
         stall_timeout: Duration,
+        needs_retained_space: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
-        let half = u32::try_from(bytes >> 11).unwrap_or(u32::MAX);
+        let snapshots = Pool::new(0);
+        snapshots.resize(MAX_SNAPSHOTS, MAX_SNAPSHOTS);
         Self {
-            pages: Pool::new(half),
-            whole: Pool::new(half),
-            max_response_memory,
+            pages: Pool::new(PAGES_FREE_FACTOR),
+            whole: Pool::new(WHOLE_FREE_FACTOR),
+            snapshots,
+            exempt_bytes: AtomicU64::new(0),
+            max_response_memory: AtomicU64::new(0),
             readers: Arc::new(Semaphore::new(readers)),
             stall_timeout,
+            needs_retained_space: Box::new(needs_retained_space),
             metrics: BudgetMetrics::default(),
         }
+    }
+
+    /// A response that needs more than `max_response_memory` is rejected.
+    pub(crate) fn resize(&self, bytes: u64, max_response_memory: u64) {
+        self.max_response_memory.store(max_response_memory, Relaxed);
+        self.pages.resize(bytes / 2, bytes / 2);
+        self.whole.resize(bytes / 2, max_response_memory);
     }
 }
 
@@ -119,8 +91,77 @@ impl Collect for ResponseBudget {
     fn collect_metrics(&self, scrape: &mut Scrape) {
         self.metrics.collect_metrics(scrape);
         report! { scrape,
-            Gauge "metastore_response_budget_bytes" = u64::from(self.pages.kib) << 11, "Bytes of memory for large responses that are not sent yet.";
-            Gauge "metastore_response_reserved_bytes" = self.pages.reserved_bytes() + self.whole.reserved_bytes(), "Bytes of that budget that are reserved.";
+            Gauge "metastore_response_budget_bytes" = self.pages.capacity() + self.whole.capacity(), "Bytes of memory for large responses that are not sent yet.";
+            Gauge "metastore_response_reserved_bytes" = self.pages.used() + self.whole.used(), "Bytes of that budget that are reserved.";
+        }
+    }
+}
+
+/// Memory or a thread for one response. It is released when this is dropped.
+pub(crate) struct Reservation {
+    budget: Arc<ResponseBudget>,
+    resource: Resource,
+}
+
+enum Resource {
+    Pooled(Permit),
+    /// Bytes outside the budget, with their part of [`VALUES_BYTES`] if they are a value.
+    Exempt(u64, Option<OwnedSemaphorePermit>),
+}
+
+impl Reservation {
+    /// Replaces the estimate by the size of the finished response.
+    pub(crate) fn set_size(&self, bytes: usize) {
+        if let Resource::Pooled(permit) = &self.resource {
+            permit.resize(bytes as u64);
+        }
+    }
+
+    /// Returns a future that resolves when the response must be cut off.
+    pub(crate) fn wait_stalled(
+        &self,
+        progress: &Arc<Progress>,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let (budget, demand, progress) =
+            (self.budget.clone(), self.demand(), Arc::downgrade(progress));
+        async move {
+            progress::wait_stalled(progress, budget.stall_timeout, demand).await;
+            budget.metrics.stalls.inc();
+        }
+    }
+
+    fn demand(&self) -> Box<dyn Fn() -> Demand + Send> {
+        let budget = self.budget.clone();
+        match &self.resource {
+            Resource::Pooled(permit) => {
+                let of_pool = permit.demand(budget.stall_timeout / progress::CHECKS_PER_TIMEOUT);
+                Box::new(move || {
+                    if (budget.needs_retained_space)() {
+                        Demand::Others
+                    } else {
+                        of_pool()
+                    }
+                })
+            }
+            Resource::Exempt(_, value) => {
+                let values = value.as_ref().map(|permit| permit.semaphore().clone());
+                Box::new(move || match &values {
+                    _ if budget.exempt_bytes.load(Relaxed) > budget.pages.capacity() / 2 => {
+                        Demand::Others
+                    }
+                    // A request that waits has taken the remaining permits.
+                    Some(values) if values.available_permits() == 0 => Demand::SameConnection,
+                    _ => Demand::None,
+                })
+            }
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        if let Resource::Exempt(bytes, _) = self.resource {
+            self.budget.exempt_bytes.fetch_sub(bytes, Relaxed);
         }
     }
 }
@@ -128,28 +169,22 @@ impl Collect for ResponseBudget {
 /// The share of one connection.
 pub(crate) struct ResponseShare {
     budget: Arc<ResponseBudget>,
-    pages: Pool,
-    whole: Pool,
-    values: Pool,
-    waiting_writes: Pool,
+    pages: PoolShare,
+    whole: PoolShare,
+    snapshots: PoolShare,
+    values: Arc<Semaphore>,
+    waiting_writes: Arc<Semaphore>,
     reader: Arc<Semaphore>,
-}
-
-/// Memory for one response. It is released when this is dropped.
-pub(crate) struct Reservation {
-    budget: Arc<ResponseBudget>,
-    _permits: [Option<OwnedSemaphorePermit>; 2],
-    /// The requests that wait for this memory; see [`Pool::waiting`].
-    waiting: Vec<watch::Sender<()>>,
 }
 
 impl ResponseShare {
     pub(crate) fn new(budget: Arc<ResponseBudget>) -> Self {
         Self {
-            pages: Pool::new(budget.pages.kib / PAGES_SHARE),
-            whole: Pool::new(budget.whole.kib / WHOLE_SHARE),
-            values: Pool::new(VALUES_KIB),
-            waiting_writes: Pool::new(WAITING_WRITES_KIB),
+            pages: budget.pages.share(),
+            whole: budget.whole.share(),
+            snapshots: budget.snapshots.share(),
+            values: Arc::new(Semaphore::new(VALUES_BYTES as usize)),
+            waiting_writes: Arc::new(Semaphore::new(WAITING_WRITES_KIB as usize)),
             reader: Arc::new(Semaphore::new(1)),
             budget,
         }
@@ -158,25 +193,30 @@ impl ResponseShare {
     /// Waits until a response may use this memory. The caller must not have another reservation, and must be polled while
     /// it waits.
     pub(crate) async fn reserve(&self, bytes: u64) -> Reservation {
-        let (share, member) = if bytes <= MAX_PAGE_MEMORY {
-            (&self.pages, &self.budget.pages)
+        let share = if bytes <= MAX_PAGE_MEMORY {
+            &self.pages
         } else {
-            (&self.whole, &self.budget.whole)
+            &self.whole
         };
-        let metrics = &self.budget.metrics;
-        let permits = [
-            share.take(bytes, metrics).await,
-            member.take(bytes, metrics).await,
-        ];
+        self.take(share, bytes).await
+    }
+
+    /// Waits until another snapshot may be sent.
+    pub(crate) async fn reserve_snapshot(&self) -> Reservation {
+        self.take(&self.snapshots, 1).await
+    }
+
+    async fn take(&self, share: &PoolShare, amount: u64) -> Reservation {
+        let permit = share.take(amount, &self.budget.metrics.waits).await;
         Reservation {
-            waiting: vec![share.waiting.clone(), member.waiting.clone()],
-            ..self.reservation(permits)
+            budget: self.budget.clone(),
+            resource: Resource::Pooled(permit),
         }
     }
 
     /// Like [`Self::reserve`], for a response of any size. Rejects one that would exhaust the member's memory even alone.
     pub(crate) async fn reserve_whole(&self, bytes: u64) -> Result<Reservation, RpcError> {
-        let limit = self.budget.max_response_memory;
+        let limit = self.budget.max_response_memory.load(Relaxed);
         if bytes > limit {
             let text = format!(
                 "etcdserver: response needs {bytes} bytes of memory, limit {limit}; request fewer keys"
@@ -191,31 +231,38 @@ impl ResponseShare {
         &self,
         size: usize,
     ) -> Result<OwnedSemaphorePermit, RpcError> {
-        self.waiting_writes
-            .try_take(size as u64)
-            .ok_or(TOO_MANY_REQUESTS)
+        let kib = size.div_ceil(1 << 10).min(WAITING_WRITES_KIB as usize) as u32;
+        let permit = self.waiting_writes.clone().try_acquire_many_owned(kib);
+        permit.map_err(|_| TOO_MANY_REQUESTS)
     }
 
     /// Returns a reservation for the value of a single key, unless the client has not read many earlier ones.
     pub(crate) fn try_reserve_value(&self, bytes: u64) -> Option<Reservation> {
-        Some(self.reservation([Some(self.values.try_take(bytes)?), None]))
+        let permit = self
+            .values
+            .clone()
+            .try_acquire_many_owned(value_permits(bytes));
+        Some(self.exempt(bytes, Some(permit.ok()?)))
     }
 
     /// Waits until the client has read earlier values. Other connections have no effect on that.
     pub(crate) async fn reserve_value(&self, bytes: u64) -> Reservation {
-        self.reservation([self.values.take(bytes, &self.budget.metrics).await, None])
+        self.budget.metrics.waits.inc();
+        let permit = self.values.clone().acquire_many_owned(value_permits(bytes));
+        // The semaphore is never closed.
+        self.exempt(bytes, permit.await.ok())
     }
 
-    /// Returns a reservation without memory, for a response that already exists.
-    pub(crate) fn unreserved(&self) -> Reservation {
-        self.reservation([None, None])
+    /// Counts a response that already exists.
+    pub(crate) fn count_existing(&self, bytes: usize) -> Reservation {
+        self.exempt(bytes as u64, None)
     }
 
-    fn reservation(&self, permits: [Option<OwnedSemaphorePermit>; 2]) -> Reservation {
+    fn exempt(&self, bytes: u64, value: Option<OwnedSemaphorePermit>) -> Reservation {
+        self.budget.exempt_bytes.fetch_add(bytes, Relaxed);
         Reservation {
             budget: self.budget.clone(),
-            _permits: permits,
-            waiting: Vec::new(),
+            resource: Resource::Exempt(bytes, value),
         }
     }
 
@@ -242,46 +289,44 @@ impl ResponseShare {
     }
 }
 
+fn value_permits(bytes: u64) -> u32 {
+    bytes.min(VALUES_BYTES.into()) as u32
+}
+
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-
     use futures::FutureExt;
 
     use super::*;
 
     const MIB: u64 = 1 << 20;
 
-    fn shares<const N: usize>() -> [ResponseShare; N] {
-        let budget = Arc::new(ResponseBudget::new(64 * MIB, u64::MAX, 2, Duration::MAX));
-        [(); N].map(|()| ResponseShare::new(budget.clone()))
+    fn share(needs_space: bool) -> ResponseShare {
+        let budget = ResponseBudget::new(2, Duration::ZERO, move || needs_space);
+        budget.resize(64 * MIB, u64::MAX);
+        ResponseShare::new(Arc::new(budget))
     }
 
-    #[test]
-    fn a_connection_waits_at_its_share_while_others_go_on() {
-        let [greedy, other] = shares();
-        let mut pages: Vec<_> = std::iter::from_fn(|| greedy.reserve(MIB).now_or_never()).collect();
-        assert_eq!(pages.len(), 4);
-        assert!(
-            greedy.try_reserve_value(MIB).is_some(),
-            "single keys do not wait for lists"
-        );
-        assert!(other.reserve(MIB).now_or_never().is_some());
-        pages.pop();
-        assert!(greedy.reserve(MIB).now_or_never().is_some());
+    #[tokio::test]
+    async fn unread_values_are_needed_only_if_there_are_many() {
+        let share = share(false);
+        let value = share.try_reserve_value(10 * MIB).unwrap();
+        assert_eq!(value.demand()(), Demand::None);
+        let existing = share.count_existing(7 << 20);
+        assert_eq!(value.demand()(), Demand::Others);
+        drop(existing);
+        let mut next = share.reserve_value(10 * MIB).boxed();
+        assert!((&mut next).now_or_never().is_none());
+        assert_eq!(value.demand()(), Demand::SameConnection);
     }
 
-    #[test]
-    fn a_response_beyond_the_budget_runs_alone_and_connections_take_turns() {
-        let [first, second] = shares();
-        let running = first.reserve(500 * MIB).now_or_never().unwrap();
-        let mut again = pin!(first.reserve(500 * MIB));
-        let mut other = pin!(second.reserve(5 * MIB));
-        assert!(again.as_mut().now_or_never().is_none() && other.as_mut().now_or_never().is_none());
-        assert!(second.reserve(MIB).now_or_never().is_some(), "pages go on");
-        drop(running);
-        assert!(again.as_mut().now_or_never().is_none());
-        drop(other.now_or_never().expect("its turn"));
-        assert!(again.now_or_never().is_some());
+    #[tokio::test]
+    async fn a_snapshot_is_needed_if_the_member_lacks_space() {
+        for (needs_space, demand) in [(false, Demand::None), (true, Demand::Others)] {
+            assert_eq!(
+                share(needs_space).reserve_snapshot().await.demand()(),
+                demand
+            );
+        }
     }
 }

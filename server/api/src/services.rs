@@ -51,7 +51,6 @@ pub(crate) type LargeReply = Result<UnaryResponse, RpcError>;
 /// What single services need. [`crate::Options`] describes the settings.
 pub(crate) struct Options {
     pub(crate) watch_progress_interval: Duration,
-    pub(crate) snapshot_read_timeout: Duration,
     pub(crate) read_peer_urls: ReadPeerUrls,
     pub(crate) bcrypt_cost: u32,
     pub(crate) clients: Arc<Clients>,
@@ -129,8 +128,6 @@ impl Services {
                 authorizer: authorizer.clone(),
                 proposer: proposer.clone(),
                 metrics: metrics.clone(),
-                snapshots: Arc::new(Semaphore::new(maintenance::MAX_CONCURRENT_SNAPSHOTS)),
-                snapshot_read_timeout: options.snapshot_read_timeout,
             },
             auth: auth::AuthService {
                 node: node.clone(),

@@ -1,7 +1,7 @@
 //! The response of a unary method, and how a large one is sent.
 //!
 //! Guarantees: a large response keeps its reservation until the connection has written its last byte, or until it is cut
-//! off because its client has stopped reading.
+//! off because others wait for its slow client.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::response_budget::{MAX_UNCOUNTED_BYTES, Progress, Reservation};
 const SLICE_BYTES: usize = 64 << 10;
 /// The slices of a larger buffer are copied, because the connection can keep a slice after the response was cut off.
 const MAX_SHARED_BYTES: usize = 2 << 20;
-/// A message that is converted as a whole needs this multiple of its size: its parts, one buffer, and its JSON.
-const CONVERSION_FACTOR: u64 = 4;
+/// A list that is compressed needs this multiple of its size: its parts, and a buffer that grows.
+const COMPRESSION_FACTOR: u64 = 3;
 
 pub(crate) struct UnaryResponse {
     /// The message, or its start. Its prefix has the length of the whole.
@@ -88,29 +88,37 @@ impl UnaryResponse {
         self.large.is_none() && self.message.len() <= MAX_UNCOUNTED_BYTES
     }
 
-    /// Reads the rest of the message, for a caller that needs all of it at once.
+    /// Returns the message or its start, the rest, and their memory.
+    pub(crate) fn into_parts(
+        self,
+        connection: &ConnectionState,
+    ) -> (EncodedMessage, Option<UnreadKeys>, Reservation) {
+        match self.large {
+            Some(large) => (self.message, large.unread, large.reservation),
+            None => {
+                let reservation = connection.responses.count_existing(self.message.len());
+                (self.message, None, reservation)
+            }
+        }
+    }
+
+    /// Reads the rest of the message, for a caller that compresses or decodes it.
     pub(crate) async fn into_whole(
         self,
         connection: &ConnectionState,
     ) -> Result<(EncodedMessage, Reservation), RpcError> {
         let length = self.len() as u64;
-        let Some(LargeResponse {
-            reservation,
-            unread,
-        }) = self.large.map(|large| *large)
-        else {
-            return Ok((self.message, connection.responses.unreserved()));
-        };
+        let (message, unread, reservation) = self.into_parts(connection);
         let Some(unread) = unread else {
-            return Ok((self.message, reservation));
+            return Ok((message, reservation));
         };
         // A request that waits must not block the pages of others.
         drop(reservation);
         let reservation = connection
             .responses
-            .reserve_whole(CONVERSION_FACTOR * length)
+            .reserve_whole(COMPRESSION_FACTOR * length)
             .await?;
-        let mut chunks = self.message.into_chunks();
+        let mut chunks = message.into_chunks();
         let head = chunks.next().unwrap_or_default();
         let rest = stream::iter(chunks.map(Ok)).chain(unread.parts);
         Ok((
@@ -119,22 +127,22 @@ impl UnaryResponse {
         ))
     }
 
-    /// Creates the gRPC response. Must be called by the request, which is cancelled if its client stops reading.
+    /// Creates the gRPC response. Must be called by the request, which is cancelled if others wait for its slow client.
     pub(crate) async fn into_large_grpc(
         self,
         encoding: Encoding,
         connection: &ConnectionState,
     ) -> Result<Response<Body>, RpcError> {
         let length = self.len();
-        let (message, unread, reservation) = match self.large {
-            Some(large) if encoding == Encoding::Identity => {
-                (self.message, large.unread, large.reservation)
-            }
-            large => {
-                let (message, reservation) = Self { large, ..self }.into_whole(connection).await?;
-                (encoding.encode(message).await, None, reservation)
-            }
+        let (message, unread, reservation) = if encoding == Encoding::Identity {
+            self.into_parts(connection)
+        } else {
+            let (message, reservation) = self.into_whole(connection).await?;
+            (encoding.encode(message).await, None, reservation)
         };
+        if unread.is_none() {
+            reservation.set_size(message.len());
+        }
         let unread = stream::iter(unread).flat_map(|unread| unread.parts);
         let parts = stream::iter(message.into_chunks().map(Ok)).chain(unread);
         let parts = send_reserved(parts, reservation).err_into();
@@ -151,14 +159,31 @@ impl<G> AsRef<[u8]> for Slice<G> {
     }
 }
 
+/// Copies a huge message of a stream into slices. The connection would take one buffer at once, so that the stream would end and
+/// release its reservation before the client has read anything.
+pub(crate) fn slice_if_huge(message: EncodedMessage, progress: &Arc<Progress>) -> EncodedMessage {
+    if message.len() <= MAX_SHARED_BYTES {
+        return message;
+    }
+    let mut chunks = message.into_chunks();
+    let (head, mut slices) = (chunks.next().unwrap_or_default(), Vec::new());
+    for chunk in chunks {
+        slices.extend(chunk.chunks(SLICE_BYTES).map(|slice| {
+            let unwritten = progress.start_part(slice.len());
+            Bytes::from_owner(Slice(Bytes::copy_from_slice(slice), unwritten))
+        }));
+    }
+    EncodedMessage::from_chunks(head, slices)
+}
+
 /// Returns the slices of a body. It ends only after the connection has written them, so that the request can be cancelled
 /// until then. Must be called by that request.
-pub(crate) fn send_reserved<E: Send + 'static>(
-    parts: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+pub(crate) fn send_reserved(
+    parts: impl Stream<Item = Result<Bytes, RpcError>> + Send + 'static,
     reservation: Reservation,
-) -> impl Stream<Item = Result<Bytes, E>> + Send + 'static {
+) -> impl Stream<Item = Result<Bytes, RpcError>> + Send + 'static {
     let progress = Arc::<Progress>::default();
-    cancel_when(reservation.wait_stalled(&progress, false));
+    cancel_when(reservation.wait_stalled(&progress));
     let sliced = parts.map_ok(|part| {
         let starts = (0..part.len()).step_by(SLICE_BYTES);
         stream::iter(starts.map(move |start| {
@@ -171,9 +196,10 @@ pub(crate) fn send_reserved<E: Send + 'static>(
         }))
     });
     let counted = progress.clone();
-    let slices = sliced
-        .try_flatten()
-        .map_ok(move |slice| Bytes::from_owner(Slice(slice, counted.start_part())));
+    let slices = sliced.try_flatten().map_ok(move |slice| {
+        let unwritten = counted.start_part(slice.len());
+        Bytes::from_owner(Slice(slice, unwritten))
+    });
     let end = stream::once(async move {
         progress.wait_all_written().await;
         drop(reservation);

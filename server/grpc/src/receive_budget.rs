@@ -1,14 +1,14 @@
 //! Limits partially received requests.
 //!
-//! Guarantees: their total size over all connections is limited, and so is the time for receiving each of them, even if
-//! a client starts many requests and finishes none. One connection can use at most as much as it leaves to the others.
+//! Guarantees: their total size over all connections is limited, even if a client starts many requests and finishes none. One
+//! connection can use at most as much as it leaves to the others. A slow request fails only while the budget is scarce.
 //! Requests that fit into one HTTP/2 frame are not counted.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::Sleep;
@@ -19,9 +19,11 @@ use crate::status::Status;
 /// one connection. Complete requests are limited elsewhere.
 static RECEIVE_BUDGET: ReceiveBudget = ReceiveBudget::new(256 << 20);
 
-/// Maximum time between the start and the end of a message, so that a stalled client cannot block memory that others
-/// need.
+/// Maximum time between the start and the end of a message while the budget is scarce, so that a stalled client cannot block
+/// memory that others need.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The budget is scarce for a message while the others use this fraction of it.
+const SCARCE_SHARE: usize = 8;
 
 /// The bytes that the requests of one connection use. Clones belong to the same connection.
 #[derive(Clone, Default)]
@@ -52,10 +54,14 @@ impl PartialRequest {
 
     /// Returns an error when the message has not arrived in time.
     pub fn poll_timeout(&mut self, context: &mut Context<'_>) -> Poll<Status> {
-        self.overdue
-            .as_mut()
-            .poll(context)
-            .map(|()| Status::RECEIVE_TIMEOUT)
+        loop {
+            ready!(self.overdue.as_mut().poll(context));
+            let BudgetGuard { budget, bytes, .. } = self.guard;
+            if budget.reserved.load(Ordering::Relaxed) - bytes >= budget.max / SCARCE_SHARE {
+                return Poll::Ready(Status::RECEIVE_TIMEOUT);
+            }
+            self.overdue.set(tokio::time::sleep(RECEIVE_TIMEOUT));
+        }
     }
 }
 
@@ -123,15 +129,24 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_incomplete_message_times_out() {
-        let mut partial_request =
-            PartialRequest::start(&ConnectionBudget::default(), 10).expect("free capacity");
+    async fn an_incomplete_message_times_out_only_while_the_budget_is_scarce() {
+        static BUDGET: ReceiveBudget = ReceiveBudget::new(8_000);
+        let reserve = |bytes| {
+            BUDGET
+                .reserve(&ConnectionBudget::default(), bytes)
+                .expect("free capacity")
+        };
+        let mut partial_request = PartialRequest {
+            guard: reserve(10),
+            overdue: Box::pin(tokio::time::sleep(RECEIVE_TIMEOUT)),
+        };
         partial_request.grow(1_000).expect("free capacity");
         assert_eq!(partial_request.guard.bytes, 2_000);
-        let since = tokio::time::Instant::now();
-        let status = std::future::poll_fn(|context| partial_request.poll_timeout(context)).await;
-        assert_eq!(status, Status::RECEIVE_TIMEOUT);
-        assert!(since.elapsed() >= RECEIVE_TIMEOUT);
+        let mut overdue = std::future::poll_fn(|context| partial_request.poll_timeout(context));
+        let alone = tokio::time::timeout(10 * RECEIVE_TIMEOUT, &mut overdue);
+        alone.await.expect_err("no other request needs memory");
+        let _other = reserve(1_000);
+        assert_eq!(overdue.await, Status::RECEIVE_TIMEOUT);
     }
 
     #[test]

@@ -33,7 +33,7 @@ const MAX_MESSAGE_BYTES: usize = 4 << 20;
 /// limit, `--max-txn-ops`, which the proxy does not know. An encoded operation can have two bytes, and needs a hundred times
 /// as much when it is decoded.
 const MAX_NESTED_MESSAGES: usize = 100_000;
-/// Maximum time between the start and the end of a message.
+/// Maximum time between the start and the end of a message while memory is scarce.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct MessageReader {
@@ -112,9 +112,17 @@ impl MessageReader {
                 // The client of a stream can pause between two messages.
                 self.chunks.next().await
             } else {
-                let deadline = *deadline.get_or_insert_with(|| Instant::now() + RECEIVE_TIMEOUT);
-                let chunk = timeout_at(deadline, self.chunks.next()).await;
-                chunk.map_err(|_| Status::unavailable("etcdserver: request timed out"))?
+                let time = *deadline.get_or_insert_with(|| Instant::now() + RECEIVE_TIMEOUT);
+                match timeout_at(time, self.chunks.next()).await {
+                    Ok(chunk) => chunk,
+                    Err(_) if self.memory.is_scarce() => {
+                        return Err(Status::unavailable("etcdserver: request timed out"));
+                    }
+                    Err(_) => {
+                        deadline = None;
+                        continue;
+                    }
+                }
             };
             match chunk {
                 Some(Ok(chunk)) => {
@@ -271,10 +279,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_incomplete_message_times_out() {
+    async fn an_incomplete_message_times_out_only_while_memory_is_scarce() {
         let start = futures::stream::iter([Ok::<_, Status>(vec![0_u8, 0])]);
         let stalled = Body::from_stream(start.chain(futures::stream::pending()));
-        let mut body = checked_txn(stalled).into_data_stream();
+        let limit = Arc::<MemoryLimit>::default();
+        let [own, other] = [limit.clone(), limit].map(RequestMemory::new);
+        let mut body =
+            checked(stalled, TxnRequest::DESCRIPTION, true, own.into()).into_data_stream();
+        let alone = tokio::time::timeout(10 * RECEIVE_TIMEOUT, body.next());
+        alone.await.expect_err("no other request needs memory");
+        other.reserve(32 << 20).expect("free capacity");
         let error = body.next().await.expect("an error").expect_err("a timeout");
         assert!(error.to_string().contains("request timed out"), "{error}");
     }

@@ -40,6 +40,12 @@ impl RequestMemory {
         }
     }
 
+    /// Returns whether the other requests use an eighth of the limit.
+    pub(crate) fn is_scarce(&self) -> bool {
+        let used = self.limit.used.load(Ordering::Relaxed);
+        used.saturating_sub(self.bytes.load(Ordering::Relaxed)) >= self.limit.max / 8
+    }
+
     /// Reserves memory for a message, unless the request has already reserved as much.
     ///
     /// # Errors

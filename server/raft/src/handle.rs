@@ -194,6 +194,11 @@ impl RaftHandle {
         self.replica.shared.watch_leadership()
     }
 
+    /// Returns whether commands that need disk space are rejected.
+    pub fn is_disk_full(&self) -> bool {
+        self.replica.disk_space.is_full()
+    }
+
     pub fn log_indexes(&self) -> LogIndexes {
         let committed = self.replica.committed().map_or(0, |index| index + 1);
         let applied = self.replica.shared.applied();

@@ -26,10 +26,7 @@ use crate::jwt::{self, Jwt};
 use crate::profiles::ProcessProfiler;
 use crate::trace_export::TraceExporter;
 
-/// Maximum time that a client may take for one MiB of a snapshot. Until it has finished, compacted data stays on the
-/// disk.
-const SNAPSHOT_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time without progress after which a large response is cut off, so that its memory is released.
+/// Time in which a client must read one MiB of a large response or a snapshot, if others wait for it.
 const RESPONSE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The opened ports. Clients can connect before the member is ready, as with etcd, and wait for it to serve them.
@@ -228,7 +225,6 @@ fn client_api_options(
         slow_read: config.raft.slow_apply,
         features: features(config),
         watch_progress_interval: config.watch_progress_interval,
-        snapshot_read_timeout: SNAPSHOT_CLIENT_TIMEOUT,
         response_memory_bytes: config.memory.response_bytes(),
         max_response_memory_bytes: config.memory.max_response_bytes(),
         response_stall_timeout: RESPONSE_STALL_TIMEOUT,

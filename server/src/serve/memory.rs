@@ -21,7 +21,7 @@ pub(super) async fn follow_limit(mut budget: MemoryBudget, node: Node, client_ap
         };
         let sizes = budget.store_sizes();
         node.resize_memory(sizes, budget.write_queue_bytes()).await;
-        let _ = &client_api;
+        client_api.resize_response_budget(budget.response_bytes(), budget.max_response_bytes());
         tracing::info!(
             limit_bytes = budget.limit.bytes(),
             engine_memory_bytes = sizes.engine_bytes,

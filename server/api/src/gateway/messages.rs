@@ -160,6 +160,16 @@ fn invalid(error: String) -> RpcError {
     RpcError::with_text(Code::InvalidArgument, error)
 }
 
+/// Makes incomplete messages time out. All tests share the budget, so this is never undone.
+#[cfg(test)]
+pub(super) fn make_budget_scarce() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        let request = PartialRequest::start(&ConnectionBudget::default(), 32 << 20);
+        Box::leak(Box::new(request.expect("free capacity")));
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -229,6 +239,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn incomplete_messages_time_out_and_idle_streams_do_not() {
+        make_budget_scarce();
         let connection_budget = ConnectionBudget::default();
         let since = Instant::now();
         let result = stalled("{\"ID\":", &connection_budget).into_first().await;
@@ -243,6 +254,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unfinished_bodies_count_towards_the_connection_budget() {
+        make_budget_scarce();
         let connection_budget = ConnectionBudget::default();
         let other_requests =
             std::iter::from_fn(|| PartialRequest::start(&connection_budget, UNMETERED_BYTES).ok());

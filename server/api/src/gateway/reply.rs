@@ -1,19 +1,20 @@
 //! Creates responses like grpc-gateway (`runtime/{handler,errors}.go`).
 
-use std::convert::Infallible;
 use std::future::poll_fn;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{self, StreamExt};
+use futures::stream::{self, StreamExt, TryStreamExt};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};
 use metastore_grpc::{Body, Code, EncodedMessage, StreamBody};
 use metastore_proto::description::Message;
 
 use super::json::{Escape, JsonEncoder};
+use crate::connection::{ConnectionState, cancel_when};
 use crate::error::RpcError;
-use crate::response_budget::{MAX_UNCOUNTED_BYTES, Reservation};
-use crate::unary_response::send_reserved;
+use crate::response_budget::MAX_UNCOUNTED_BYTES;
+use crate::unary_response::{UnaryResponse, send_reserved};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// The metadata in every response with a message.
@@ -26,39 +27,65 @@ const OFFLOAD_BYTES: usize = 1 << 20;
 const NOT_READABLE: RpcError =
     RpcError::new(Code::Internal, "the response cannot be written as JSON");
 
-/// Creates the response of a unary method. A large one is converted on a thread for blocking work.
+/// Creates the response of a unary method. A list that is sent as it is read is converted part by part.
 pub(super) async fn unary(
     descriptor: &'static Message,
-    response: EncodedMessage,
-    reservation: Reservation,
-) -> Response<Body> {
-    let message = response.message();
-    drop(response);
-    let is_long = message.len() > OFFLOAD_BYTES;
-    let write = move || {
-        let mut json = JsonEncoder::new(Escape::Plain, 2 * message.len());
-        json.message(descriptor, &message)?;
-        Some(json.finish())
-    };
-    let json = if is_long {
-        metastore_blocking::spawn_blocking(write)
-            .await
-            .ok()
-            .flatten()
+    response: UnaryResponse,
+    connection: &Arc<ConnectionState>,
+) -> Result<Response<Body>, RpcError> {
+    let (start, unread, reservation) = response.into_parts(connection);
+    let message = start.message();
+    drop(start);
+    let mut json = if message.len() > OFFLOAD_BYTES {
+        connection
+            .responses
+            .read(move || to_json(descriptor, &message))
+            .await?
     } else {
-        write()
+        to_json(descriptor, &message)?
     };
-    match json {
-        Some(json) if json.len() <= MAX_UNCOUNTED_BYTES => ok_response(Body::document(json)),
-        Some(json) => {
-            let slices = send_reserved(
-                stream::iter([Ok::<_, Infallible>(json.into())]),
-                reservation,
-            );
-            ok_response(Body::pieces(slices.map(|Ok(slice)| slice)))
+    let parts = match unread {
+        None if json.len() <= MAX_UNCOUNTED_BYTES => return Ok(ok_response(Body::document(json))),
+        None => {
+            reservation.set_size(json.len());
+            stream::iter([Ok(json.into())]).boxed()
         }
-        None => error_response(&NOT_READABLE),
-    }
+        Some(unread) => {
+            // The key-values are the only array of a list.
+            let array_end = json.iter().rposition(|byte| *byte == b']');
+            let end = json.split_off(array_end.ok_or(NOT_READABLE)?);
+            let connection = connection.clone();
+            let rest = unread.parts.and_then(move |part| {
+                connection
+                    .responses
+                    .read(move || further_elements(descriptor, &part))
+            });
+            let [start, end] = [json, end].map(|text| stream::iter([Ok(text.into())]));
+            start.chain(rest).chain(end).boxed()
+        }
+    };
+    let slices = send_reserved(parts, reservation).then(|slice| async {
+        if let Ok(slice) = slice {
+            return slice;
+        }
+        // The status is already sent, and the client must not take the body for complete.
+        cancel_when(async {});
+        std::future::pending().await
+    });
+    Ok(ok_response(Body::pieces(slices)))
+}
+
+fn to_json(descriptor: &Message, message: &[u8]) -> Result<Vec<u8>, RpcError> {
+    let mut json = JsonEncoder::new(Escape::Plain, 2 * message.len());
+    json.message(descriptor, message).ok_or(NOT_READABLE)?;
+    Ok(json.finish())
+}
+
+fn further_elements(descriptor: &Message, part: &[u8]) -> Result<Bytes, RpcError> {
+    let mut json = JsonEncoder::new(Escape::Plain, 2 * part.len());
+    json.further_elements(descriptor, part)
+        .ok_or(NOT_READABLE)?;
+    Ok(json.finish().into())
 }
 
 pub(super) fn error_response(rpc_error: &RpcError) -> Response<Body> {

@@ -26,6 +26,8 @@ use metastore_grpc::Body;
 use metastore_transport::http_response::http_error;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
 use super::messages::BodyText;
@@ -164,21 +166,23 @@ async fn run_socket<S>(
         let mut body = super::respond(interceptor, &Method::POST, path, headers, connection, text)
             .await
             .into_body();
-        let (mut line, mut is_done) = (Vec::new(), false);
-        while !is_done {
-            // A large response arrives in slices, and the only one of a unary method has no line break.
-            match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-                Some(Ok(frame)) => line.extend_from_slice(&frame.into_data().unwrap_or_default()),
-                _ => is_done = true,
+        let mut kind = Data::Text;
+        loop {
+            // The slices of a large response become fragments. The only message of a unary method has no line break.
+            let mut text = match poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+                Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
+                None if kind == Data::Continue => Bytes::new(),
+                _ => break,
+            };
+            let is_line = text.ends_with(b"\n");
+            text.truncate(text.len() - usize::from(is_line));
+            let is_final = is_line || body.is_end_stream();
+            // The slice counts as unread as long as `text` exists.
+            let fragment = Frame::message(text.clone(), OpCode::Data(kind), is_final);
+            if sender.send(Message::Frame(fragment)).await.is_err() {
+                return;
             }
-            if line.pop_if(|byte| *byte == b'\n').is_some() || is_done && !line.is_empty() {
-                let Ok(text) = std::mem::take(&mut line).try_into() else {
-                    return;
-                };
-                if sender.send(Message::Text(text)).await.is_err() {
-                    return;
-                }
-            }
+            kind = if is_final { Data::Text } else { Data::Continue };
         }
         // The client may already be disconnected.
         let _ = sender.close().await;

@@ -1,16 +1,19 @@
-//! Detects a client that has stopped reading a response.
+//! Decides when a client reads a response too slowly.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::{Reservation, ResponseBudget};
+use super::pool::Demand;
 
 /// Number of checks within the timeout.
-const CHECKS_PER_TIMEOUT: u32 = 10;
+pub(super) const CHECKS_PER_TIMEOUT: u32 = 30;
+/// What a client must read within the timeout while other connections wait.
+const MIN_BYTES_PER_TIMEOUT: u64 = 1 << 20;
 
-/// Counts the parts of a response that the connection has got, and those that it has written.
+/// Counts the bytes of a response that the connection has got, and those that it has written.
 #[derive(Default)]
 pub(crate) struct Progress {
     started: AtomicU64,
@@ -19,12 +22,12 @@ pub(crate) struct Progress {
 }
 
 /// Counts a part as written when it is dropped.
-pub(crate) struct UnwrittenPart(Arc<Progress>);
+pub(crate) struct UnwrittenPart(Arc<Progress>, u64);
 
 impl Progress {
-    pub(crate) fn start_part(self: &Arc<Self>) -> UnwrittenPart {
-        self.started.fetch_add(1, SeqCst);
-        UnwrittenPart(self.clone())
+    pub(crate) fn start_part(self: &Arc<Self>, bytes: usize) -> UnwrittenPart {
+        self.started.fetch_add(bytes as u64, SeqCst);
+        UnwrittenPart(self.clone(), bytes as u64)
     }
 
     pub(crate) async fn wait_all_written(&self) {
@@ -40,48 +43,94 @@ impl Progress {
 
 impl Drop for UnwrittenPart {
     fn drop(&mut self) {
-        self.0.written.fetch_add(1, SeqCst);
+        self.0.written.fetch_add(self.1, SeqCst);
         if !self.0.has_unwritten() {
             self.0.changed.notify_one();
         }
     }
 }
 
-impl Reservation {
-    /// Returns a future that resolves when no part has been written for the timeout, although there is one. If `is_stream`,
-    /// it resolves only while another request needs the memory: a client may pause between the messages of a stream.
-    pub(crate) fn wait_stalled(
-        &self,
-        progress: &Arc<Progress>,
-        is_stream: bool,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        let waiting = self.waiting.clone();
-        let is_needed = move || !is_stream || waiting.iter().any(|pool| pool.receiver_count() > 0);
-        wait_stalled(self.budget.clone(), Arc::downgrade(progress), is_needed)
+/// Counts the checks since a client has last read a number of bytes.
+#[derive(Default)]
+struct Pace {
+    written: u64,
+    checks: u32,
+}
+
+impl Pace {
+    /// Returns whether the client has not read `min_bytes` within the timeout. Time without anything to read does not count.
+    fn check(&mut self, progress: &Progress, min_bytes: u64) -> bool {
+        let written = progress.written.load(SeqCst);
+        if written >= self.written + min_bytes {
+            *self = Self { written, checks: 0 };
+        } else if progress.has_unwritten() {
+            self.checks = self.checks.saturating_add(1);
+        }
+        self.checks >= CHECKS_PER_TIMEOUT
     }
 }
 
-async fn wait_stalled(
-    budget: Arc<ResponseBudget>,
+/// Resolves when the client is slow while others wait, or reads nothing while its own connection waits: the responses of one
+/// connection slow each other down.
+pub(super) async fn wait_stalled(
     progress: Weak<Progress>,
-    is_needed: impl Fn() -> bool,
+    timeout: Duration,
+    demand: impl Fn() -> Demand,
 ) {
-    let (mut last_written, mut idle_checks) = (0, 0);
-    while idle_checks < CHECKS_PER_TIMEOUT || !is_needed() {
-        tokio::time::sleep(budget.stall_timeout / CHECKS_PER_TIMEOUT).await;
+    let (mut slow, mut stopped) = (Pace::default(), Pace::default());
+    loop {
+        tokio::time::sleep(timeout / CHECKS_PER_TIMEOUT).await;
         let Some(progress) = progress.upgrade() else {
             return std::future::pending().await;
         };
-        let written = progress.written.load(SeqCst);
-        let is_idle = progress.has_unwritten() && written == last_written;
-        (last_written, idle_checks) = (
-            written,
-            if is_idle {
-                idle_checks.saturating_add(1)
-            } else {
-                0
-            },
-        );
+        let min_demand = if stopped.check(&progress, 1) {
+            Demand::SameConnection
+        } else {
+            Demand::Others
+        };
+        if slow.check(&progress, MIN_BYTES_PER_TIMEOUT) && demand() >= min_demand {
+            return;
+        }
     }
-    budget.metrics.stalls.inc();
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Returns whether a client is cut off that needs this time for each part of 100 KiB.
+    async fn is_cut_off(part_millis: u64, demand: Demand) -> bool {
+        let progress = Arc::<Progress>::default();
+        let reading = async {
+            for _ in 0..30 {
+                // The member needs this time to read the part.
+                sleep(Duration::from_secs(60)).await;
+                let _unwritten = progress.start_part(100 << 10);
+                sleep(Duration::from_millis(part_millis)).await;
+            }
+        };
+        tokio::select! {
+            () = reading => false,
+            () = wait_stalled(Arc::downgrade(&progress), Duration::from_secs(30), || demand) => true,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_cut_off_only_if_it_is_slow_and_another_request_waits() {
+        for (part_millis, demand, expected) in [
+            (100_000, Demand::None, false),
+            (27_000, Demand::SameConnection, false),
+            (33_000, Demand::SameConnection, true),
+            (2_300, Demand::Others, false),
+            (3_300, Demand::Others, true),
+        ] {
+            assert_eq!(
+                is_cut_off(part_millis, demand).await,
+                expected,
+                "{part_millis}"
+            );
+        }
+    }
 }

@@ -3,7 +3,6 @@
 mod snapshot;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use metastore_grpc::{EncodedMessage, decode};
@@ -17,7 +16,6 @@ use metastore_proto::etcdserverpb::{
     MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
 };
 use metastore_state_machine::Response;
-use tokio::sync::Semaphore;
 
 use super::proposer::Proposer;
 use super::{Reply, current_header};
@@ -25,15 +23,11 @@ use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, unexpected_response_error};
 use crate::metrics::Metrics;
 
-pub(super) use snapshot::MAX_CONCURRENT_SNAPSHOTS;
-
 pub(super) struct MaintenanceService {
     pub(super) node: Node,
     pub(super) authorizer: Authorizer,
     pub(super) proposer: Proposer,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) snapshots: Arc<Semaphore>,
-    pub(super) snapshot_read_timeout: Duration,
 }
 
 impl MaintenanceService {

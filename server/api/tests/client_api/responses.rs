@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::{SinkExt, StreamExt};
 use metastore_api::Options;
 use metastore_grpc::EncodedMessage;
 use metastore_metrics::Collect;
-use metastore_proto::etcdserverpb::RangeRequest;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use metastore_proto::requests::{IntoOp, all, get, put, txn};
+use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use metastore_proto::requests::{IntoOp, all, delete_range, get, put, txn};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::transport::{Channel, Endpoint};
@@ -21,6 +22,8 @@ const BUDGET: u64 = 32 << 20;
 const KEYS: usize = 100;
 const VALUE_BYTES: usize = 100_000;
 const NEVER: Duration = Duration::from_secs(3600);
+pub(crate) const WAITS: &str = "metastore_response_waits_total";
+pub(crate) const STALLS: &str = "metastore_response_stalls_total";
 const RESERVED: &str = "metastore_response_reserved_bytes";
 
 async fn start(response_stall_timeout: Duration) -> (TestServer, KvClient<Channel>) {
@@ -81,7 +84,7 @@ async fn send_unread(
     calls
 }
 
-async fn wait_for(server: &TestServer, metric: &str, condition: impl Fn(f64) -> bool) {
+pub(crate) async fn wait_for(server: &TestServer, metric: &str, condition: impl Fn(f64) -> bool) {
     let since = Instant::now();
     while !condition(server.api.metric(metric)) {
         assert!(
@@ -134,6 +137,14 @@ async fn a_list_that_is_sent_as_it_is_read_is_complete() {
     let mut json = String::new();
     stream.read_to_string(&mut json).await.expect("a response");
     assert_eq!(json.matches("mod_revision").count(), 15);
+
+    let stream = tokio::net::TcpStream::connect(server.address()).await;
+    let opening =
+        tokio_tungstenite::client_async("ws://localhost/v3/kv/range", stream.expect("connects"));
+    let (mut socket, _) = opening.await.expect("a WebSocket");
+    socket.send(body.into()).await.expect("writes");
+    let message = socket.next().await.expect("a message").expect("complete");
+    assert!(json.ends_with(&format!("\r\n\r\n{message}")));
     wait_for(&server, RESERVED, |bytes| bytes == 0.0).await;
 }
 
@@ -151,23 +162,34 @@ async fn responses_that_are_built_as_a_whole_are_counted_or_rejected() {
         ..all()
     };
     let _unread = send_unread(&server, "RangeStream", &by_revision, 2).await;
-    wait_for(&server, RESERVED, |bytes| bytes == (BUDGET / 2) as f64).await;
+    wait_for(&server, RESERVED, |bytes| bytes > (BUDGET / 2) as f64).await;
+    let taking = DeleteRangeRequest {
+        prev_kv: true,
+        ..delete_range("000", "030")
+    };
+    let taken = kv
+        .delete_range(taking)
+        .await
+        .expect("served beside the list");
+    assert_eq!(taken.into_inner().prev_kvs.len(), 30);
+    assert!(server.api.metric(RESERVED) > (BUDGET / 2) as f64);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_do_not_read_use_only_their_share_and_delay_no_small_request() {
     let (server, mut kv) = start(NEVER).await;
-    let unread = [
-        send_unread(&server, "Range", &all(), 20).await,
-        send_unread(&server, "RangeStream", &all(), 20).await,
-        send_unread(&server, "Range", &sorted(), 20).await,
-    ];
-    wait_for(&server, "metastore_response_waits_total", |waits| {
-        waits == 57.0
-    })
-    .await;
-    let reserved = (2 + 2 + 16) << 20;
-    wait_for(&server, RESERVED, |bytes| bytes == f64::from(reserved)).await;
+    let (mut unread, mut waiting) = (Vec::new(), 0);
+    for (method, request, served) in [
+        ("Range", all(), 2),
+        ("RangeStream", all(), 2),
+        ("Range", sorted(), 1),
+    ] {
+        unread.push(send_unread(&server, method, &request, 20).await);
+        waiting += 20 - served;
+        wait_for(&server, WAITS, |waits| waits == f64::from(waiting)).await;
+    }
+    // Four lists in parts, and one whose estimate is replaced by its size.
+    wait_for(&server, RESERVED, |bytes| bytes as u64 >> 20 == 4 * 2 + 9).await;
     assert_eq!(
         kv.range(all())
             .await
@@ -178,12 +200,12 @@ async fn clients_that_do_not_read_use_only_their_share_and_delay_no_small_reques
         KEYS
     );
 
-    // These use up the rest of the budget.
+    // These use up the rest of the half for pages.
     let mut more = Vec::new();
     for _ in 0..8 {
         more.push(send_unread(&server, "Range", &all(), 1).await);
     }
-    wait_for(&server, RESERVED, |bytes| bytes == BUDGET as f64).await;
+    wait_for(&server, RESERVED, |bytes| bytes as u64 >> 20 == 8 * 2 + 9).await;
     kv.put(put("neighbour", "1")).await.expect("a put");
     kv.range(get("000")).await.expect("a large value");
     kv.range(RangeRequest {
@@ -197,8 +219,8 @@ async fn clients_that_do_not_read_use_only_their_share_and_delay_no_small_reques
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn responses_without_progress_are_cut_off_and_streams_only_if_others_wait() {
-    let (server, mut kv) = start(Duration::from_secs(2)).await;
+async fn unread_responses_are_cut_off_only_if_a_request_waits_for_their_memory() {
+    let (server, mut kv) = start(Duration::from_millis(300)).await;
     let mut paused = server
         .kv()
         .await
@@ -210,22 +232,16 @@ async fn responses_without_progress_are_cut_off_and_streams_only_if_others_wait(
     let _unread = [
         send_unread(&server, "Range", &all(), 1).await,
         send_unread(&server, "Range", &get("000"), 1).await,
-        send_unread(&server, "Txn", &writing, 1).await,
-        // The second one waits for the share of the first.
-        send_unread(&server, "RangeStream", &all(), 2).await,
     ];
-    wait_for(&server, "metastore_response_stalls_total", |stalls| {
-        stalls >= 4.0
-    })
-    .await;
-    kv.range(sorted())
-        .await
-        .expect("the memory of the transaction");
+    // The second one waits for the first.
+    let _blocked = send_unread(&server, "Txn", &writing, 2).await;
+    wait_for(&server, STALLS, |stalls| stalls >= 1.0).await;
+    kv.range(sorted()).await.expect("a list");
     let mut keys = 0;
     while let Some(message) = paused.message().await.expect("not cut off") {
         keys += message.range_response.expect("keys").kvs.len();
     }
-    assert_eq!(keys, KEYS);
+    assert_eq!((keys, server.api.metric(STALLS)), (KEYS, 1.0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

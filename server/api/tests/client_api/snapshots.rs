@@ -1,8 +1,9 @@
 //! Tests the maximum number of snapshots, and slow clients.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::fixture::{TestServer, api_options};
+use crate::responses::{STALLS, WAITS, wait_for};
 use metastore_api::Options;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -10,19 +11,19 @@ use metastore_proto::requests::put;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
-/// The maximum number of concurrent snapshots (`MAX_CONCURRENT_SNAPSHOTS`).
+/// The maximum number of concurrent snapshots.
 const MAX_SNAPSHOTS: usize = 8;
 /// Total size of the stored values.
 const STORED_BYTES: usize = 12 << 20;
-/// A timeout that the tests wait for. A client that reads needs a small part of it for one MiB.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// A timeout that the tests wait for.
+const READ_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Starts a member with some MiB of values and this timeout for slow clients.
 async fn start_with_data(timeout: Duration) -> TestServer {
     let options = Options {
-        snapshot_read_timeout: timeout,
+        response_stall_timeout: timeout,
         ..api_options()
     };
     let server = TestServer::start_with(options).await;
@@ -50,28 +51,13 @@ async fn begin_snapshot(
     Ok((first, pieces))
 }
 
-/// Returns the first chunk as soon as another snapshot is allowed.
-async fn begin_when_allowed(
-    client: &mut MaintenanceClient<Channel>,
-) -> (SnapshotResponse, Streaming<SnapshotResponse>) {
-    let since = Instant::now();
-    loop {
-        match begin_snapshot(client).await {
-            Ok(snapshot) => return snapshot,
-            Err(status) => assert_eq!(status.code(), Code::ResourceExhausted, "{status}"),
-        }
-        assert!(since.elapsed().as_secs() < 60, "the limit is still reached");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// Begins the maximum number of snapshots, and returns their streams.
 async fn begin_all_allowed(
     client: &mut MaintenanceClient<Channel>,
 ) -> Vec<Streaming<SnapshotResponse>> {
     let mut streams = Vec::new();
     for _ in 0..MAX_SNAPSHOTS {
-        streams.push(begin_when_allowed(client).await.1);
+        streams.push(begin_snapshot(client).await.expect("a snapshot").1);
     }
     streams
 }
@@ -89,51 +75,24 @@ async fn read_remaining(mut pieces: Streaming<SnapshotResponse>) -> Result<usize
 async fn limits_the_number_of_snapshots() {
     let server = start_with_data(Duration::from_secs(3_600)).await;
     let mut client = client(&server).await;
-    let _idle = begin_all_allowed(&mut client).await;
-    let error = begin_snapshot(&mut client).await.expect_err("one too many");
-    assert_eq!(
-        (error.code(), error.message()),
-        (Code::ResourceExhausted, "etcdserver: too many requests")
-    );
+    let mut idle = begin_all_allowed(&mut client).await;
+    let next = tokio::spawn(async move { begin_snapshot(&mut client).await });
+    wait_for(&server, WAITS, |waits| waits == 1.0).await;
+    idle.pop();
+    next.await.expect("no panic").expect("its turn");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disconnects_clients_that_do_not_read() {
+async fn a_waiting_snapshot_takes_the_place_of_an_unread_one() {
     let server = start_with_data(READ_TIMEOUT).await;
     let mut client = client(&server).await;
-    let idle = begin_all_allowed(&mut client).await;
-    // Each of these takes the place of an idle one.
-    drop(begin_all_allowed(&mut client).await);
-    let (first, pieces) = begin_when_allowed(&mut client).await;
+    let _idle = begin_all_allowed(&mut client).await;
+    let (first, pieces) = begin_snapshot(&mut client).await.expect("a snapshot");
     let bytes = read_remaining(pieces)
         .await
         .expect("on the same connection");
     assert!(first.blob.len() + bytes > STORED_BYTES);
-    for pieces in idle {
-        read_remaining(pieces).await.expect_err("cut off");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn returns_an_error_to_clients_that_read_too_slowly() {
-    let server = start_with_data(Duration::from_secs(3)).await;
-    let mut client = client(&server).await;
-    let (_, mut pieces) = begin_snapshot(&mut client).await.expect("a snapshot");
-    let error = loop {
-        // A chunk has 64 KiB, so one MiB takes four seconds.
-        tokio::time::sleep(Duration::from_millis(250)).await;
-        match pieces.message().await {
-            Ok(piece) => assert!(piece.is_some(), "the snapshot is complete"),
-            Err(error) => break error,
-        }
-    };
-    assert_eq!(
-        (error.code(), error.message()),
-        (
-            Code::DeadlineExceeded,
-            "etcdserver: the snapshot was read too slowly"
-        )
-    );
+    wait_for(&server, STALLS, |stalls| stalls >= 1.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,7 +108,9 @@ async fn disconnects_http_1_clients_that_do_not_read() {
         stream.readable().await.expect("a response");
         idle.push(stream);
     }
-    let (_, pieces) = begin_when_allowed(&mut client(&server).await).await;
+    let (_, pieces) = begin_snapshot(&mut client(&server).await)
+        .await
+        .expect("its turn");
     read_remaining(pieces).await.expect("a snapshot");
 }
 
@@ -157,10 +118,9 @@ async fn disconnects_http_1_clients_that_do_not_read() {
 async fn cancelled_snapshots_no_longer_count_towards_the_limit() {
     let server = start_with_data(Duration::from_secs(3_600)).await;
     let mut client = client(&server).await;
-    for _ in 0..10 * MAX_SNAPSHOTS {
-        // Some of them are rejected.
+    for _ in 0..2 * MAX_SNAPSHOTS {
         drop(client.snapshot(SnapshotRequest {}).await);
     }
-    let (_, pieces) = begin_when_allowed(&mut client).await;
+    let (_, pieces) = begin_snapshot(&mut client).await.expect("its turn");
     read_remaining(pieces).await.expect("a snapshot");
 }

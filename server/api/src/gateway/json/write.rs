@@ -71,6 +71,21 @@ impl JsonEncoder {
         Some(())
     }
 
+    /// Continues an open array with a part of `message` that has only elements of this array.
+    pub(in crate::gateway) fn further_elements(
+        &mut self,
+        message: &Message,
+        wire: &[u8],
+    ) -> Option<()> {
+        for wire_field in WireFields(wire) {
+            let (number, value) = wire_field?;
+            let field = message.fields.iter().find(|field| field.number == number)?;
+            self.raw(",");
+            self.value(field.kind, value)?;
+        }
+        Some(())
+    }
+
     fn field(&mut self, field: &Field, wire: &[u8], separator: &mut char) -> Option<()> {
         let mut count = 0;
         for wire_field in WireFields(wire) {

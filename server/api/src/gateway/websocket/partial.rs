@@ -121,6 +121,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_incomplete_long_message_times_out() {
+        crate::gateway::messages::make_budget_scarce();
         let (mut client, server) = duplex(2 * UNMETERED_BYTES);
         let partial = PartialMessage::of(ConnectionBudget::default());
         let mut server = MeteredStream::new(server, partial.clone());

@@ -26,7 +26,7 @@ use crate::rpc::Method;
 use crate::services::LargeReply;
 use crate::services::response_writer::ResponseWriter;
 use crate::trace;
-use crate::unary_response::{UnaryResponse, UnreadKeys};
+use crate::unary_response::{UnaryResponse, UnreadKeys, slice_if_huge};
 
 /// Maximum size of a result that is read in the task of its connection.
 const MAX_INLINE_BYTES: u64 = 1 << 20;
@@ -276,7 +276,7 @@ impl KvService {
             Some(connection.responses.reserve(PARTS_MEMORY_BYTES).await)
         };
         if let Some(reservation) = &reservation {
-            cancel_when(reservation.wait_stalled(&progress, true));
+            cancel_when(reservation.wait_stalled(&progress));
         }
         let mut cursor = store.range_cursor(query)?;
         let first = (is_small || !is_sorted).then(|| next_part(&mut cursor, FIRST_RESPONSE_BYTES));
@@ -294,8 +294,9 @@ impl KvService {
             } else {
                 ResponseWriter::without_header().finish_with_body(part.kvs)
             };
-            let _unwritten = progress.start_part();
-            sink.send(EncodedMessage::wrap_in_field_1(response)).await;
+            let _unwritten = progress.start_part(response.len());
+            let response = EncodedMessage::wrap_in_field_1(response);
+            sink.send(slice_if_huge(response, &progress)).await;
         }
         Ok(())
     }
