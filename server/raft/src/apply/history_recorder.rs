@@ -62,7 +62,7 @@ impl HistoryRecorder {
         &self,
         machine: &mut StateMachine,
         position: LogPosition,
-        proposal: Option<&[u8]>,
+        proposal: Option<u32>,
     ) {
         let link = Link {
             position,

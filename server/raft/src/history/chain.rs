@@ -12,13 +12,13 @@ const CHECKPOINT_INTERVAL: u64 = 16;
 
 /// What the chain includes of an entry.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Link<'a> {
+pub(crate) struct Link {
     pub(crate) position: LogPosition,
     /// The revision of the store before the entry.
     pub(crate) revision: i64,
-    /// The encoded batch, if a running member has proposed it. It contains a random sequence number. Each member encodes
-    /// the other entries itself.
-    pub(crate) proposal: Option<&'a [u8]>,
+    /// The checksum of the encoded batch, if a running member has proposed it. The batch contains a random sequence number.
+    /// Each member encodes the other entries itself.
+    pub(crate) proposal: Option<u32>,
 }
 
 /// Returns the history of a state from its two rows. An earlier version may have applied entries without updating them.
@@ -50,7 +50,7 @@ pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
 }
 
 /// Adds the next entry, and returns its run.
-pub(crate) fn extend(history: &mut History, link: Link<'_>) -> HistoryRun {
+pub(crate) fn extend(history: &mut History, link: Link) -> HistoryRun {
     let LogPosition { term, index } = link.position;
     let continues = |run: &HistoryRun| (run.term, run.end) == (term, index);
     if !history.runs.last().is_some_and(continues) {
@@ -58,7 +58,7 @@ pub(crate) fn extend(history: &mut History, link: Link<'_>) -> HistoryRun {
     }
     let run = history.runs.last_mut().expect("a run has begun");
     run.end += 1;
-    let checksum = link.proposal.map(crc32c::crc32c);
+    let checksum = link.proposal;
     let content = link.revision ^ (i64::from(checksum.unwrap_or(0)) << 32);
     run.checksum = crc32c::crc32c_append(run.checksum, &content.to_le_bytes());
     if let Some(checksum) = checksum {

@@ -21,7 +21,9 @@ fn links(log: &str) -> impl Iterator<Item = Link<'_>> {
         Some(Link {
             position: LogPosition { term: *term, index },
             revision: 1,
-            proposal: Some(entry).filter(|entry| entry[0].is_ascii_alphabetic()),
+            proposal: entry[0]
+                .is_ascii_alphabetic()
+                .then(|| crc32c::crc32c(entry)),
         })
     })
 }

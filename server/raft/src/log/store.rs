@@ -404,6 +404,10 @@ impl wal::Entry for LogEntry {
 
     fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&types::encode_entry(&self.0));
+        if let EntryPayload::Normal(proposal) = &self.0.payload {
+            // The bytes are in this processor's cache, and the proposal keeps the result for raft's thread.
+            proposal.checksum();
+        }
     }
 
     fn decode(position: Position, bytes: Bytes) -> Result<Self, String> {

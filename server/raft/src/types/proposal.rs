@@ -1,7 +1,7 @@
 //! A proposal: a batch of commands with its encoding.
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use metastore_proto::commandpb;
@@ -15,12 +15,17 @@ use super::{DecodeError, kind};
 ///
 /// The task that applies the batch takes the decoded form. The newest entries of the log stay in memory for followers
 /// that are slightly behind, and these need only the bytes.
+///
+/// The first thread that needs the bytes or their checksum computes them. If that is the thread of the log, raft's
+/// thread has less to do.
 #[derive(Clone)]
 pub struct Proposal(Arc<CommandBatch>);
 
 struct CommandBatch {
     /// The kind byte and the encoded `commandpb.Entry`, so that log and network need no copy.
-    tagged: Bytes,
+    tagged: OnceLock<Bytes>,
+    byte_len: usize,
+    checksum: OnceLock<u32>,
     entry: Mutex<Option<commandpb::Entry>>,
 }
 
@@ -46,14 +51,13 @@ impl Proposal {
         Ok(proposal)
     }
 
-    /// Creates a proposal from its decoded form, and encodes it.
+    /// Creates a proposal from its decoded form.
     #[must_use]
     pub fn from_entry(entry: commandpb::Entry) -> Self {
-        let mut tagged = Vec::with_capacity(1 + entry.encoded_len());
-        tagged.push(kind::PROPOSAL);
-        entry.encode_raw(&mut tagged);
         Self(Arc::new(CommandBatch {
-            tagged: tagged.into(),
+            tagged: OnceLock::new(),
+            byte_len: 1 + entry.encoded_len(),
+            checksum: OnceLock::new(),
             entry: Mutex::new(Some(entry)),
         }))
     }
@@ -76,18 +80,37 @@ impl Proposal {
     }
 
     pub(crate) fn is_placeholder(&self) -> bool {
-        self.0.tagged.is_empty()
+        self.0.byte_len == 0
     }
 
     pub(super) fn from_tagged(tagged: Bytes) -> Self {
         Self(Arc::new(CommandBatch {
-            tagged,
+            byte_len: tagged.len(),
+            tagged: tagged.into(),
+            checksum: OnceLock::new(),
             entry: Mutex::default(),
         }))
     }
 
     pub(crate) fn tagged_bytes(&self) -> &Bytes {
-        &self.0.tagged
+        self.0.tagged.get_or_init(|| {
+            let mut tagged = Vec::with_capacity(self.0.byte_len);
+            tagged.push(kind::PROPOSAL);
+            let entry = self.0.entry.lock();
+            let entry = entry
+                .as_ref()
+                .expect("take_entry encodes the commands first");
+            entry.encode_raw(&mut tagged);
+            tagged.into()
+        })
+    }
+
+    /// Returns the checksum for the history of the applied entries.
+    pub(crate) fn checksum(&self) -> u32 {
+        *self
+            .0
+            .checksum
+            .get_or_init(|| crc32c::crc32c(self.tagged_bytes()))
     }
 
     /// Takes the commands. Decodes them if they have already been taken, or if the proposal was created from bytes.
@@ -95,10 +118,11 @@ impl Proposal {
     /// # Errors
     /// The bytes are not a `commandpb.Entry`.
     pub fn take_entry(&self) -> Result<commandpb::Entry, DecodeError> {
+        let tagged = self.tagged_bytes();
         if let Some(entry) = self.0.entry.lock().take() {
             return Ok(entry);
         }
-        commandpb::Entry::decode(self.encoded()).map_err(|error| DecodeError::Malformed {
+        commandpb::Entry::decode(tagged.slice(1..)).map_err(|error| DecodeError::Malformed {
             what: "proposal",
             reason: error.to_string(),
         })
@@ -107,19 +131,19 @@ impl Proposal {
     /// Returns the encoded `commandpb.Entry`.
     #[must_use]
     pub fn encoded(&self) -> Bytes {
-        self.0.tagged.slice(1..)
+        self.tagged_bytes().slice(1..)
     }
 
     /// Returns the length in the log.
     #[must_use]
     pub fn byte_len(&self) -> usize {
-        self.0.tagged.len()
+        self.0.byte_len
     }
 }
 
 impl PartialEq for Proposal {
     fn eq(&self, other: &Self) -> bool {
-        self.0.tagged == other.0.tagged
+        self.tagged_bytes() == other.tagged_bytes()
     }
 }
 
@@ -135,7 +159,7 @@ impl fmt::Display for Proposal {
                 entry.origin,
                 entry.sequence
             ),
-            None => write!(f, "{} bytes", self.0.tagged.len()),
+            None => write!(f, "{} bytes", self.0.byte_len),
         }
     }
 }
@@ -164,6 +188,8 @@ mod tests {
         let encoded = Bytes::from(entry().encode_to_vec());
         let from_bytes = Proposal::new(encoded.clone());
         let from_entry = Proposal::from_entry(entry());
+        assert_eq!(from_entry.byte_len(), from_bytes.byte_len());
+        assert_eq!(from_entry.take_entry().unwrap(), entry());
         assert_eq!(from_bytes, from_entry);
         assert_eq!(from_entry.encoded(), encoded);
         assert_eq!(from_bytes.take_entry().unwrap(), entry());
