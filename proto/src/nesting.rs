@@ -24,7 +24,7 @@ impl std::fmt::Display for TooDeep {
 
 impl std::error::Error for TooDeep {}
 
-/// Checks the depth of an encoded `T` up to the first malformed field, where the decoder stops too.
+/// Checks the depth of an encoded `T`, at least up to the first malformed field, where the decoder stops too.
 pub fn check<T: Described>(message: &[u8]) -> Result<(), TooDeep> {
     check_described(message, T::DESCRIPTION)
 }
@@ -35,7 +35,7 @@ pub fn check_described(message: &[u8], description: &Message) -> Result<(), TooD
     if message.len() <= DEPTH_MAX {
         return Ok(());
     }
-    walk(message, description, DEPTH_MAX, &mut 0).map(|_| ())
+    walk(message, description, DEPTH_MAX, None).map(|_| ())
 }
 
 /// Returns the number of messages in an encoded `T`, at all levels and as far as it is well formed.
@@ -47,17 +47,17 @@ pub fn count_messages<T: Described>(message: &[u8]) -> usize {
 pub fn count_described(message: &[u8], description: &Message) -> usize {
     let mut count = 0;
     // A message that is nested too deep is rejected when it is decoded.
-    let _ = walk(message, description, DEPTH_MAX, &mut count);
+    let _ = walk(message, description, DEPTH_MAX, Some(&mut count));
     count
 }
 
 /// Walks the fields of a message that may have `left` levels below it, and adds the messages in them to `count`.
-/// Returns `None` if it is malformed.
+/// Without `count`, it skips the fields that are too short for that many levels. Returns `None` if it is malformed.
 fn walk(
     mut bytes: &[u8],
     message: &Message,
     left: usize,
-    count: &mut usize,
+    mut count: Option<&mut usize>,
 ) -> Result<Option<()>, TooDeep> {
     // Groups are an old form of messages within messages. None of ours has any, and the decoder skips unknown ones.
     let mut groups = 0;
@@ -90,10 +90,14 @@ fn walk(
         let Some((value, rest)) = bytes.split_at_checked(length) else {
             return Ok(None);
         };
-        if let Some(inner) = within(message, number, wire_type, groups) {
-            *count += 1;
+        if (count.is_some() || length >= left)
+            && let Some(inner) = within(message, number, wire_type, groups)
+        {
+            if let Some(count) = &mut count {
+                **count += 1;
+            }
             let left = left.checked_sub(1).ok_or(TooDeep)?;
-            if walk(value, inner, left, count)?.is_none() {
+            if walk(value, inner, left, count.as_deref_mut())?.is_none() {
                 return Ok(None);
             }
         }

@@ -1,9 +1,9 @@
 //! The sorted keys of one node in a compact format: their common prefix is stored once, followed by the suffixes.
 //!
 //! For each key, the first eight bytes of its suffix are also stored as a big-endian number. A search compares the key
-//! with all of these numbers. Their memory accesses are independent, so for a node that is not in the processor's cache
-//! this takes as long as one access; a binary search takes as long as four. The rest of a suffix is compared only if
-//! numbers are equal.
+//! with every eighth of these numbers, and then with eight adjacent ones. The memory accesses are independent, so for a node
+//! that is not in the processor's cache this takes as long as one access; a binary search takes as long as four. The rest
+//! of a suffix is compared only if numbers are equal.
 //!
 //! Guarantees: the result equals that of a binary search over the keys. A key needs its suffix and twelve bytes,
 //! without a separate allocation.
@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// Maximum number of keys in a node.
 pub(crate) const MAX_KEYS: usize = 64;
+/// Number of heads that fill a line of the processor's cache.
+const LINE_HEADS: usize = 8;
 /// Maximum number of unused bytes after keys were removed, in addition to the size of the remaining keys.
 const MAX_UNUSED_BYTES: usize = 1 << 10;
 
@@ -122,8 +124,9 @@ impl PackedKeys {
             return Err(if key > shared { self.len } else { 0 });
         };
         let prefix = sort_prefix(rest);
-        let smaller = self.heads.iter().map(|head| usize::from(*head < prefix));
-        let mut low: usize = smaller.sum();
+        let (lines, _) = self.heads.as_chunks::<LINE_HEADS>();
+        let line = lines[1..].iter().filter(|line| line[0] < prefix).count();
+        let mut low = line * LINE_HEADS + lines[line].iter().filter(|head| **head < prefix).count();
         let mut high = low;
         while high < self.len && self.heads[high] == prefix {
             high += 1;

@@ -19,6 +19,9 @@ use crate::query::query_from_request;
 use crate::view::StateTables;
 use crate::{AppliedCommand, Error, FatalError, Response, StateMachine, txn_response};
 
+/// Enough for the response to one put or deletion.
+const USUAL_RESPONSE_BYTES: usize = 32;
+
 /// The selected branch of each transaction: first the outer one, then the nested ones on that branch, depth first.
 type BranchPath<'a> = slice::Iter<'a, bool>;
 
@@ -42,7 +45,7 @@ pub(super) fn apply(
         planned.check_ignored_fields()?;
     }
     txn.finish_compare_phase();
-    let mut body = with_outcomes.then(Vec::new);
+    let mut body = with_outcomes.then(|| Vec::with_capacity(USUAL_RESPONSE_BYTES));
     // Errors from here on are not caused by the request, and some of its writes may be done.
     if let Err(error) = execute(&mut txn, tables, request, &mut path.iter(), body.as_mut()) {
         txn.abandon();
