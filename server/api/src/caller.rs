@@ -60,7 +60,8 @@ impl Authorizer {
             return Ok(None);
         }
         if let Some(token) = &credentials.token {
-            let caller = self.verify_token(token).await;
+            // Boxed, because the future of every request would contain it.
+            let caller = Box::pin(self.verify_token(token)).await;
             return caller.map(Some).ok_or_else(|| {
                 token::warn_invalid(token);
                 error::INVALID_AUTH_TOKEN

@@ -3,6 +3,8 @@
 
 mod header_timeout;
 mod own_wakeups;
+mod ping_pacer;
+mod read_ahead;
 mod request_body;
 mod requests;
 mod socket;
@@ -16,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use header_timeout::{HEADER_READ_TIMEOUT, HeaderTimer};
+pub(crate) use ping_pacer::PingPacer;
+pub(crate) use read_ahead::ReadAhead;
 pub(crate) use request_body::RequestBody;
 pub(crate) use requests::{ConnectionEvent, RequestExecutor, cancel_when};
 pub(crate) use socket::Socket;

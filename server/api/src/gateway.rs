@@ -111,8 +111,10 @@ async fn call_route(
     let request_stream = match route.method.kind() {
         Kind::Unary => {
             let message = messages.into_first().await?;
-            let call = interceptor.intercept(route.method, &metadata, None, connection)?;
-            let response = interceptor.run_unary(call, async { Ok(message) }).await?;
+            let mut call = interceptor.intercept(route.method, &metadata, None, connection)?;
+            let response = interceptor
+                .run_unary(&mut call, async { Ok(message) })
+                .await?;
             return reply::unary(route.response, response, connection).await;
         }
         Kind::ServerStream => {

@@ -52,6 +52,12 @@ pub(crate) struct AcceptedCall {
     request_metrics: RequestMetricsGuard,
 }
 
+impl AcceptedCall {
+    pub(crate) fn is_unary(&self) -> bool {
+        self.method.kind() == Kind::Unary
+    }
+}
+
 /// The options of a call from its metadata.
 struct CallMetadata {
     timeout: Option<Duration>,
@@ -91,41 +97,41 @@ impl Interceptor {
         Ok((call, request_stream))
     }
 
-    /// Executes an accepted gRPC request.
+    /// Executes an accepted gRPC request of a unary method.
     ///
     /// The future contains all those that it awaits, and each request moves it to the heap. So the large futures of rare
-    /// requests are boxed, and the others are pinned where they are created instead of being moved into each other.
-    pub(crate) async fn respond(
-        self: &Arc<Self>,
-        call: AcceptedCall,
-        request_stream: RequestStream,
+    /// requests are boxed, and the others borrow their arguments and are pinned where they are created.
+    pub(crate) async fn respond_unary(
+        &self,
+        call: &mut AcceptedCall,
+        request_stream: &mut RequestStream,
     ) -> Response<Body> {
         let encoding = call.call_metadata.encoding;
-        match call.method.kind() {
-            Kind::Unary => {
-                let message = pin!(request_stream.into_single_message());
-                let connection = call.call_metadata.credentials.connection.clone();
-                let response = match self.run_unary(call, message).await {
-                    Ok(response) if response.is_small() => {
-                        return grpc::unary(response.message, encoding).await;
-                    }
-                    Ok(response) => Box::pin(response.into_large_grpc(encoding, &connection)).await,
-                    Err(rpc_error) => Err(rpc_error),
-                };
-                response.unwrap_or_else(|rpc_error| grpc::status_response(&rpc_error.into()))
+        let message = pin!(request_stream.single_message());
+        let response = match self.run_unary(call, message).await {
+            Ok(response) if response.is_small() => {
+                return grpc::unary(response.message, encoding).await;
             }
-            Kind::ServerStream | Kind::BidiStream => {
-                let counters = self.metrics.method(call.method).clone();
-                let request_stream = request_stream.with_metrics(counters.clone());
-                let interceptor = self.clone();
-                let response = grpc::streamed(counters, encoding, move |sink| {
-                    interceptor
-                        .run_stream(call, request_stream, sink)
-                        .err_into()
-                });
-                Box::pin(response).await
+            Ok(response) => {
+                let connection = &call.call_metadata.credentials.connection;
+                Box::pin(response.into_large_grpc(encoding, connection)).await
             }
-        }
+            Err(rpc_error) => Err(rpc_error),
+        };
+        response.unwrap_or_else(|rpc_error| grpc::status_response(&rpc_error.into()))
+    }
+
+    /// Executes an accepted gRPC request of a streaming method.
+    pub(crate) fn respond_stream(
+        self: Arc<Self>,
+        call: AcceptedCall,
+        request_stream: RequestStream,
+    ) -> impl Future<Output = Response<Body>> {
+        let counters = self.metrics.method(call.method).clone();
+        let request_stream = request_stream.with_metrics(counters.clone());
+        grpc::streamed(counters, call.call_metadata.encoding, move |sink| {
+            self.run_stream(call, request_stream, sink).err_into()
+        })
     }
 
     /// Starts a call, or rejects it. `metadata` are the headers of the gRPC request.
@@ -189,14 +195,11 @@ impl Interceptor {
     /// Handles a unary request. Its message may not be fully received yet.
     pub(crate) async fn run_unary(
         &self,
-        call: AcceptedCall,
+        call: &mut AcceptedCall,
         message: impl Future<Output = Result<Bytes, grpc::Status>>,
     ) -> LargeReply {
-        let AcceptedCall {
-            method,
-            call_metadata,
-            mut request_metrics,
-        } = call;
+        let (method, call_metadata) = (call.method, &call.call_metadata);
+        let request_metrics = &mut call.request_metrics;
         let credentials = &call_metadata.credentials;
         let mut slow_log =
             SlowRequestGuard::new(&self.slow_log, credentials, method, request_metrics.since());
@@ -320,9 +323,14 @@ mod tests {
 
     #[test]
     fn the_future_of_a_request_is_small() {
-        type Started = (&'static Arc<Interceptor>, AcceptedCall, RequestStream);
-        let bytes =
-            future_bytes(|(interceptor, call, stream): Started| interceptor.respond(call, stream));
-        assert!(bytes <= 4096, "{bytes} bytes");
+        type Started = (
+            &'static Interceptor,
+            &'static mut AcceptedCall,
+            &'static mut RequestStream,
+        );
+        let bytes = future_bytes(|(interceptor, call, stream): Started| {
+            interceptor.respond_unary(call, stream)
+        });
+        assert!(bytes <= 2560, "{bytes} bytes");
     }
 }

@@ -188,7 +188,8 @@ macro_rules! stream_arm {
         Err(WRONG_KIND)
     };
     (ServerStream, $service:expr, $handler:ident($credentials:ident, $requests:ident, $sink:ident)) => {{
-        let message = Box::pin($requests.into_single_message()).await?;
+        let message = Box::pin($requests.single_message()).await?;
+        drop($requests);
         Box::pin($service.$handler($credentials, message, &mut $sink)).await
     }};
     (BidiStream, $service:expr, $handler:ident($credentials:ident, $requests:ident, $sink:ident)) => {

@@ -17,6 +17,7 @@ mod reply;
 mod request_stream;
 mod response_sink;
 mod status;
+mod wake_flag;
 
 pub use body::Body;
 pub use code::Code;
@@ -29,3 +30,4 @@ pub use reply::{status_response, streamed, unary, unary_in_parts, unsupported_me
 pub use request_stream::{RequestStream, decode, decode_streamed, for_each_message, too_large};
 pub use response_sink::{ResponseSink, StreamBody};
 pub use status::Status;
+pub use wake_flag::WakeFlag;

@@ -37,19 +37,21 @@ pub fn unary_in_parts(
 
 /// Creates a response with the messages that `write` sends, followed by the status that it returns. Like grpc-go, it
 /// waits for the first message: an error before that is sent in the headers, where clients check for expired tokens.
-pub async fn streamed<F, W>(
+pub fn streamed<F, W>(
     counters: Arc<MethodCounters>,
     encoding: Encoding,
     write: W,
-) -> Response<Body>
+) -> impl Future<Output = Response<Body>>
 where
     W: FnOnce(ResponseSink) -> F,
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
     let mut stream = StreamBody::new(counters, encoding, write);
-    match stream.wait_first().await {
-        Ok(()) => encoded_response(Body::stream(stream), encoding),
-        Err(status) => status_response(&status),
+    async move {
+        match stream.wait_first().await {
+            Ok(()) => encoded_response(Body::stream(stream), encoding),
+            Err(status) => status_response(&status),
+        }
     }
 }
 

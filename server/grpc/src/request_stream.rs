@@ -105,7 +105,7 @@ impl RequestStream {
     }
 
     /// Returns the single message of a unary request. Also waits for the end of the client's stream.
-    pub async fn into_single_message(mut self) -> Result<Bytes, Status> {
+    pub async fn single_message(&mut self) -> Result<Bytes, Status> {
         let message = self.next().await?;
         let message = message.ok_or(NO_MESSAGE)?;
         if !self.is_done() && self.next().await?.is_some() {

@@ -14,6 +14,7 @@ use crate::compression::Encoding;
 use crate::counters::MethodCounters;
 use crate::message::{EncodedMessage, MessageChunks};
 use crate::status::Status;
+use crate::wake_flag::WakeFlag;
 
 /// Small messages that are available together are sent in one frame of HTTP/2 with this maximum payload. A frame costs
 /// more than a small message, for the client too.
@@ -37,6 +38,8 @@ pub struct ResponseSink {
 struct MessageQueue {
     messages: VecDeque<EncodedMessage>,
     bytes: usize,
+    /// Whether the method waits until the connection takes messages.
+    has_waiter: bool,
 }
 
 impl MessageQueue {
@@ -120,9 +123,11 @@ impl ResponseSink {
     async fn wait_until(&self, condition: impl Fn(&MessageQueue) -> bool) {
         // No waker is needed, because the body polls this future again after it has taken the messages.
         std::future::poll_fn(|_| {
-            if condition(&self.queue.lock()) {
+            let mut queue = self.queue.lock();
+            if condition(&queue) {
                 Poll::Ready(())
             } else {
+                queue.has_waiter = true;
                 Poll::Pending
             }
         })
@@ -133,6 +138,7 @@ impl ResponseSink {
 /// The future that writes a stream, and its current messages.
 pub struct StreamBody {
     future: Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>,
+    woken: WakeFlag,
     queue: Arc<Mutex<MessageQueue>>,
     chunks: MessageChunks,
     ended: Option<Result<(), Status>>,
@@ -152,6 +158,7 @@ impl StreamBody {
         };
         Self {
             future: Box::pin(write(sink)),
+            woken: WakeFlag::default(),
             queue,
             chunks: MessageChunks::default(),
             ended: None,
@@ -193,11 +200,17 @@ impl StreamBody {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Result<EncodedMessage, Result<(), Status>>> {
-        if let Some(message) = self.queue.lock().pop() {
+        let mut queue = self.queue.lock();
+        if let Some(message) = queue.pop() {
             return Poll::Ready(Ok(message));
         }
+        if std::mem::take(&mut queue.has_waiter) {
+            self.woken.set();
+        }
+        drop(queue);
+        let poll = |context: &mut Context<'_>| self.future.as_mut().poll(context);
         if self.ended.is_none()
-            && let Poll::Ready(result) = self.future.as_mut().poll(context)
+            && let Poll::Ready(result) = self.woken.poll_if_set(context, poll)
         {
             self.ended = Some(result);
         }

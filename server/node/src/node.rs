@@ -341,7 +341,8 @@ impl Node {
             let request = Request::LeaseCheckpoint(LeaseCheckpointRequest {
                 checkpoints: vec![checkpoint],
             });
-            self.propose(command(request)).await?;
+            // Boxed, because each stream of renewals has memory for this future.
+            Box::pin(self.propose(command(request))).await?;
         }
         Ok(renewal.ttl)
     }

@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hyper::rt::Executor;
+use metastore_grpc::WakeFlag;
 use parking_lot::Mutex;
 
 use super::own_wakeups::handle_own_wakeups;
@@ -157,11 +158,15 @@ impl RequestExecutor {
         let mut running = FuturesUnordered::new();
         // Over HTTP/1.1 the connection polls its only request itself.
         let mut cancellation = None;
+        let woken = WakeFlag::default();
         let combined = poll_fn(move |context| {
-            let polled = poll_until(&mut cancellation, context, |context| {
-                connection.as_mut().poll(context)
+            let polled = woken.poll_if_set(context, |context| {
+                let polled = poll_until(&mut cancellation, context, |context| {
+                    connection.as_mut().poll(context)
+                });
+                send(context);
+                polled
             });
-            send(context);
             if polled.is_ready() {
                 return polled;
             }
@@ -179,6 +184,7 @@ impl RequestExecutor {
                 }
             }
             if has_event {
+                woken.set();
                 context.waker().wake_by_ref();
             }
             Poll::Pending

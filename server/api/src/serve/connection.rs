@@ -5,10 +5,12 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, ok};
 use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 use hyper::body::{Body as _, Incoming};
-use hyper::service::service_fn;
+use hyper::service::Service;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
 use metastore_grpc::{self as grpc, Body, ConnectionBudget};
@@ -25,13 +27,15 @@ use tokio_util::sync::CancellationToken;
 use super::{ConnectionOptions, ListenerRole, TlsSource};
 use crate::client_api::ClientApi;
 use crate::connection::{
-    ConnectionEvent, ConnectionInfo, ConnectionState, HEADER_READ_TIMEOUT, HeaderTimer,
-    RequestBody, RequestExecutor, Socket, UpgradedConnections, buffer_writes,
+    ConnectionEvent, ConnectionInfo, ConnectionState, HEADER_READ_TIMEOUT, HeaderTimer, PingPacer,
+    ReadAhead, RequestBody, RequestExecutor, Socket, UpgradedConnections, buffer_writes,
 };
 use crate::http::EndpointSet;
 
 /// Maximum number of headers of an HTTP/1.1 request. Go limits only their size.
 const MAX_HEADERS: usize = 1_000;
+
+type ClientSocket = ReadAhead<Limited<Socket>>;
 
 /// The state that all connections of a port share.
 pub(super) struct ConnectionContext {
@@ -46,7 +50,6 @@ pub(super) struct ConnectionContext {
     pub(super) upgrades: UpgradedConnections,
 }
 
-#[derive(Clone)]
 struct ClientIdentity {
     /// Whether it uses TLS.
     secure: bool,
@@ -70,6 +73,7 @@ impl ConnectionContext {
         let Ok(Ok(secure)) = first else {
             return;
         };
+        let socket = ReadAhead::new(socket);
         let Some(tls) = self.tls.as_ref().filter(|_| secure) else {
             let client = ClientIdentity { secure, name: None };
             return Box::pin(self.serve_http(socket, &remote, local, client)).await;
@@ -85,9 +89,9 @@ impl ConnectionContext {
     async fn accept_tls(
         &self,
         tls: &dyn TlsSource,
-        socket: Limited<Socket>,
+        socket: ClientSocket,
         remote: &str,
-    ) -> Option<(Box<TlsStream<Limited<Socket>>>, ClientIdentity)> {
+    ) -> Option<(Box<TlsStream<ClientSocket>>, ClientIdentity)> {
         let accept = TlsAcceptor::from(tls.config()).accept(socket);
         let accepted = tokio::select! {
             () = self.kill.cancelled() => return None,
@@ -145,8 +149,6 @@ impl ConnectionContext {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let requests = RequestExecutor::default();
-        let (shared, executor, connection_budget) =
-            (self.clone(), requests.clone(), ConnectionBudget::default());
         let (clients, budget) = (
             self.api.clients.clone(),
             self.api.exporter.responses.clone(),
@@ -158,24 +160,14 @@ impl ConnectionContext {
             budget,
         ));
         let (reader, writer) = (state.clone(), state.clone());
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            if let Some(local) = local {
-                request.extensions_mut().insert(local);
-            }
-            let (shared, executor) = (shared.clone(), executor.clone());
-            let (client, connection_budget) = (client.clone(), connection_budget.clone());
-            let state = state.clone();
-            // hyper moves this large future several times, and would keep its memory until the response is sent, which for a
-            // watch is as long as the connection.
-            Box::pin(async move {
-                let response = shared
-                    .handle_request(request, &client, &state, connection_budget)
-                    .await;
-                let bytes = response.body().size_hint().lower();
-                executor.answered(usize::try_from(bytes).unwrap_or(usize::MAX));
-                Ok::<_, Infallible>(response)
-            })
-        });
+        let service = ConnectionService(Arc::new(RequestHandler {
+            local,
+            port: self.clone(),
+            client,
+            state,
+            connection_budget: ConnectionBudget::default(),
+            executor: requests.clone(),
+        }));
         let (stop, kill) = (self.stop.clone(), self.kill.clone());
         requests.add(async move {
             stop.cancelled().await;
@@ -196,6 +188,7 @@ impl ConnectionContext {
             writer.count(|client| client.sent_bytes.add(bytes.len() as u64));
         });
         let (stream, sender) = buffer_writes(stream);
+        let stream = PingPacer::new(stream);
         let connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let result = requests
@@ -209,44 +202,103 @@ impl ConnectionContext {
             tracing::debug!(remote_addr = remote, error, "client connection ended");
         }
     }
+}
 
-    async fn handle_request(
-        &self,
-        request: Request<Incoming>,
-        client: &ClientIdentity,
-        state: &Arc<ConnectionState>,
-        connection_budget: ConnectionBudget,
-    ) -> Response<Body> {
-        let served = match self.traffic {
+/// hyper moves the future of a request several times, and would keep its memory until the response is sent, which for a watch
+/// is as long as the connection.
+type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+struct ConnectionService(Arc<RequestHandler>);
+
+impl Service<Request<Incoming>> for ConnectionService {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = ResponseFuture;
+
+    fn call(&self, mut request: Request<Incoming>) -> ResponseFuture {
+        if let Some(local) = self.0.local {
+            request.extensions_mut().insert(local);
+        }
+        self.0.clone().handle(request)
+    }
+}
+
+/// Handles the requests of one connection.
+struct RequestHandler {
+    /// The address for spans, if tracing is enabled.
+    local: Option<SocketAddr>,
+    port: Arc<ConnectionContext>,
+    client: ClientIdentity,
+    state: Arc<ConnectionState>,
+    connection_budget: ConnectionBudget,
+    executor: RequestExecutor,
+}
+
+impl RequestHandler {
+    fn handle(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
+        match self.port.traffic {
             ListenerRole::Both | ListenerRole::Grpc if is_grpc(&request) => {
-                let (interceptor, name) = (&self.api.interceptor, client.name.as_ref());
-                return match interceptor.accept(request, name, state, connection_budget) {
-                    Ok((call, request_stream)) => interceptor.respond(call, request_stream).await,
-                    Err(rpc_error) => grpc::status_response(&rpc_error.into()),
-                };
+                self.handle_grpc(request)
             }
             ListenerRole::Grpc => {
                 let content_type = request
                     .headers()
                     .get(CONTENT_TYPE)
                     .and_then(|value| value.to_str().ok());
-                return grpc::unsupported_media_type(content_type.unwrap_or_default());
+                Box::pin(ok(grpc::unsupported_media_type(
+                    content_type.unwrap_or_default(),
+                )))
             }
-            ListenerRole::Both | ListenerRole::Http => EndpointSet::All,
-            ListenerRole::Metrics => EndpointSet::Metrics,
-        };
-        Box::pin(self.api.endpoints.handle_request(
-            RequestBody::wrap(request),
-            served,
-            ConnectionInfo {
-                secure: client.secure,
-                client: client.name.as_ref(),
-                state: state.clone(),
-                connection_budget,
-                upgrades: &self.upgrades,
-            },
-        ))
-        .await
+            ListenerRole::Both | ListenerRole::Http => self.handle_http(request, EndpointSet::All),
+            ListenerRole::Metrics => self.handle_http(request, EndpointSet::Metrics),
+        }
+    }
+
+    /// Reads the headers at once, so that the future does not contain them, and the next request reuses their memory.
+    fn handle_grpc(self: Arc<Self>, request: Request<Incoming>) -> ResponseFuture {
+        let (interceptor, name) = (&self.port.api.interceptor, self.client.name.as_ref());
+        match interceptor.accept(request, name, &self.state, self.connection_budget.clone()) {
+            Ok((mut call, mut request_stream)) if call.is_unary() => Box::pin(async move {
+                let interceptor = &self.port.api.interceptor;
+                let response = interceptor
+                    .respond_unary(&mut call, &mut request_stream)
+                    .await;
+                Ok(self.answered(response))
+            }),
+            Ok((call, request_stream)) => Box::pin(
+                interceptor
+                    .clone()
+                    .respond_stream(call, request_stream)
+                    .map(Ok),
+            ),
+            Err(rpc_error) => Box::pin(ok(grpc::status_response(&rpc_error.into()))),
+        }
+    }
+
+    #[inline(never)]
+    fn handle_http(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        served: EndpointSet,
+    ) -> ResponseFuture {
+        Box::pin(async move {
+            let connection = ConnectionInfo {
+                secure: self.client.secure,
+                client: self.client.name.as_ref(),
+                state: self.state.clone(),
+                connection_budget: self.connection_budget.clone(),
+                upgrades: &self.port.upgrades,
+            };
+            let (endpoints, request) = (&self.port.api.endpoints, RequestBody::wrap(request));
+            Ok(self.answered(endpoints.handle_request(request, served, connection).await))
+        })
+    }
+
+    fn answered(&self, response: Response<Body>) -> Response<Body> {
+        let bytes = response.body().size_hint().lower();
+        self.executor
+            .answered(usize::try_from(bytes).unwrap_or(usize::MAX));
+        response
     }
 }
 

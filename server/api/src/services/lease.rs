@@ -119,7 +119,7 @@ impl LeaseService {
                 }
                 renewal.await?
             };
-            sink.send(response.encode()).await;
+            sink.feed(|| response.encode()).await;
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl LeaseService {
         // revoked.
         let header = current_header(&self.node);
         if self.node.view().is_auth_enabled() {
-            self.authorize_renewal(credentials, id).await?;
+            Box::pin(self.authorize_renewal(credentials, id)).await?;
         }
         let span = self.tracing.span(|| trace::lease_renewal(id));
         let ttl = match trace::with_span(span.as_ref(), self.node.lease_renew(id)).await {

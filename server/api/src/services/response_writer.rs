@@ -150,19 +150,16 @@ impl<'a> ResponseWriter<'a> {
     }
 
     pub(super) fn finish(self) -> EncodedMessage {
-        self.finish_with_body(Bytes::new())
+        EncodedMessage::from_framed(self.write(0, 0).into())
     }
 
     /// Returns the response, with the encoded fields in `body` after the others.
-    pub(super) fn finish_with_body(self, body: impl Into<Bytes>) -> EncodedMessage {
-        let body = body.into();
-        let small = body.len() <= MAX_INLINE_BODY_BYTES;
-        let mut bytes = self.write(body.len(), if small { body.len() } else { 0 });
-        if small {
-            bytes.extend_from_slice(&body);
-            return EncodedMessage::from_framed(bytes.into());
+    pub(super) fn finish_with_body(self, body: impl AsRef<[u8]> + Into<Bytes>) -> EncodedMessage {
+        let length = body.as_ref().len();
+        if length <= MAX_INLINE_BODY_BYTES {
+            return self.finish_encoding(length, |bytes| bytes.extend_from_slice(body.as_ref()));
         }
-        EncodedMessage::from_chunks(bytes.into(), vec![body])
+        EncodedMessage::from_chunks(self.write(length, 0).into(), vec![body.into()])
     }
 
     /// Returns the response, with further fields that `encode` writes: exactly `length` bytes.
