@@ -7,16 +7,20 @@ use metastore_harness::Target;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 use metastore_proto::etcdserverpb::{ResponseHeader, WatchCancelRequest, WatchCreateRequest};
 
+use tokio::time::timeout;
 use tonic::Status;
 
 use crate::bug::Bug;
 use crate::build;
 use crate::coverage::Coverage;
-use crate::generate::{FENCE_KEY, FENCE_WATCH, Generator, ObservedState, STREAMS, Step, deletes};
+use crate::generate::{
+    FENCE_KEY, FENCE_WATCH, Generator, ObservedState, ROUND_STEPS, STREAMS, Step, deletes,
+};
 use crate::keepalive::KeepAlive;
 use crate::reference::{Run, last_success, reason_to_repeat, repeat_if_etcd, report_repetition};
 use crate::runner::{Setup, open};
-use crate::session::Session;
+use crate::session::{Session, TIMEOUT};
+use crate::slow_reader::UnreadResponse;
 use crate::transcript::{Transcript, summary};
 use crate::watch_stream::WatchStream;
 
@@ -77,6 +81,32 @@ pub async fn run(
     coverage: &Arc<Mutex<Coverage>>,
     bug: Option<&Bug>,
 ) -> Result<Outcome> {
+    compare(target, size, (seed, Generator::step), steps, coverage, bug).await
+}
+
+/// Like [`run`], with rounds in which large responses are unread while compactions pass them.
+pub async fn run_slow_readers(target: Target, seed: u64, rounds: usize) -> Result<Outcome> {
+    let (steps, coverage) = (rounds * ROUND_STEPS, Arc::default());
+    compare(
+        target,
+        1,
+        (seed, Generator::large_step),
+        steps,
+        &coverage,
+        None,
+    )
+    .await
+}
+
+async fn compare(
+    target: Target,
+    size: usize,
+    (seed, next_step): (u64, impl Fn(&mut Generator, &ObservedState) -> Step),
+    steps: usize,
+    coverage: &Arc<Mutex<Coverage>>,
+    bug: Option<&Bug>,
+) -> Result<Outcome> {
+    let mut generator = Generator::new(seed);
     let setup = match size {
         1 => Setup::default(),
         // An election on a busy machine would let a call fail.
@@ -95,7 +125,6 @@ pub async fn run(
         repeat_if_etcd(target, start_other)
     );
     let (mut reference, mut other) = (reference?, other?);
-    let mut generator = Generator::new(seed);
     let mut observed = ObservedState {
         revision: 1,
         compacted: 0,
@@ -103,7 +132,7 @@ pub async fn run(
     };
     let mut history = Vec::new();
     for number in 0..steps {
-        let step = generator.step(&observed);
+        let step = next_step(&mut generator, &observed);
         let (expected, actual) = futures::join!(reference.run(&step), other.run(&step));
         history.push(step.clone());
         let (mut references, targets) = (vec![expected], [actual]);
@@ -152,6 +181,7 @@ struct Driver {
     session: Session,
     streams: Vec<WatchStream>,
     keep_alive: KeepAlive,
+    unread: Vec<UnreadResponse>,
     revision: i64,
     compacted: Option<(i64, bool)>,
     watched: Option<(usize, i64)>,
@@ -175,6 +205,7 @@ impl Driver {
             session,
             streams,
             keep_alive,
+            unread: Vec::new(),
             revision: 1,
             compacted: None,
             watched: None,
@@ -237,6 +268,14 @@ impl Driver {
                     None
                 }
             }
+            Step::BeginSlow(call) => {
+                self.unread
+                    .push(timeout(TIMEOUT, call.begin(&self.session)).await??);
+                self.session.range(build::get(FENCE_KEY)).await?.header
+            }
+            Step::FinishSlow(at) => timeout(TIMEOUT, self.unread.remove(*at))
+                .await?
+                .map(|()| None)?,
             Step::Settle { stream } => self.settle(*stream).await.map(|()| None)?,
             step => self.call(step).await.ok().flatten(),
         };
@@ -253,6 +292,9 @@ impl Driver {
             Step::Range(request) => t.range(request.clone()).await?.header,
             Step::RangeStream(request) => t.range_stream(request.clone()).await.map(|_| None)?,
             Step::Put(request) => t.put(request.clone()).await?.header,
+            Step::PutLarge { key, byte, length } => {
+                t.put(build::put(*key, vec![*byte; *length])).await?.header
+            }
             Step::Delete(request) => t.delete(request.clone()).await?.header,
             Step::Txn(request) => t.txn(request.clone()).await?.header,
             Step::HashKv(request) => t.hash_kv(request.revision).await?.header,

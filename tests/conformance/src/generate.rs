@@ -3,6 +3,8 @@
 //! The same seed results in the same calls. Revisions and watches in the calls come from the responses of the
 //! reference, which must be equal to those of the other target.
 
+mod large;
+
 use std::collections::HashSet;
 
 use bytes::Bytes;
@@ -17,6 +19,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::build::{self, IntoOp, txn};
+use crate::slow_reader::SlowCall;
+pub(crate) use large::ROUND_STEPS;
 
 /// With more than 12 results, etcd's sort is not stable.
 const KEYS: [&str; 8] = ["a", "aa", "ab", "b", "ba", "c", "d", "\u{1F511}"];
@@ -33,6 +37,14 @@ pub(crate) enum Step {
     Range(RangeRequest),
     RangeStream(RangeRequest),
     Put(PutRequest),
+    PutLarge {
+        key: &'static str,
+        byte: u8,
+        length: usize,
+    },
+    BeginSlow(SlowCall),
+    /// Reads the response at this position among the unread ones.
+    FinishSlow(usize),
     Delete(DeleteRangeRequest),
     Txn(TxnRequest),
     Compact(CompactionRequest),

@@ -20,6 +20,7 @@ mod responses;
 mod runner;
 mod server_stream;
 mod session;
+mod slow_reader;
 mod transcript;
 mod watch_stream;
 mod wire;

@@ -305,7 +305,11 @@ impl Session {
         Ok(parts)
     }
 
-    async fn call_streaming(&self, method: &str, body: Bytes) -> Result<Streaming<Bytes>, Status> {
+    pub(crate) async fn call_streaming(
+        &self,
+        method: &str,
+        body: Bytes,
+    ) -> Result<Streaming<Bytes>, Status> {
         let mut request = Request::new(body);
         self.add_metadata(&mut request);
         let mut grpc = self.grpc().await?;

@@ -43,6 +43,15 @@ pub async fn post(
     read(open(url, path, "POST", headers, body).await?).await
 }
 
+/// Like [`post`], but returns after the headers. The result reads the body.
+pub async fn begin_post(
+    url: &str,
+    path: &str,
+    body: &str,
+) -> Result<impl Future<Output = Result<HttpResponse>> + use<>> {
+    Ok(read(open(url, path, "POST", &[], body).await?))
+}
+
 /// Like [`post`], but returns only the first lines of the response, which does not have to end.
 pub async fn first_lines(url: &str, path: &str, body: &str, count: usize) -> Result<Vec<String>> {
     let mut response = open(url, path, "POST", &[], body).await?;

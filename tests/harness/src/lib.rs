@@ -31,7 +31,7 @@ pub use handshake::{
     TlsClientOptions, TlsResponse, accept_client_name, common_name, get_over_http2, get_over_tls,
     is_accepted, provider, send, server_certificate, validity_days,
 };
-pub use http::{HttpResponse, first_lines, get, normalize_json, post, request};
+pub use http::{HttpResponse, begin_post, first_lines, get, normalize_json, post, request};
 pub use identity::{cluster_id, member_id};
 pub use idle::idle_connections;
 pub use member::{Engine, Member, Target};

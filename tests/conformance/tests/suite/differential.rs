@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use metastore_conformance::coverage::Coverage;
-use metastore_conformance::differential::{ERRORS, Outcome, REQUESTS, covered, require_equal, run};
+use metastore_conformance::differential::{
+    ERRORS, Outcome, REQUESTS, covered, require_equal, run, run_slow_readers,
+};
 use metastore_conformance::{Bug, runtime, targets};
 use metastore_harness::{Target, seed};
 use metastore_proto::etcdserverpb as pb;
@@ -15,6 +17,7 @@ use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
 
 const STEPS: usize = 1200;
+const SLOW_READER_ROUNDS: usize = 2;
 /// The number of seeds of a target, and the limit of further ones until all fields and errors have occurred.
 const MIN_RUNS: u64 = 2;
 const MAX_RUNS: u64 = 8;
@@ -70,6 +73,29 @@ fn generated_calls_have_equal_responses_from_one_member() -> Result<()> {
 #[test]
 fn generated_calls_have_equal_responses_from_three_members() -> Result<()> {
     differ(3)
+}
+
+#[test]
+fn slow_readers_get_equal_responses_while_compactions_pass() -> Result<()> {
+    let duration = duration()?;
+    runtime()?.block_on(async {
+        let mut seed = seed();
+        for target in targets()? {
+            let start = Instant::now();
+            loop {
+                require_equal(
+                    run_slow_readers(target, seed, SLOW_READER_ROUNDS).await?,
+                    target,
+                    seed,
+                )?;
+                if start.elapsed() >= duration {
+                    break;
+                }
+                seed = seed.wrapping_add(1);
+            }
+        }
+        Ok(())
+    })
 }
 
 fn bugs_of_ranges() -> Vec<Bug> {
