@@ -27,11 +27,17 @@ pub(super) fn padded_end(record: Range<u64>, capacity: u64) -> u64 {
     }
 }
 
-/// Returns where zeros should be written together with a record, in a segment that is only allocated from `zeroed` on.
-pub(super) fn zeros_ahead(record: Range<u64>, zeroed: u64, capacity: u64) -> Option<Range<u64>> {
-    let is_small = record.end - record.start <= MAX_SMALL_RECORD_BYTES;
-    let end = record.end.next_multiple_of(ZERO_AHEAD_BYTES).min(capacity);
-    (is_small && record.end > zeroed).then_some(record.end..end)
+/// Returns where zeros should be written together with a record, in a segment that is only allocated from `due` on. Moves `due`
+/// to where the next zeros are due.
+pub(super) fn zeros_ahead(record: Range<u64>, due: &mut u64, capacity: u64) -> Option<Range<u64>> {
+    if record.end - record.start > MAX_SMALL_RECORD_BYTES {
+        // A burst has small records, too, and needs the disk for itself.
+        *due = (record.end + ZERO_AHEAD_BYTES).max(*due);
+    }
+    (record.end > *due).then(|| {
+        *due = record.end.next_multiple_of(ZERO_AHEAD_BYTES).min(capacity);
+        record.end..*due
+    })
 }
 
 #[cfg(test)]
@@ -67,14 +73,21 @@ mod tests {
     fn nothing_is_written_beyond_the_segment() {
         assert_eq!(padded_end(0..3072, 4096), 4096);
         assert_eq!(padded_end(0..3072, 3584), 3072);
-        assert_eq!(zeros_ahead(0..3072, 0, 3584), Some(3072..3584));
+        assert_eq!(zeros_ahead(0..3072, &mut 0, 3584), Some(3072..3584));
     }
 
     #[test]
-    fn zeros_follow_only_a_small_record_that_leaves_the_zeroed_part() {
-        let zeros = |record| zeros_ahead(record, 4096, u64::MAX);
-        assert_eq!(zeros(512..4096), None);
-        assert_eq!(zeros(512..4608), Some(4608..ZERO_AHEAD_BYTES));
-        assert_eq!(zeros(512..65536), None);
+    fn zeros_are_written_once_and_not_between_large_records() {
+        let mut due = 4096;
+        let mut zeros = |kib: Range<u64>| {
+            let zeros = zeros_ahead(kib.start << 10..kib.end << 10, &mut due, u64::MAX);
+            zeros.map(|bytes| bytes.start >> 10..bytes.end >> 10)
+        };
+        assert_eq!(zeros(0..4), None);
+        assert_eq!(zeros(4..5), Some(5..128));
+        assert_eq!(zeros(5..10), None);
+        assert_eq!(zeros(10..200), None);
+        assert_eq!(zeros(200..205), None);
+        assert_eq!(zeros(325..330), Some(330..384));
     }
 }

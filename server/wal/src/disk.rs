@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, FallocateFlags, StatxFlags, statx};
 
 use super::blocks;
@@ -186,7 +186,7 @@ impl Directory {
             file,
             inode: OnceLock::new(),
             bytes,
-            zeroed_bytes: bytes.into(),
+            zeros_due: bytes.into(),
         })
     }
 
@@ -217,7 +217,7 @@ impl Directory {
             file,
             inode: OnceLock::new(),
             bytes,
-            zeroed_bytes: zeroed_bytes.into(),
+            zeros_due: zeroed_bytes.into(),
         }))
     }
 
@@ -280,8 +280,8 @@ pub(super) struct SegmentFile {
     inode: OnceLock<(u32, u32, u64)>,
     /// Its length, which never changes.
     pub(super) bytes: u64,
-    /// From here on the file is only allocated. For a file of an earlier process that is unknown, and this is its length.
-    zeroed_bytes: AtomicU64,
+    /// Where the missing zeros are to be written next. For a file of an earlier process that is unknown, and this is its length.
+    zeros_due: Mutex<u64>,
 }
 
 impl SegmentFile {
@@ -333,11 +333,10 @@ impl SegmentFile {
 
     /// Writes some of the zeros that [`FillStep::Finish`] has left out, after the last `record` of the log.
     pub(super) fn zero_ahead(&self, record: Range<u64>) {
-        let zeroed = self.zeroed_bytes.load(Relaxed);
-        if let Some(zeros) = blocks::zeros_ahead(record, zeroed, self.bytes) {
+        let zeros = blocks::zeros_ahead(record, &mut self.zeros_due.lock(), self.bytes);
+        if let Some(zeros) = zeros {
             // This part reads as zeros even if the write fails.
             let _ = self.write_at(zeros.start, &vec![0; (zeros.end - zeros.start) as usize]);
-            self.zeroed_bytes.store(zeros.end, Relaxed);
         }
     }
 
@@ -376,13 +375,10 @@ mod tests {
         let created = directory.create_segment(1, bytes as u64, b"header", &mut step);
         let segment = created.expect("no error").expect("not cancelled");
         assert_eq!(steps, 2);
-        assert_eq!(
-            segment.zeroed_bytes.load(Relaxed),
-            ZERO_FILL_SYNC_BYTES as u64
-        );
+        assert_eq!(*segment.zeros_due.lock(), ZERO_FILL_SYNC_BYTES as u64);
         let last_block = segment.bytes - 4096;
         segment.zero_ahead(last_block - 512..last_block);
-        assert_eq!(segment.zeroed_bytes.load(Relaxed), segment.bytes);
+        assert_eq!(*segment.zeros_due.lock(), segment.bytes);
         let content = fs::read(directory.path_of(1)).expect("the final name");
         assert_eq!(content.len(), bytes);
         let rest = content.strip_prefix(b"header").expect("the header");
