@@ -55,6 +55,20 @@ waits() {
     { split($3, name, "_"); printf "| %s | %s | %.0f | %.0f |\n", $2, name[2], $4, $5 }' "$1"
 }
 
+# limits TABLES: prints the busiest threads under Kubernetes' transactions and the bytes written, if they were measured.
+limits() {
+  awk -F ' *[|] *' '
+    $2 == "load" { measured = $3 == "figure"; next }
+    function row(label) {
+      if (!head++) print "\n| workload | cost | etcd | MetaStore |\n|---|---|---|---|"
+      printf "| %s | %s | %s | %s |\n", $2, label, $4, $5
+    }
+    !measured || $5 == "-" { next }
+    $2 ~ /one worker$/ && sub(/^thread_cpu, /, "", $3) && $3 != "busiest" { row("CPU of the thread " $3 " (µs)") }
+    $3 == "written_at_first" { row("for each byte, in the first minutes") }
+    $3 == "written_later" { row("for each byte, afterwards") }' "$1"
+}
+
 {
   cat "$here/introduction.md"
   for tables in "$here"/results/load-*.md; do
@@ -62,6 +76,7 @@ waits() {
     case "$name" in load-1) title="One member" ;; load-3) title="Three members" ;; *) title="${name#load-} members" ;; esac
     printf '\n## %s\n\n' "$title"
     summary "$tables"
+    limits "$tables"
     idle "$tables"
     waits "$tables"
     printf '\n[All values, goals, flags and commits](../benches/load/results/%s.md)\n' "$name"
