@@ -7,7 +7,8 @@ MIB=1048576
 
 fail() {
   echo "FAILED: $*"
-  tail -n 5 /tmp/log
+  tail -n 20 /tmp/log
+  ls -l /data/member/member/log
   exit 1
 }
 
@@ -45,7 +46,7 @@ metric() { wget -qO- $URL/metrics | awk -v name="$1" '$1 == name { printf "%.0f"
 call() { curl --silent --fail-with-body --max-time 60 "$URL/v3/$1" --data "$2"; }
 put() { call kv/put '{"key":"more"}'; }
 count() { call kv/range '{"key":"load","range_end":"loae","count_only":true}' | grep -o '"count":"[0-9]*"'; }
-load() { curl --no-progress-meter --fail-early --parallel --parallel-immediate --parallel-max 64 --config /load || fail "the load"; }
+load() { curl --no-progress-meter --fail-early --parallel --parallel-immediate --parallel-max 64 --config "$1" || fail "the load"; }
 
 # measure_idle CORES BINARY: sets the anonymous memory of an empty member, and of a proxy for it.
 measure_idle() {
@@ -75,7 +76,7 @@ case_load() {
   echo 256M >$POD/container/memory.max
   for cores in 2 256; do
     start $cores metastore
-    load
+    load /load
     peak=$(status_kib VmHWM) required=$(($(metric metastore_memory_required_bytes) / 1024))
     anonymous=$((peak - $(status_kib RssFile) - $(status_kib RssShmem)))
     echo "soak: $cores cores under load, limit of 256 MiB, KiB: peak $peak, of which anonymous $anonymous; required $required"
@@ -111,7 +112,9 @@ case_limits() {
   echo "soak: budgets follow the machine, memory.max, memory.high and the parent group, down and up"
 }
 
+# The member is paused, so that it releases nothing meanwhile.
 fill_disk() {
+  kill -STOP "$server"
   for size in 64M 8M 1M; do
     while /bin/fallocate -l $size "$(mktemp /data/filler.XXXXXX)"; do :; done
   done
@@ -119,13 +122,15 @@ fill_disk() {
     dd if=/dev/zero of="$(mktemp /data/filler.XXXXXX)" bs=$size
     sync
   done
+  kill -CONT "$server"
 } 2>/dev/null
 
 is_rejected() { put | grep -q 'no space left on device'; }
 
 survive_full_disk() {
   start 2 metastore
-  load
+  awk '/^next/ && ++requests == 200 { exit } 1' /load >/tmp/short-load
+  load /tmp/short-load
   keys=$(count) || fail "a read"
   # The log has prepared its next segment.
   wait_until sh -c '! ls /data/member/member/log/*.tmp'

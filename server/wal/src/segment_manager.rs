@@ -252,8 +252,8 @@ impl SegmentManager {
             step_started = Instant::now();
             if state.stopping {
                 FillStep::Cancel
-            } else if state.needed_bytes.is_some() {
-                // All writes wait for this segment. Slower syncs delay them less than the remaining zeros.
+            } else if state.needed_bytes.is_some() || state.space == LogSpace::Full {
+                // Writes wait or are rejected until this segment exists. Slower syncs delay them less than the remaining zeros.
                 FillStep::Finish
             } else {
                 FillStep::Continue

@@ -382,10 +382,10 @@ async fn a_log_write_without_disk_space_waits_and_loses_nothing() -> Result<()> 
     let load = Load::start("full", &urls, &LoadOptions::default())?;
     load.progress(20, WAIT).await?;
     recorder.faults().set_full(true);
-    // A deletion is never rejected for lack of space, so it reaches the log.
+    // A deletion reaches the log of a full disk, unless it shares its entry with a put.
     let mut clients = cluster.clients(0).await?;
     let mut kv = clients.kv.clone();
-    tokio::spawn(async move { kv.delete_range(delete("a")).await });
+    tokio::spawn(async move { while kv.delete_range(delete("a")).await.is_err() {} });
     let process = cluster.member(0).process()?;
     retry("the log waits", WAIT, async || {
         ensure!(process.tail(1000).contains("waiting for disk space"));
