@@ -8,10 +8,12 @@
 mod pool;
 mod progress;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures::FutureExt;
 use metastore_grpc::Code;
 use metastore_metrics::{Collect, Scrape, metrics, report};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -236,6 +238,28 @@ impl ResponseShare {
         permit.map_err(|_| TOO_MANY_REQUESTS)
     }
 
+    /// Awaits the `admission` of a write of `size` bytes. If that must wait, others can use the reserved memory meanwhile.
+    pub(crate) async fn release_during<T>(
+        &self,
+        reservation: &mut Reservation,
+        size: usize,
+        admission: impl Future<Output = Result<T, RpcError>>,
+    ) -> Result<T, RpcError> {
+        let mut admission = pin!(admission);
+        if let Some(outcome) = admission.as_mut().now_or_never() {
+            return outcome;
+        }
+        let Resource::Pooled(permit) = &reservation.resource else {
+            return admission.await;
+        };
+        let bytes = permit.amount();
+        permit.resize(0);
+        let admitted = admission.await?;
+        let _waiting = self.count_waiting_write(size)?;
+        *reservation = self.reserve(bytes).await;
+        Ok(admitted)
+    }
+
     /// Returns a reservation for the value of a single key, unless the client has not read many earlier ones.
     pub(crate) fn try_reserve_value(&self, bytes: u64) -> Option<Reservation> {
         let permit = self
@@ -295,8 +319,6 @@ fn value_permits(bytes: u64) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
-
     use super::*;
 
     const MIB: u64 = 1 << 20;
@@ -318,6 +340,20 @@ mod tests {
         let mut next = share.reserve_value(10 * MIB).boxed();
         assert!((&mut next).now_or_never().is_none());
         assert_eq!(value.demand()(), Demand::SameConnection);
+    }
+
+    #[tokio::test]
+    async fn a_write_has_no_memory_while_it_waits_for_its_admission() {
+        let share = share(false);
+        let mut reservation = share.reserve(10 * MIB).await;
+        let (admit, admitted) = tokio::sync::oneshot::channel();
+        let admission = admitted.map(Result::unwrap);
+        let mut write = share.release_during(&mut reservation, 1, admission).boxed();
+        assert!((&mut write).now_or_never().is_none());
+        assert_eq!(share.budget.whole.used(), 0);
+        assert!(admit.send(Ok(())).is_ok());
+        assert!(write.await.is_ok());
+        assert_eq!(share.budget.whole.used(), 10 * MIB);
     }
 
     #[tokio::test]

@@ -107,10 +107,9 @@ pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> a
 }
 
 pub(crate) fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
-    Ok(Snapshot {
-        view: engine.snapshot()?,
-        applied: None,
-    })
+    let mut state = Snapshot::of(engine.snapshot()?)?;
+    state.applied = None;
+    Ok(state)
 }
 
 fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {

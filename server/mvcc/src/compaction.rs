@@ -21,6 +21,7 @@ use crate::compaction_hashes::{CompactionHash, HashCompleteness};
 use crate::index::{Index, Version};
 use crate::revision::Revision;
 use crate::shared::StoreInner;
+use crate::size::revision_bytes;
 use crate::system_rows::FINISHED_REVISION_KEY;
 use crate::{Error, human_size};
 use change_scan::ChangeScan;
@@ -201,6 +202,10 @@ fn delete_rows(shared: &StoreInner, versions: &[Version]) -> bool {
         return false;
     }
     shared.compaction.count_removed(versions.len() as u64);
+    let sizes = versions
+        .iter()
+        .map(|version| revision_bytes(version.record_len));
+    shared.snapshots.count_removed(sizes.sum());
     true
 }
 

@@ -58,7 +58,11 @@ impl Snapshot {
     /// Returns the state in the rows of an engine.
     pub fn of(view: Box<dyn EngineSnapshot>) -> Result<Self, Error> {
         let applied = view.get(Keyspace::System, APPLIED_KEY)?;
-        Ok(Self { view, applied })
+        Ok(Self {
+            view,
+            applied,
+            _retention: None,
+        })
     }
 
     /// Visits all records in the order of their revisions. A record is an encoded `mvccpb.KeyValue`. It contains only

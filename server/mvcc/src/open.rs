@@ -17,6 +17,7 @@ use crate::revision_pins::Pins;
 use crate::shared::checkpoints::Persister;
 use crate::shared::compactor::Compactor;
 use crate::shared::open_cursors::OpenCursors;
+use crate::shared::open_snapshots::OpenSnapshots;
 use crate::shared::{Listeners, StoreInner};
 use crate::store::Store;
 use crate::{Error, MemorySizes, Options, Writer};
@@ -41,6 +42,7 @@ impl Store {
             let in_use = old.replaced.iter().filter(|older| older.strong_count() > 0);
             let carried = CarriedState {
                 replaced: in_use.cloned().chain([Arc::downgrade(&old)]).collect(),
+                snapshots: Arc::clone(&old.snapshots),
                 listeners: Arc::clone(&old.listeners),
                 metrics: Arc::clone(&old.metrics),
                 changed_sizes: Arc::clone(&old.changed_sizes),
@@ -61,6 +63,7 @@ impl Store {
 #[derive(Default)]
 struct CarriedState {
     replaced: Vec<Weak<StoreInner>>,
+    snapshots: Arc<OpenSnapshots>,
     listeners: Arc<Listeners>,
     metrics: Arc<StoreMetrics>,
     changed_sizes: Arc<Mutex<Option<MemorySizes>>>,
@@ -86,6 +89,7 @@ fn start(
         pins: Arc::new(Pins::new(loaded.scheduled)),
         cursors: OpenCursors::default(),
         replaced: carried.replaced,
+        snapshots: carried.snapshots,
         persister: Persister::new(loaded.applied.clone()),
         compaction: Compactor::resume_from(loaded.scheduled, loaded.finished),
         listeners: carried.listeners,

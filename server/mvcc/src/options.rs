@@ -32,6 +32,8 @@ pub struct Options {
     pub pin_timeout: Duration,
     /// Number of keys in all cursors that a compaction has passed, unless the store has more. Further cursors delay it.
     pub detached_keys: usize,
+    /// Size of the compacted revisions that slow lists and backups may retain in the memory engine.
+    pub retained_memory_bytes: u64,
     /// The groups whose usage is counted.
     pub grouping: Grouping,
     /// Prefixes whose usage is counted, too. Each write is compared with all of them.
@@ -52,6 +54,7 @@ impl Default for Options {
             hashed_bytes: 256 << 20,
             pin_timeout: Duration::from_secs(10),
             detached_keys: 1 << 20,
+            retained_memory_bytes: 32 << 20,
             grouping: Grouping::default(),
             tracked_prefixes: Vec::new(),
         }

@@ -11,6 +11,9 @@ use std::time::{Duration, Instant};
 use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
+/// While writes wait, pins of events get this fraction of the timeout.
+const HURRIED_SHARE: u32 = 10;
+
 #[derive(Debug)]
 pub(crate) struct Pins {
     /// The number of pins of each kind at each revision.
@@ -18,6 +21,8 @@ pub(crate) struct Pins {
     released: Condvar,
     /// Pins below this revision are invalid, because a compaction may have removed data before it.
     revoked_below: AtomicI64,
+    /// The revision at which a write has last waited for a compaction.
+    hurried_through: AtomicI64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +47,7 @@ impl Pins {
             pinned: Mutex::default(),
             released: Condvar::new(),
             revoked_below: AtomicI64::new(compact_revision),
+            hurried_through: AtomicI64::new(-1),
         }
     }
 
@@ -77,6 +83,18 @@ impl Pins {
         self.revoked_below.load(Ordering::SeqCst)
     }
 
+    /// Shortens the timeout for the pins of events up to `revision`.
+    pub(crate) fn hurry(&self, revision: i64) {
+        self.hurried_through.fetch_max(revision, Ordering::Relaxed);
+    }
+
+    /// Returns whether a compaction that has `waited` for a pin must go on waiting.
+    fn must_wait(&self, (at, kind): (i64, PinKind), waited: Duration, timeout: Duration) -> bool {
+        let is_hurried =
+            kind == PinKind::Events && at <= self.hurried_through.load(Ordering::Relaxed);
+        waited < timeout / if is_hurried { HURRIED_SHARE } else { 1 }
+    }
+
     /// Waits until there are no pins below `revision`, or until `timeout` has passed, and then invalidates the
     /// remaining ones. There cannot be new reads, because the compaction revision was raised before. Pins that are
     /// already invalid are ignored. Returns early if `stopped` returns true.
@@ -86,16 +104,18 @@ impl Pins {
         timeout: Duration,
         stopped: impl Fn() -> bool,
     ) {
-        let deadline = Instant::now() + timeout;
+        let since = Instant::now();
+        let deadline = since + timeout;
         let first = self.complete_from().min(revision);
         let valid = (first, PinKind::Read)..(revision, PinKind::Read);
         let mut pinned = self.pinned.lock();
-        while pinned.range(valid.clone()).next().is_some() && !stopped() {
+        while pinned
+            .range(valid.clone())
+            .any(|(&pin, _)| self.must_wait(pin, since.elapsed(), timeout))
+            && !stopped()
+        {
             let tick = deadline.min(Instant::now() + Duration::from_millis(100));
             self.released.wait_until(&mut pinned, tick);
-            if Instant::now() >= deadline {
-                break;
-            }
         }
         self.revoked_below.fetch_max(revision, Ordering::SeqCst);
     }
@@ -150,6 +170,24 @@ mod tests {
         pins.wait_until_unpinned(20, Duration::from_secs(60), || false);
         assert!(since.elapsed() < Duration::from_secs(60));
         assert!(!old.is_valid());
+    }
+
+    #[test]
+    fn a_waiting_write_shortens_the_timeout_only_for_earlier_events() {
+        let pins = Pins::new(-1);
+        let must_wait = |seconds| {
+            [
+                (5, PinKind::Events),
+                (6, PinKind::Events),
+                (5, PinKind::Read),
+            ]
+            .map(|pin| pins.must_wait(pin, Duration::from_secs(seconds), Duration::from_secs(10)))
+        };
+        assert_eq!(must_wait(9), [true; 3]);
+        pins.hurry(5);
+        assert_eq!(must_wait(0), [true; 3]);
+        assert_eq!(must_wait(1), [false, true, true]);
+        assert_eq!(must_wait(10), [false; 3]);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 pub(crate) mod checkpoints;
 pub(crate) mod compactor;
 pub(crate) mod open_cursors;
+pub(crate) mod open_snapshots;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -53,6 +54,7 @@ pub(crate) struct StoreInner {
     pub(crate) cursors: OpenCursors,
     /// The earlier contents of the store, which readers may still use.
     pub(crate) replaced: Vec<Weak<StoreInner>>,
+    pub(crate) snapshots: Arc<open_snapshots::OpenSnapshots>,
     pub(crate) persister: Persister,
     pub(crate) compaction: Compactor,
     pub(crate) listeners: Arc<Listeners>,

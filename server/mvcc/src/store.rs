@@ -17,7 +17,8 @@ use crate::persister::unwritten;
 use crate::read::count::count_from_index;
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
-use crate::system_rows::{APPLIED_KEY, scan_prefix};
+use crate::shared::open_snapshots::Retention;
+use crate::system_rows::scan_prefix;
 use crate::{
     Error, Event, EventLimits, Events, HashKv, Health, IndexSize, PrevKv, Query, RangeCursor,
     RangeResult, Revision,
@@ -32,6 +33,18 @@ const KEY_BYTES_PER_LOCK: usize = 1 << 20;
 pub struct Snapshot {
     pub view: Box<dyn EngineSnapshot>,
     pub applied: Option<Vec<u8>>,
+    /// `None` if the rows belong to no open store.
+    pub(crate) _retention: Option<Arc<Retention>>,
+}
+
+impl Snapshot {
+    fn new(shared: &StoreInner, view: Box<dyn EngineSnapshot>) -> Result<Self, Error> {
+        let bytes = shared.committed_bytes.load(Ordering::Acquire);
+        Ok(Self {
+            _retention: Some(shared.snapshots.add(&shared.engine, bytes)),
+            ..Self::of(view)?
+        })
+    }
 }
 
 /// A cheap, cloneable handle for reads from any thread. Reads can block on the engine's disk, but on nothing else.
@@ -74,11 +87,15 @@ impl Store {
         RangeCursor::new(shared, query)
     }
 
-    /// Returns whether slow cursors should be dropped: they delay a compaction, or keep the index of replaced content.
+    /// Returns whether slow cursors and snapshots should be dropped: they delay a compaction, or keep replaced content or
+    /// more than [`Options::retained_memory_bytes`](crate::Options::retained_memory_bytes).
     pub fn is_retaining_too_much(&self) -> bool {
         let shared = self.shared();
         shared.cursors.is_at_limit.load(Ordering::Relaxed)
             || shared.replaced.iter().any(|old| old.strong_count() > 0)
+            || shared
+                .snapshots
+                .retain_too_much(&shared.engine, shared.options.retained_memory_bytes)
     }
 
     /// Returns an upper bound for the memory that [`Store::range`] needs now, without reading values. Returns `None` if
@@ -128,6 +145,11 @@ impl Store {
     /// them after a compaction. Each compaction waits at most for [`Options::pin_timeout`], and then ignores the pin.
     pub fn pin_events(&self, from: i64) -> Pin {
         self.shared().pins.pin_events(from)
+    }
+
+    /// Reports that a write waits for a compaction. The existing pins of events then delay one only briefly.
+    pub fn hurry_compactions(&self) {
+        self.shared().pins.hurry(self.revision());
     }
 
     /// Returns the encoded `mvccpb.KeyValue` that was written at a revision. Returns `None` for a deletion or a
@@ -258,9 +280,7 @@ impl Store {
         self.snapshot().or_else(|error| {
             let shared = self.slot.load_full();
             let checkpoint = shared.persister.unwritten().ok_or(error)?;
-            let view = unwritten::view_after(&shared, checkpoint)?;
-            let applied = view.get(Keyspace::System, APPLIED_KEY)?;
-            Ok(Snapshot { view, applied })
+            Snapshot::new(&shared, unwritten::view_after(&shared, checkpoint)?)
         })
     }
 
@@ -273,9 +293,8 @@ impl Store {
     /// Returns a snapshot of the data that is already in the engine. Used if the disk is too full for the rest, or if
     /// the caller cannot wait for it.
     pub fn persisted_snapshot(&self) -> Result<Snapshot, Error> {
-        let view = self.shared().engine.committed_snapshot()?;
-        let applied = view.get(Keyspace::System, APPLIED_KEY)?;
-        Ok(Snapshot { view, applied })
+        let shared = self.shared();
+        Snapshot::new(&shared, shared.engine.committed_snapshot()?)
     }
 
     /// Returns whether everything that was superseded at `revision` is removed.

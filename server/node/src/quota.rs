@@ -252,6 +252,7 @@ impl Quota {
                 self.recovery
                     .make_room(command, summary.bytes, in_flight, is_behind)
             {
+                self.store.hurry_compactions();
                 return Err(reason);
             }
         }

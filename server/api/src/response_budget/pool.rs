@@ -95,6 +95,7 @@ impl Pool {
 
 impl PoolShare {
     pub(super) async fn take(&self, amount: u64, waits: &Counter) -> Permit {
+        let since = Instant::now();
         let (_turn, has_waited) = match self.turn.try_lock() {
             Ok(turn) => (turn, false),
             Err(_) => {
@@ -105,7 +106,7 @@ impl PoolShare {
         let (admitted, mut admission) = oneshot::channel();
         let permit = {
             let mut state = self.pool.0.lock();
-            let (id, share, since) = (state.next_id(), self.id, Instant::now());
+            let (id, share) = (state.next_id(), self.id);
             state.waiting.push_back(Waiter {
                 id,
                 share,
@@ -130,6 +131,11 @@ impl PoolShare {
 }
 
 impl Permit {
+    pub(super) fn amount(&self) -> u64 {
+        let state = self.pool.0.lock();
+        state.used_by_request.get(&self.id).copied().unwrap_or(0)
+    }
+
     /// Changes the amount without waiting.
     pub(super) fn resize(&self, amount: u64) {
         let mut state = self.pool.0.lock();
@@ -137,19 +143,20 @@ impl Permit {
         state.admit();
     }
 
-    /// Returns a function that tells whose requests have waited for `min_wait`. Another connection counts only if it has no
-    /// reservation, so that a greedy one displaces no other.
+    /// Returns a function that tells whose requests have waited for `min_wait`. Another connection counts only if it has reserved
+    /// less, so that a greedy one displaces no other.
     pub(super) fn demand(&self, min_wait: Duration) -> impl Fn() -> Demand + Send + use<> {
         let (pool, own) = (self.pool.clone(), self.share);
         move || {
             let state = pool.0.lock();
+            let used = |share: u64| state.used_by_share.get(&share).copied();
             let overdue = state
                 .waiting
                 .iter()
-                .take_while(|waiter| waiter.since.elapsed() >= min_wait);
+                .filter(|waiter| waiter.since.elapsed() >= min_wait);
             let demands = overdue.map(|waiter| match waiter.share {
                 share if share == own => Demand::SameConnection,
-                share if state.used_by_share.contains_key(&share) => Demand::None,
+                share if used(share) >= used(own) => Demand::None,
                 _ => Demand::Others,
             });
             demands.max().unwrap_or(Demand::None)
@@ -281,7 +288,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_connection_that_has_waited_without_a_reservation_displaces_others() {
+    async fn a_busy_connection_displaces_one_that_has_reserved_more() {
+        let [stopped, busy] = shares(10, 10);
+        let (unread, first) = (take(&stopped, 6).unwrap(), take(&busy, 1).unwrap());
+        let (second, mut third) = (enqueue(&busy, 1), enqueue(&busy, 1));
+        let wait = Duration::from_secs(1);
+        tokio::time::advance(wait).await;
+        drop(first);
+        let _second = second.await;
+        assert!((&mut third).now_or_never().is_none());
+        assert_eq!(unread.demand(wait)(), Demand::Others);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_connection_that_has_waited_and_reserved_less_displaces_others() {
         let [slow, greedy, starved] = shares(10, 10);
         let permits = [&slow, &greedy].map(|share| take(share, 5).unwrap());
         let wait = Duration::from_secs(1);

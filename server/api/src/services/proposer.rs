@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use metastore_node::{Node, RequestKind};
 use metastore_proto::commandpb::Command;
@@ -14,6 +15,7 @@ use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::RpcError;
 use crate::metrics::Metrics;
+use crate::response_budget::Reservation;
 use crate::trace::Tracing;
 
 /// Proposes commands in the name of the caller. The state machine checks the permissions when it applies them.
@@ -47,6 +49,17 @@ impl Proposer {
         request: Request,
         size: usize,
     ) -> impl Future<Output = Result<AppliedCommand, RpcError>> + Send {
+        self.propose_reserved(credentials, request, size, None)
+    }
+
+    /// Like [`Self::propose`], for a request that may have reserved memory for its response.
+    pub(super) fn propose_reserved(
+        &self,
+        credentials: &Credentials,
+        request: Request,
+        size: usize,
+        reservation: Option<&mut Reservation>,
+    ) -> impl Future<Output = Result<AppliedCommand, RpcError>> + Send {
         // The future of an `async fn` would contain the request twice.
         let mut command = command(request);
         async move {
@@ -61,7 +74,14 @@ impl Proposer {
             if let Err(error) = checked {
                 return Err(self.reject_command(command, error).await);
             }
-            let permit = self.node.quota().admit(&command).await?;
+            let permit = match reservation {
+                None => self.node.quota().admit(&command).await?,
+                Some(reservation) => {
+                    let admission = self.node.quota().admit(&command).err_into::<RpcError>();
+                    let share = &credentials.connection.responses;
+                    Box::pin(share.release_during(reservation, size, admission)).await?
+                }
+            };
             let (kind, since) = (RequestKind::of(&command), Instant::now());
             self.tracing.add_event("Send raft proposal");
             let result = self

@@ -21,10 +21,14 @@ const RETAINED_FACTOR: u64 = 4;
 const MIN_RETAINED_BYTES: u64 = 256 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
+/// For each cursor that did not fit, the number of keys that were free.
+type Oversized = BTreeMap<*const OpenCursor, usize>;
+
 /// Detaches the cursors below `revision`, which the engine must contain. At a limit it waits for others to end, until `deadline`.
 pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Instant) {
+    let mut oversized = Oversized::new();
     loop {
-        match detach_within_limits(shared, revision) {
+        match detach_within_limits(shared, revision, &mut oversized) {
             Ok(true) => break,
             Ok(false) => shared.cursors.is_at_limit.store(true, Relaxed),
             Err(error) => {
@@ -40,7 +44,11 @@ pub(super) fn detach_cursors(shared: &StoreInner, revision: i64, deadline: Insta
 }
 
 /// Returns whether all cursors are detached.
-fn detach_within_limits(shared: &StoreInner, revision: i64) -> Result<bool, Error> {
+fn detach_within_limits(
+    shared: &StoreInner,
+    revision: i64,
+    oversized: &mut Oversized,
+) -> Result<bool, Error> {
     let (bytes, keys) = {
         let index = shared.index.read();
         (index.logical_bytes(), index.size().keys as usize)
@@ -54,7 +62,10 @@ fn detach_within_limits(shared: &StoreInner, revision: i64) -> Result<bool, Erro
             }
             Some(CursorSource::Detached(result)) => {
                 free_keys = free_keys.saturating_sub(result.revisions.len());
-                retained.insert(Arc::as_ptr(&result.snapshot), result.snapshot.bytes);
+                retained.insert(
+                    Arc::as_ptr(&result.snapshot),
+                    result.snapshot.retention.bytes,
+                );
             }
             _ => {}
         }
@@ -64,17 +75,25 @@ fn detach_within_limits(shared: &StoreInner, revision: i64) -> Result<bool, Erro
         return Ok(passed.is_empty());
     }
     let rows = shared.engine.snapshot()?;
-    let snapshot = Arc::new(RetainedSnapshot { rows, bytes });
+    let retention = shared.snapshots.add(&shared.engine, bytes);
+    let snapshot = Arc::new(RetainedSnapshot { rows, retention });
+    let mut remaining = passed.len();
     for cursor in passed {
+        let id = Arc::as_ptr(&cursor);
+        if oversized.get(&id).is_some_and(|&tried| free_keys <= tried) {
+            continue;
+        }
         let Some(result) = list_records(shared, &cursor, &snapshot, free_keys)? else {
-            return Ok(false);
+            oversized.insert(id, free_keys);
+            continue;
         };
+        remaining -= 1;
         free_keys -= result.revisions.len();
         if let Some(source) = &mut *cursor.source.lock() {
             *source = CursorSource::Detached(Arc::new(result));
         }
     }
-    Ok(true)
+    Ok(remaining == 0)
 }
 
 /// Returns the result of a cursor, unless it has more than `max_keys`.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use metastore_engine::EngineSnapshot;
 use parking_lot::Mutex;
 
+use super::open_snapshots::Retention;
 use crate::query::Query;
 use crate::revision::Revision;
 use crate::revision_pins::Pin;
@@ -42,8 +43,7 @@ pub(crate) struct DetachedResult {
 
 pub(crate) struct RetainedSnapshot {
     pub(crate) rows: Box<dyn EngineSnapshot>,
-    /// The size of the store in it, which is the most that it can retain.
-    pub(crate) bytes: u64,
+    pub(crate) retention: Arc<Retention>,
 }
 
 impl OpenCursors {

@@ -63,7 +63,7 @@ fn a_compaction_neither_waits_for_cursors_nor_changes_their_results() {
 }
 
 #[test]
-fn cursors_beyond_the_limit_fail_after_the_timeout() {
+fn only_cursors_beyond_the_limit_fail_after_the_timeout() {
     let directory = tempfile::tempdir().unwrap();
     let options = Options {
         pin_timeout: Duration::ZERO,
@@ -72,11 +72,45 @@ fn cursors_beyond_the_limit_fail_after_the_timeout() {
     };
     let (store, mut writer) = open_store(&directory, options);
     fill(&mut writer);
-    let [mut first, mut second] =
-        [(); 2].map(|()| store.range_cursor(Query::range("k", "l")).unwrap());
+    let [mut first, mut second, mut small] =
+        ["k", "k", "k3"].map(|from| store.range_cursor(Query::range(from, "l")).unwrap());
     clear_and_compact(&store, &mut writer);
     assert_eq!(first.next(usize::MAX).unwrap().unwrap().kv_count, 600);
     assert!(matches!(second.next(1), Err(Error::Compacted { .. })));
+    assert_eq!(small.next(usize::MAX).unwrap().unwrap().kv_count, 300);
+}
+
+#[test]
+fn cursors_and_backups_retain_too_much_memory_after_a_compaction() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = Options {
+        retained_memory_bytes: 20_000,
+        ..Options::default()
+    };
+    let (store, mut writer) = open_store(&directory, options);
+    for is_backup in [false, true] {
+        fill(&mut writer);
+        writer.set_applied(b"1");
+        let backup = is_backup.then(|| store.snapshot_for_backup().unwrap());
+        let cursor = (!is_backup).then(|| store.range_cursor(Query::range("k", "l")).unwrap());
+        assert!(!store.is_retaining_too_much());
+        clear_and_compact(&store, &mut writer);
+        assert!(store.is_retaining_too_much());
+        drop((backup, cursor));
+        assert!(!store.is_retaining_too_much());
+    }
+}
+
+#[test]
+fn a_backup_of_replaced_content_retains_too_much() {
+    let (_directory, store, writer) = create_store();
+    let backup = store.snapshot_for_backup().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let _replaced = store.replace_engine(open_engine(&directory)).unwrap();
+    drop(writer);
+    assert!(store.is_retaining_too_much());
+    drop(backup);
+    assert!(!store.is_retaining_too_much());
 }
 
 #[test]

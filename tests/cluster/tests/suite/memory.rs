@@ -464,7 +464,7 @@ async fn soak_timing_a_snapshot_does_not_delay_requests() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make soak"]
-async fn soak_snapshots_a_gibibyte_and_disconnects_slow_readers() -> Result<()> {
+async fn soak_snapshots_a_gibibyte_and_serves_a_lone_slow_reader() -> Result<()> {
     let cost = snapshot(11_000).await?;
     soak::report(&format!(
         "a snapshot of {} MiB: {} MiB more memory, the slowest put took {:?}",
@@ -477,20 +477,18 @@ async fn soak_snapshots_a_gibibyte_and_disconnects_slow_readers() -> Result<()> 
     let cluster = start_single().await?;
     let url = cluster.members()[0].client_url().to_owned();
     put_large(&url, 1_000).await?;
-    let (started, mut clients) = (Instant::now(), connect_slow_reader(&url).await?);
+    let mut clients = connect_slow_reader(&url).await?;
     let mut pieces = clients.maintenance.snapshot(SnapshotRequest {}).await?;
-    // A piece has 64 KiB. This client would read the next one after a minute.
-    let piece = pieces.get_mut().message().await?;
-    ensure!(piece.is_some_and(|piece| piece.remaining_bytes > 0));
-    let canceled = [("grpc_code", "Canceled"), ("grpc_method", "Snapshot")];
-    let metrics = async || Metrics::scrape(&url).await;
-    while metrics().await?.sum("grpc_server_handled_total", &canceled) == 0.0 {
-        ensure!(started.elapsed() < Duration::from_secs(60), "never cut off");
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    let first = pieces.get_mut().message().await?.context("no piece")?;
+    ensure!(first.remaining_bytes > 0);
+    // After 30 seconds the client is slow, but nothing needs what it occupies.
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    let mut bytes = 0;
+    while let Some(piece) = pieces.get_mut().message().await? {
+        bytes += piece.blob.len() as u64;
     }
-    soak::report(&format!(
-        "a client that reads 1 KiB/s was cut off after {:?}",
-        started.elapsed()
-    ));
+    ensure!(bytes >= first.remaining_bytes, "only {bytes} bytes");
+    let metrics = Metrics::scrape(&url).await?;
+    ensure!(metrics.sum("metastore_response_stalls_total", &[]) == 0.0);
     Ok(())
 }

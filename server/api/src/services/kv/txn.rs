@@ -40,12 +40,15 @@ impl KvService {
         }
         let queries = returned_keys(&txn);
         let request = Request::Txn(txn);
-        let reservation = if queries.is_empty() {
+        let mut reservation = if queries.is_empty() {
             None
         } else {
             Box::pin(self.reserve_for_write(credentials, &request, size, queries)).await?
         };
-        let applied = self.proposer.propose(credentials, request, size).await?;
+        let applied = self
+            .proposer
+            .propose_reserved(credentials, request, size, reservation.as_mut())
+            .await?;
         self.txn_response(applied, reservation)
     }
 
