@@ -49,8 +49,7 @@ impl ClusterArgs {
         variables: &Variables<'_>,
     ) -> anyhow::Result<ClusterAccess> {
         let inherited = variables.tls()?;
-        let wants_tls = inherited != TlsOptions::default()
-            || variables.bool("ETCDCTL_INSECURE_TRANSPORT")? == Some(false);
+        let wants_tls = variables.bool("ETCDCTL_INSECURE_TRANSPORT")? == Some(false);
         let tls = TlsOptions {
             cert_file: self.cert.clone().or(inherited.cert_file),
             key_file: self.key.clone().or(inherited.key_file),
@@ -67,7 +66,8 @@ impl ClusterArgs {
             let is_secure = wants_tls || tls != TlsOptions::default();
             urls(list.as_deref().unwrap_or(default_endpoint), is_secure)
         } else {
-            urls(&self.from.join(","), wants_tls)
+            // Scripts rely on what `--from` means, whatever they have set for etcdctl.
+            urls(&self.from.join(","), false)
         };
         ensure!(
             !endpoints.is_empty(),
@@ -178,7 +178,8 @@ mod tests {
                 "--cacert=ca --from=https://a:1,http://b:2",
             ),
             ("ENDPOINTS=a:1 --from=b:2", "--from=http://b:2"),
-            ("INSECURE_TRANSPORT=false --from=a:1", "--from=https://a:1"),
+            ("INSECURE_TRANSPORT=false", "--from=https://default:1"),
+            ("CACERT=ca --from=a:1", "--cacert=ca --from=http://a:1"),
             ("INSECURE_SKIP_TLS_VERIFY=true --cacert=ca", "--cacert=ca"),
             ("CERT=c KEY=other --key=k", "--cert=c --key=k"),
             ("USER=u:p:q", "--user=u:p:q"),
