@@ -2,6 +2,7 @@
 //! executor of its requests.
 
 mod header_timeout;
+mod keepalive_timer;
 mod own_wakeups;
 mod ping_pacer;
 mod read_ahead;
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use header_timeout::{HEADER_READ_TIMEOUT, HeaderTimer};
+pub(crate) use keepalive_timer::KeepaliveTimer;
 pub(crate) use ping_pacer::PingPacer;
 pub(crate) use read_ahead::ReadAhead;
 pub(crate) use request_body::RequestBody;

@@ -27,8 +27,9 @@ use tokio_util::sync::CancellationToken;
 use super::{ConnectionOptions, ListenerRole, TlsSource};
 use crate::client_api::ClientApi;
 use crate::connection::{
-    ConnectionEvent, ConnectionInfo, ConnectionState, HEADER_READ_TIMEOUT, HeaderTimer, PingPacer,
-    ReadAhead, RequestBody, RequestExecutor, Socket, UpgradedConnections, buffer_writes,
+    ConnectionEvent, ConnectionInfo, ConnectionState, HEADER_READ_TIMEOUT, HeaderTimer,
+    KeepaliveTimer, PingPacer, ReadAhead, RequestBody, RequestExecutor, Socket,
+    UpgradedConnections, buffer_writes,
 };
 use crate::http::EndpointSet;
 
@@ -178,10 +179,13 @@ impl ConnectionContext {
             ConnectionEvent::Kill
         });
         let header_timer = HeaderTimer::default();
-        let builder = builder(&self.options, requests.clone(), header_timer.clone());
+        let keepalive_timer = KeepaliveTimer::new();
+        let mut builder = builder(&self.options, requests.clone(), header_timer.clone());
+        builder.http2().timer(keepalive_timer.clone());
         let stream = AuthorityFilter::new(stream);
         let stream = InspectReader::new(stream, move |bytes: &[u8]| {
             header_timer.received();
+            keepalive_timer.received();
             reader.count(|client| client.received_bytes.add(bytes.len() as u64));
         });
         let stream = InspectWriter::new(stream, move |bytes: &[u8]| {
