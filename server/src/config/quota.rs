@@ -107,7 +107,7 @@ fn limits<'v>(
     }
     for prefix in limits
         .keys()
-        .filter(|prefix| prefix.contains(is_suspicious))
+        .filter(|prefix| prefix.contains(is_suspicious) || prefix.starts_with('-'))
     {
         warn(
             "a prefix looks like a list or a pattern; its limit applies only to keys that start with exactly this text",
@@ -216,6 +216,7 @@ mod tests {
             "/a=b c/",
             "/a=1/b c/",
             "/a/*",
+            "-/a/",
             "'/a/'",
             "/a/=1|/b/",
         ] {
