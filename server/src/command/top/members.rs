@@ -131,7 +131,7 @@ fn explain(error: &anyhow::Error) -> String {
     };
     let message = status.message();
     if status.code() == Code::Unimplemented {
-        "etcd and older versions of MetaStore do not report their usage: run `etcdctl snapshot save FILE`, then \
+        "etcd, gRPC proxies and older versions of MetaStore do not report their usage: name a member, or run `etcdctl snapshot save FILE`, then \
          `metastore top --snapshot FILE`"
             .to_owned()
     } else if status.code() == Code::PermissionDenied || message == NO_USER {
