@@ -14,7 +14,7 @@ use crate::types::Vote;
 const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
 
 /// Returns the entries of a log. `|` is the first entry of the next term, and a letter a proposal.
-fn links(log: &str) -> impl Iterator<Item = Link<'_>> {
+fn links(log: &str) -> impl Iterator<Item = Link> {
     let entries = log.as_bytes().chunks(1).zip(0..);
     entries.scan(0, |term, (entry, index)| {
         *term += u64::from(entry == b"|");
