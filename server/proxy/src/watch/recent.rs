@@ -51,6 +51,18 @@ struct BufferedResponse {
     added: Instant,
 }
 
+impl BufferedResponse {
+    /// A response that exceeds [`MAX_BYTES`] alone does not count towards it. Otherwise even the fastest client would have to
+    /// ask the member again, which may have compacted the events.
+    fn oversized_bytes(&self) -> usize {
+        if self.bytes > MAX_BYTES {
+            self.bytes
+        } else {
+            0
+        }
+    }
+}
+
 impl RecentResponses {
     /// Responses from `start` on will be added.
     pub(super) fn new(start: i64, total: Arc<TotalBytes>) -> Self {
@@ -93,7 +105,7 @@ impl RecentResponses {
         let total = &self.total.0;
         while let Some(oldest) = state.entries.front()
             && (oldest.added.elapsed() >= MAX_AGE
-                || state.bytes > MAX_BYTES
+                || state.bytes - oldest.oversized_bytes() > MAX_BYTES
                 || total.load(Ordering::Relaxed) > MAX_TOTAL_BYTES)
         {
             total.fetch_sub(oldest.bytes, Ordering::Relaxed);
@@ -213,6 +225,18 @@ mod tests {
         assert!((1..=MAX_BYTES).contains(&total.0.load(Ordering::Relaxed)));
         drop(recent);
         assert_eq!(total.0.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_huge_response_stays_until_later_ones_fill_the_buffer() {
+        let recent = filled(1..2, 2 * MAX_BYTES);
+        recent.push(response(2, 1), 3);
+        assert_eq!(revision_at(&recent, 0).await, Some(1));
+        recent.push(response(3, 2 * MAX_BYTES), 4);
+        assert_eq!(
+            (recent.position_of(2), recent.position_of(3)),
+            (None, Some(2))
+        );
     }
 
     #[tokio::test(start_paused = true)]
