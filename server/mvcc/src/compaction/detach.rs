@@ -54,7 +54,7 @@ fn detach_within_limits(
         (index.logical_bytes(), index.size().keys as usize)
     };
     let mut free_keys = keys.max(shared.options.detached_keys);
-    let (mut passed, mut retained) = (Vec::new(), BTreeMap::new());
+    let (mut passed, mut retained) = (Vec::new(), Vec::new());
     for cursor in shared.cursors.list() {
         match cursor.source() {
             Some(CursorSource::Index(pin)) if cursor.at < revision && pin.is_valid() => {
@@ -62,16 +62,13 @@ fn detach_within_limits(
             }
             Some(CursorSource::Detached(result)) => {
                 free_keys = free_keys.saturating_sub(result.revisions.len());
-                retained.insert(
-                    Arc::as_ptr(&result.snapshot),
-                    result.snapshot.retention.bytes,
-                );
+                retained.push(result.snapshot.retention.clone());
             }
             _ => {}
         }
     }
     let max_bytes = MIN_RETAINED_BYTES.max(RETAINED_FACTOR * bytes);
-    if passed.is_empty() || retained.values().sum::<u64>() + bytes > max_bytes {
+    if passed.is_empty() || shared.snapshots.combined_bytes(&retained, bytes) > max_bytes {
         return Ok(passed.is_empty());
     }
     let rows = shared.engine.snapshot()?;
