@@ -1,4 +1,4 @@
-# Sourced by up.sh. Creates the configuration files of the node's daemons in $LAB/configuration.
+# Sourced by up.sh and worker.sh. Creates the configuration files of the node's daemons in $LAB/configuration.
 
 write_configuration() {
   mkdir -p "$LAB"/configuration/{network,manifests}
@@ -7,7 +7,7 @@ write_configuration() {
   kubelet_configuration >"$LAB/configuration/kubelet.yaml"
   proxy_configuration >"$LAB/configuration/proxy.yaml"
   dns_configuration >"$LAB/configuration/Corefile"
-  echo "nameserver $NODE" >"$LAB/configuration/resolv.conf"
+  echo "nameserver $NAME_SERVER" >"$LAB/configuration/resolv.conf"
 }
 
 # Lowering oom_score_adj needs CAP_SYS_RESOURCE, which root in a container often does not have.
@@ -65,7 +65,7 @@ containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 cgroupDriver: cgroupfs
 cgroupRoot: /$GROUP
 clusterDomain: cluster.local
-clusterDNS: ["$NODE"]
+clusterDNS: ["$NAME_SERVER"]
 resolvConf: $LAB/configuration/resolv.conf
 healthzBindAddress: 127.0.0.1
 failSwapOn: false

@@ -2,20 +2,11 @@
 # Stops the lab and deletes its state. The logs remain until the next start.
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"
+. "$here/machine.sh"
 
-if is_up; then
-  init="$(cat "$LAB/init.pid")"
-  kill -KILL "$init"
-  wait_for "the node to exit" test ! -d "/proc/$init"
-fi
+for worker in "$LAB"/workers/worker-*; do
+  if [ -d "$worker" ]; then "$here/worker.sh" off "${worker##*/}"; fi
+done
+halt_node
 ip link delete "$LINK" 2>/dev/null || true
-remove_cgroups() {
-  local hierarchy remaining=0
-  for hierarchy in $(hierarchies); do
-    [ -d "$hierarchy/$GROUP" ] || continue
-    find "$hierarchy/$GROUP" -depth -type d -exec rmdir {} + 2>/dev/null || remaining=1
-  done
-  return "$remaining"
-}
-wait_for "the cgroups to be removed" remove_cgroups
-rm -rf "${LAB:?}"/{run,var,volumes,configuration,init.pid,init.namespace}
+rm -rf "${LAB:?}"/{run,var,volumes,workers,configuration,init.pid,init.namespace}

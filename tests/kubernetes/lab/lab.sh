@@ -21,6 +21,7 @@ case "${LAB_NETWORK:-ipv4}" in
 esac
 # The first address of the node.
 NODE="${NODES%%/*}"
+NAME_SERVER="$NODE"
 case "$NODE" in
   *:*) API_SERVER="https://[$NODE]:6443" ;;
   *) API_SERVER="https://$NODE:6443" ;;

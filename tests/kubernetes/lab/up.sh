@@ -2,7 +2,7 @@
 # Starts a single-node Kubernetes on this machine, without Docker or a virtual machine; needs root.
 #   tests/kubernetes/lab/up.sh [ARCHIVE...]    imports images that pack.sh has created
 #   tests/kubernetes/lab/up.sh --build         only installs the binaries and packages
-# Prints its kubeconfig. If the lab is already running, only the images are imported.
+# Prints its kubeconfig. If the lab is already running, only the images are imported. worker.sh adds nodes.
 #   LAB_STORE=metastore    stores its objects in three members of $METASTORE_BIN instead of etcd; restarts a lab that uses etcd
 #   LAB_NETWORK=ipv6|dual  gives the node, pods and services IPv6 addresses only, or dual-stack ones; restarts a lab with another network
 #
@@ -14,6 +14,7 @@ set -euo pipefail
 . "$root/scripts/go.sh"
 . "$here/certificates.sh"
 . "$here/configuration.sh"
+. "$here/machine.sh"
 
 main() {
   if [ "$*" = --build ]; then install_binaries; return; fi
@@ -75,17 +76,7 @@ check_kernel() {
 
 # Creates an empty node with its own processes, mounts and network, a link to this machine, and cgroups for its pods.
 make_node() {
-  cp "$binaries/init" "$LAB/run/init"
-  setsid unshare --mount --pid --net --ipc --uts --fork --kill-child=KILL --mount-proc --propagation private \
-    bash "$here/node-init.sh" "$LAB" "$METASTORE_CACHE" "$CARGO_TARGET_DIR" "$root" "${TMPDIR:-/tmp}" \
-    >"$LAB/log/init.log" 2>&1 </dev/null &
-  local unshare=$!
-  is_ready_or_gone() { [ -e "$LAB/run/ready" ] || [ ! -d "/proc/$unshare" ]; }
-  wait_for "the node's namespaces" is_ready_or_gone
-  [ -e "$LAB/run/ready" ] || die "the node could not be created: $(cat "$LAB/log/init.log")"
-  tr -d ' ' <"/proc/$unshare/task/$unshare/children" >"$LAB/init.pid"
-  readlink "/proc/$(cat "$LAB/init.pid")/ns/pid" >"$LAB/init.namespace"
-
+  boot_node
   ip link add "$LINK" type veth peer name eth0 netns "$(cat "$LAB/init.pid")"
   local address
   for address in ${HOSTS//,/ }; do ip address add "$address" dev "$LINK"; done
@@ -94,19 +85,6 @@ make_node() {
   in_node ip link set eth0 up
   for address in ${HOSTS//,/ }; do in_node ip route add default via "${address%/*}"; done
   make_cgroups
-}
-
-make_cgroups() {
-  local hierarchy controller file
-  for hierarchy in $(hierarchies); do
-    # With cgroup2 a group has only the controllers that its parent delegates, and the kubelet needs all of them.
-    for controller in $(cat "$hierarchy/cgroup.controllers" 2>/dev/null); do
-      echo "+$controller" >"$hierarchy/cgroup.subtree_control" || true
-    done
-    mkdir -p "$hierarchy/$GROUP"
-    [ "$(basename "$hierarchy")" = cpuset ] || continue
-    for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$hierarchy/$GROUP/$file"; done
-  done
 }
 
 # Each member has its own loopback address in the node; 127.0.0.1 is free for the store of a second control plane (kubeadm.sh). Sets
