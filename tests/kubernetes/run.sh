@@ -216,6 +216,7 @@ install() {
   find "$scratch/chart" -type l -delete
   in_kubernetes helm install metastore-operator "$scratch/chart" \
     --namespace e2e --create-namespace --wait --timeout 5m
+  in_kubernetes kubectl apply --namespace e2e --filename "$here/cpu-requests.yaml" >/dev/null
 }
 apply_crds() { in_kubernetes kubectl apply --server-side --filename "$1" >/dev/null; }
 

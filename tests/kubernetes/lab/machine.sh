@@ -22,6 +22,9 @@ make_cgroups() {
       echo "+$controller" >"$hierarchy/cgroup.subtree_control" || true
     done
     mkdir -p "$hierarchy/$GROUP"
+    # By default all pods together have the weight of one daemon or one kubectl, and members miss their heartbeats.
+    if [ -e "$hierarchy/$GROUP/cpu.shares" ]; then echo 10240 >"$hierarchy/$GROUP/cpu.shares"; fi
+    if [ -e "$hierarchy/$GROUP/cpu.weight" ]; then echo 1000 >"$hierarchy/$GROUP/cpu.weight"; fi
     [ "$(basename "$hierarchy")" = cpuset ] || continue
     for file in cpuset.cpus cpuset.mems; do cat "$hierarchy/$file" >"$hierarchy/$GROUP/$file"; done
   done

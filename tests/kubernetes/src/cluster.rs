@@ -132,13 +132,25 @@ impl Cluster {
 
     /// Waits until all members are ready and the operator has nothing to do.
     pub fn wait_until_settled(&self, members: u32, timeout: Duration) -> Result<()> {
-        let ready = format!("jsonpath={{.status.ready}}={members}/{members}");
-        self.wait_for(&ready, timeout)?;
-        self.wait_for("condition=UpToDate", timeout)?;
-        self.wait_for("condition=Progressing=false", timeout)?;
-        self.wait_for("condition=Available", timeout)?;
-        // The member that was changed last may not serve clients yet.
-        self.wait_for(&ready, timeout)
+        let ready = format!("{members}/{members}");
+        let expected = [
+            ("UpToDate", "True"),
+            ("Progressing", "False"),
+            ("Available", "True"),
+        ];
+        wait_until(&format!("a settled {}", self.name), timeout, || {
+            self.wait_for(&format!("jsonpath={{.status.ready}}={ready}"), timeout)?;
+            for (type_, value) in expected {
+                self.wait_for(&format!("condition={type_}={value}"), timeout)?;
+            }
+            // Each of them also holds at some time during an operation, so one status must have all.
+            let status = self.object()?["status"].take();
+            let are_met = expected.iter().all(|(type_, value)| {
+                let mut conditions = status["conditions"].as_array().into_iter().flatten();
+                conditions.any(|actual| actual["type"] == *type_ && actual["status"] == *value)
+            });
+            Ok((are_met && status["ready"] == ready).then_some(()))
+        })
     }
 
     /// Returns the value of a key, as soon as a client can read it.

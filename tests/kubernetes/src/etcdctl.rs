@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 
 use crate::cluster::Cluster;
+use crate::elections::retry_after_elections;
 use crate::kubectl::{apply, get, kubectl, node_address, url_host};
 use crate::{SHORT_TIMEOUT, has_time_limits, wait_until};
 
@@ -62,16 +63,18 @@ fn run_trusting(endpoint: &str, ca: &Path, arguments: &[&str]) -> Result<String>
 }
 
 fn run_at(endpoint: &str, arguments: &[&str]) -> Result<String> {
-    let output = Command::new("etcdctl")
-        .arg(format!("--endpoints={endpoint}"))
-        .args(timeout_flags())
-        .args(arguments)
-        .output()
-        .context("starting etcdctl")?;
-    if !output.status.success() {
-        bail!("etcdctl: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    retry_after_elections(|| {
+        let output = Command::new("etcdctl")
+            .arg(format!("--endpoints={endpoint}"))
+            .args(timeout_flags())
+            .args(arguments)
+            .output()
+            .context("starting etcdctl")?;
+        if !output.status.success() {
+            bail!("etcdctl: {}", String::from_utf8_lossy(&output.stderr));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    })
 }
 
 impl Cluster {
@@ -176,6 +179,10 @@ impl Cluster {
         let output = kubectl(&["logs", &pod])?;
         kubectl(&["delete", "pod", &pod, "--now"])?;
         ensure!(phase == "Succeeded", "etcdctl in a pod failed: {output}");
-        Ok(output)
+        // The log of a pod includes standard error, where etcdctl reports its retries.
+        let lines = output.split_inclusive('\n');
+        Ok(lines
+            .filter(|line| !line.starts_with(r#"{"level":"#))
+            .collect())
     }
 }

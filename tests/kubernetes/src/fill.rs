@@ -9,6 +9,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
 use crate::cluster::Cluster;
+use crate::elections::retry_after_elections;
 use crate::writer::runtime;
 
 const MIB: usize = 1 << 20;
@@ -40,18 +41,17 @@ impl Cluster {
     /// Writes a value of 1 MiB under each number, one after another.
     fn write_large(&self, numbers: impl Iterator<Item = usize>) -> Result<()> {
         let endpoint = self.endpoint_for_large_requests()?;
-        runtime()?.block_on(async {
-            let mut client = KvClient::new(endpoint.connect_lazy());
-            for number in numbers {
-                let put = PutRequest {
-                    key: format!("large/{number}").into(),
-                    value: vec![0; MIB].into(),
-                    ..PutRequest::default()
-                };
-                client.put(put).await?;
-            }
-            Ok(())
-        })
+        let runtime = runtime()?;
+        let mut client = runtime.block_on(async { KvClient::new(endpoint.connect_lazy()) });
+        for number in numbers {
+            let put = PutRequest {
+                key: format!("large/{number}").into(),
+                value: vec![0; MIB].into(),
+                ..PutRequest::default()
+            };
+            retry_after_elections(|| Ok(runtime.block_on(client.put(put.clone()))?))?;
+        }
+        Ok(())
     }
 
     /// Returns the endpoint for clients outside of Kubernetes, with a timeout that is long enough for large requests.

@@ -7,6 +7,7 @@
 mod backup;
 mod cert_manager;
 mod cluster;
+mod elections;
 mod etcd;
 mod etcdctl;
 mod faults;
@@ -34,6 +35,7 @@ use anyhow::{Context as _, Result, ensure};
 pub use backup::claim;
 pub use cert_manager::CertManager;
 pub use cluster::Cluster;
+pub use elections::with_stable_leader;
 pub use etcd::Etcd;
 pub use flux::Flux;
 pub use helm::{

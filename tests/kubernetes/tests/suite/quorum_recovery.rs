@@ -2,7 +2,7 @@
 //! the remaining member.
 
 use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, get, kubectl};
+use metastore_kubernetes_tests::{Cluster, get, kubectl, wait, wait_until};
 use serde_json::json;
 
 use crate::TIMEOUT;
@@ -15,19 +15,20 @@ const BUMP: i64 = 5_000_000;
 fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
     let cluster = Cluster::start("ruined", json!({}))?;
     let before = cluster.members()?;
+    let available_since = wait_until_available()?;
     cluster.etcdctl(&["put", "greeting", "hello"])?;
     // The two other members can acknowledge the write alone. Reading it from the survivor waits until that has it, too.
     let survivor = format!("https://{}.ruined-peer:2379", cluster.member(SURVIVOR));
     cluster.etcdctl_in_a_pod(&survivor, &["get", "greeting"])?;
     let revision = cluster.revision()?;
-    let path = "{.status.conditions[?(@.type=='Available')].lastTransitionTime}";
-    let path = format!("--output=jsonpath={path}");
-    let available_since = kubectl(&["get", "metastorecluster/ruined", &path])?;
 
     cluster.delete_volumes(&LOST)?;
     for ordinal in LOST {
         cluster.wait_for_empty_volume(ordinal)?;
     }
+    // The processes of deleted pods can outlast the start of the next pods, and keep the quorum until then.
+    let pod = format!("pod/{}", cluster.member(SURVIVOR));
+    wait(&pod, "condition=Ready=false", TIMEOUT)?;
     let writer = cluster.write()?;
     cluster.wait_for("condition=QuorumLost", TIMEOUT)?;
     expect_no_writes(&cluster, &survivor)?;
@@ -78,6 +79,15 @@ fn a_cluster_is_recovered_from_the_selected_member() -> Result<()> {
     let read = cluster.etcdctl(&["get", "greeting", "--print-value-only"])?;
     ensure!(read == "hello\n", "afterwards there is {read:?}");
     cluster.etcdctl(&["put", "greeting", "again"]).map(drop)
+}
+
+/// Returns since when the cluster has been available. It is not during an election.
+fn wait_until_available() -> Result<String> {
+    let output = "--output=jsonpath={range .status.conditions[?(@.type=='Available')]}{.status} {.lastTransitionTime}{end}";
+    wait_until("an available cluster", TIMEOUT, || {
+        let condition = kubectl(&["get", "metastorecluster/ruined", output])?;
+        Ok(condition.strip_prefix("True ").map(str::to_owned))
+    })
 }
 
 /// Checks that the remaining member can create a snapshot, but accepts no writes.

@@ -1,9 +1,11 @@
 //! A change of the spec reaches one member after another. A hibernated cluster resumes with its data, also if members
 //! keep their state in memory.
 
-use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, get};
-use serde_json::json;
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use metastore_kubernetes_tests::{Cluster, get, kubectl, wait_until, with_stable_leader};
+use serde_json::{Value, json};
 
 use crate::TIMEOUT;
 
@@ -15,24 +17,40 @@ struct Run {
     member: String,
 }
 
-/// Returns the current run of each of three members, ordered by the creation of their pods.
-fn runs(cluster: &Cluster) -> Result<Vec<Run>> {
-    let mut runs = Vec::new();
-    for ordinal in 0..3 {
-        let member = cluster.member(ordinal);
-        let pod = get(&format!("pod/{member}"))?;
-        let conditions = pod["status"]["conditions"].as_array();
-        let mut conditions = conditions.into_iter().flatten();
-        let ready = conditions.find(|condition| condition["type"] == "Ready");
-        let ready = ready.and_then(|ready| ready["lastTransitionTime"].as_str());
-        let created = pod["metadata"]["creationTimestamp"].as_str();
-        let (created, ready) = created.zip(ready).context("a pod without a beginning")?;
-        runs.push(Run {
-            created: created.to_owned(),
-            ready: ready.to_owned(),
-            member,
-        });
+impl Run {
+    /// Returns `None` while the pod is not ready.
+    fn of(pod: &Value) -> Option<Self> {
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        let mut conditions = pod["status"]["conditions"].as_array()?.iter();
+        let ready = conditions
+            .find(|condition| condition["type"] == "Ready" && condition["status"] == "True")?;
+        Some(Self {
+            created: text(&pod["metadata"]["creationTimestamp"])?,
+            ready: text(&ready["lastTransitionTime"])?,
+            member: text(&pod["metadata"]["name"])?,
+        })
     }
+}
+
+/// Changes the spec, and returns the next run of each member, ordered by the creation of their pods. It follows the rollout,
+/// because a pod shows only when it last became ready, which it does again after a long election.
+fn roll_out(cluster: &Cluster, spec: &Value) -> Result<Vec<Run>> {
+    let former = cluster.pods()?;
+    cluster.change(spec)?;
+    let selector = format!("--selector=metastore.io/cluster={}", cluster.name());
+    let mut runs = BTreeMap::new();
+    wait_until("a restart of all members", 2 * TIMEOUT, || {
+        let pods: Value =
+            serde_json::from_str(&kubectl(&["get", "pods", &selector, "--output=json"])?)?;
+        let pods = pods["items"].as_array().into_iter().flatten();
+        let new = pods.filter(|pod| former.values().all(|uid| pod["metadata"]["uid"] != *uid));
+        for run in new.filter_map(Run::of) {
+            runs.entry(run.member.clone()).or_insert(run);
+        }
+        Ok((runs.len() == 3).then_some(()))
+    })?;
+    cluster.wait_until_settled(3, TIMEOUT)?;
+    let mut runs: Vec<_> = runs.into_values().collect();
     runs.sort_unstable();
     Ok(runs)
 }
@@ -40,32 +58,24 @@ fn runs(cluster: &Cluster) -> Result<Vec<Run>> {
 #[test]
 fn a_change_restarts_one_member_after_another_and_the_leader_last() -> Result<()> {
     let cluster = Cluster::start("updated", json!({}))?;
-    let (members, before) = (cluster.members()?, runs(&cluster)?);
+    let members = cluster.members()?;
 
     let writer = cluster.write()?;
-    cluster.change(&json!({ "extraArgs": { "max-txn-ops": "256" } }))?;
-    // An election can select another leader until then.
-    cluster.wait_for("jsonpath={.status.updatedMembers}=2", TIMEOUT)?;
-    let status = cluster.object()?["status"].clone();
-    let leader = status["leader"].as_str().context("no leader")?;
-    cluster.wait_until_settled(3, TIMEOUT)?;
+    let mut limit = 255;
+    // Further attempts do not let a fixed order pass: the member that has restarted last is not the next leader.
+    with_stable_leader("the leader was not the last to restart", || {
+        limit += 1;
+        let leader = cluster.wait_for_leader()?;
+        let spec = json!({ "extraArgs": { "max-txn-ops": limit.to_string() } });
+        let runs = roll_out(&cluster, &spec)?;
+        eprintln!("{leader} led before {runs:?}");
+        ensure!(
+            runs.windows(2).all(|pair| pair[0].ready <= pair[1].created),
+            "two were away at the same time: {runs:?}"
+        );
+        Ok(runs[2].member == leader)
+    })?;
     writer.finish()?;
-
-    let after = runs(&cluster)?;
-    ensure!(
-        before[2].created < after[0].created,
-        "not all were restarted: {before:?}, and then {after:?}"
-    );
-    ensure!(
-        after
-            .windows(2)
-            .all(|pair| pair[0].ready <= pair[1].created),
-        "two were away at the same time: {after:?}"
-    );
-    ensure!(
-        after[2].member == leader,
-        "{leader} led, and was not the last: {after:?}"
-    );
     ensure!(cluster.members()? == members, "{:?}", cluster.members()?);
     Ok(())
 }
