@@ -1,4 +1,5 @@
 # Sourced after lab.sh. Starts and stops the namespaces of a node whose files are in $LAB and whose pods are in the cgroup $GROUP.
+# shellcheck disable=SC2154 # the caller sets `binaries`, and lab.sh the others
 
 # Starts an init process with its own processes, mounts and network, which has no link yet.
 boot_node() {
