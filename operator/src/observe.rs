@@ -160,6 +160,7 @@ pub(crate) async fn observe(
         set: set.as_ref().map(stateful_set_state),
         pods: mark_copied(states, &responses.foreign),
         claims: volumes::claim_states(&cluster, &workload.claims),
+        nodes: None,
         members: responses.named,
         last_log_ids,
         requested_survivor: task.as_ref().and_then(survivor),

@@ -276,10 +276,13 @@ fn member_status(
         .get(&member.ordinal)
         .filter(|_| role.is_some());
     let former = before.members.iter().find(|former| former.name == name);
+    let observed = &observation.observed;
     MemberStatus {
         ordinal: Some(member.ordinal),
         id: Some(format!("{:016x}", member.id)),
         role,
+        node: observed.node_of(member.ordinal).map(str::to_owned),
+        zone: observed.zone_of(member.ordinal).map(str::to_owned),
         version: observation
             .versions
             .get(&member.ordinal)

@@ -251,6 +251,12 @@ pub struct Storage {
     /// volumes.
     #[serde(default)]
     pub retention: VolumeRetention,
+
+    /// Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
+    /// a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 10))]
+    pub replace_after_seconds: Option<i32>,
 }
 
 impl Default for Storage {
@@ -259,6 +265,7 @@ impl Default for Storage {
             size: default_storage_size(),
             class_name: None,
             retention: VolumeRetention::default(),
+            replace_after_seconds: None,
         }
     }
 }

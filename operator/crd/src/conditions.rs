@@ -19,6 +19,8 @@ pub enum ConditionType {
     QuorumLost,
     /// Every member runs what the spec requests.
     UpToDate,
+    /// The quorum survives the failure of any one member, node or zone.
+    FaultTolerant,
     /// The spec is fulfilled: all members of a cluster serve, a user exists in its cluster, a backup is complete.
     Ready,
     /// The operator is working on the current spec. It exists only while it is true, as kstatus defines it.
@@ -46,6 +48,7 @@ impl ConditionType {
             Self::Degraded => "Degraded",
             Self::QuorumLost => "QuorumLost",
             Self::UpToDate => "UpToDate",
+            Self::FaultTolerant => "FaultTolerant",
             Self::Ready => "Ready",
             Self::Reconciling => "Reconciling",
             Self::Stalled => "Stalled",

@@ -45,9 +45,9 @@ pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
     ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, ExpiredCertificates, Health,
     InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState, Member,
-    MigrationPod, MigrationReport, ObjectConflict, ObservedCluster, Ordinal, PeerScheme, Pod,
-    PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState, Task, TaskKind,
-    TaskPriority, TlsRollout, VolumeContent, VolumeIdentity,
+    MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
+    PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState,
+    Task, TaskKind, TaskPriority, TlsRollout, VolumeContent, VolumeIdentity,
 };
 pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;

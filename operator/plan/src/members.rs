@@ -5,6 +5,7 @@ pub mod budget;
 pub(crate) mod damage;
 pub(crate) mod halted_member;
 pub mod history_retention;
+pub mod placement;
 pub mod quorum;
 pub mod recovery;
 pub(crate) mod unreachable_node;

@@ -4,6 +4,7 @@ mod conflict;
 mod issuer;
 mod job;
 mod maintenance;
+mod node;
 mod pod;
 mod restore;
 mod task;
@@ -19,6 +20,7 @@ pub(crate) use issuer::{has_no_serving_member, starts_with_new_certificates};
 pub use job::{BackupJob, ContainerResult, JobInputs};
 pub(crate) use maintenance::is_stable_member;
 pub use maintenance::{Alarm, AlarmKind, DataHash, DatabaseSize, MaintenanceState, RevisionAt};
+pub use node::{Node, Nodes};
 pub use pod::{Claim, Damage, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
 pub(crate) use restore::is_data_being_replaced;
 pub use restore::{
@@ -43,6 +45,8 @@ pub struct ObservedCluster {
     pub pods: BTreeMap<Ordinal, Pod>,
     /// The members' claims, including those without a pod.
     pub claims: BTreeMap<Ordinal, Claim>,
+    /// `None` if the operator may not read nodes.
+    pub nodes: Option<Nodes>,
     /// The members according to a quorum; `None` if no quorum responds.
     pub members: Option<Vec<Member>>,
     /// Last log entries of members without a quorum, as far as they are known.
@@ -129,6 +133,8 @@ pub struct RecordedState {
     pub has_orphaned_pods: bool,
     /// Whether an operation was in progress in the last reconcile pass ([`crate::current_operation`]).
     pub had_operation: bool,
+    /// Unix time since which not all members run the current spec.
+    pub outdated_since: Option<i64>,
     /// The last template that all members ran, a change that has failed since, and the templates of earlier operator
     /// versions.
     pub rollout: RolloutStatus,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kube::ResourceExt as _;
-use metastore_crd::MetaStoreCluster;
+use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::build::INCARNATION_ANNOTATION;
 use metastore_plan::user_annotations::{APPROVE_ISSUER, APPROVE_ROLLOUT, FINISH_MIGRATION};
 use metastore_plan::{
@@ -68,6 +68,10 @@ pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
         retained_claims: status.kept_claims.iter().cloned().collect(),
         has_orphaned_pods: status.let_go.is_some(),
         had_operation: status.operation.is_some(),
+        outdated_since: ConditionType::UpToDate
+            .find_in(&status.conditions)
+            .filter(|condition| condition.status == "False")
+            .map(|condition| condition.last_transition_time.0.as_second()),
         rollout: status.rollout.clone().unwrap_or_default(),
         tasks: status.task_history.clone(),
     }

@@ -46,6 +46,16 @@ pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
     is_ready(pod) && readiness_age(pod, now) >= MIN_READY_SECONDS
 }
 
+/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet would also have changed
+/// `ContainersReady`, or named a readiness gate.
+pub(crate) fn is_node_down(pod: &Pod) -> bool {
+    let is_overridden = |ready: &PodCondition| {
+        ready.status == "False" && ready.reason.as_deref() != Some("ReadinessGatesNotReady")
+    };
+    condition(pod, "Ready").is_some_and(is_overridden)
+        && condition(pod, "ContainersReady").is_some_and(|containers| containers.status == "True")
+}
+
 /// Returns the node of a pod that should have terminated long ago.
 pub(crate) fn unreachable_node(pod: &Pod, now: Timestamp) -> Option<String> {
     let end = pod.metadata.deletion_timestamp.as_ref()?;

@@ -62,6 +62,8 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         has_corrupt_data: kubelet::has_corrupt_data(pod),
         damage: None,
         unreachable_node: kubelet::unreachable_node(pod, now),
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        is_node_down: kubelet::is_node_down(pod),
         zone: pod.labels().get(ZONE_LABEL).cloned(),
         version: pod.labels().get(VERSION_LABEL).cloned().unwrap_or_default(),
         volume,

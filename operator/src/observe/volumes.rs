@@ -106,6 +106,7 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
             .get(USED_BY_ANNOTATION)
             .is_some_and(|uid| uid == cluster),
         host: annotations.get(HOST_ANNOTATION).cloned(),
+        node: None,
     })
 }
 
@@ -170,6 +171,7 @@ mod tests {
             capacity: 1 << 30,
             recorded_size: None,
             has_source: false,
+            node: None,
             records_class: false,
             class: Some("fast".into()),
             actual_class: Some("fast".into()),

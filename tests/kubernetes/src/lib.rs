@@ -25,6 +25,7 @@ mod s3;
 mod service_account;
 mod task;
 mod watch;
+mod workers;
 mod writer;
 
 use std::thread::sleep;
@@ -47,12 +48,15 @@ pub use kubectl::{
     plugin_warnings, wait,
 };
 pub use node::{NetworkPartition, PausedKubelet, copy_volume, run_in_volume};
-pub use operator_control::{Failpoints, StoppedOperator, TwoOperators, UninstalledChart};
+pub use operator_control::{
+    Failpoints, NodeWatch, StoppedOperator, TwoOperators, UninstalledChart,
+};
 pub use prometheus::Prometheus;
 pub use release::Release;
 pub use rollout::next_version;
 pub use s3::S3;
 pub use task::TaskResult;
+pub use workers::{Pool, Worker};
 pub use writer::Writer;
 
 /// Pause between two polls. Each starts a process, and the clusters need the processor, too.

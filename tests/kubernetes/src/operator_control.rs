@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, Result};
 
-use crate::helm::{OPERATOR, helm, install_operator};
+use crate::helm::{OPERATOR, helm, install_operator, upgrade_operator};
 use crate::kubectl::{get, kubectl};
 use crate::{SHORT_TIMEOUT, wait_until};
 
@@ -48,6 +48,36 @@ impl Drop for UninstalledChart {
 fn uninstall() -> Result<()> {
     helm(&["uninstall", OPERATOR, "--ignore-not-found", "--wait"])?;
     wait_until_stopped()
+}
+
+/// The operator may read nodes until this is dropped.
+pub struct NodeWatch(());
+
+impl NodeWatch {
+    /// Sets `watchNodes` in the chart, and waits until no operator without it is left.
+    pub fn enable() -> Result<Self> {
+        let watch = Self(());
+        set_node_watch(true)?;
+        Ok(watch)
+    }
+}
+
+impl Drop for NodeWatch {
+    fn drop(&mut self) {
+        log_failure(set_node_watch(false));
+    }
+}
+
+fn set_node_watch(is_enabled: bool) -> Result<()> {
+    // Other cases scale the Deployment, and thereby own its `replicas`.
+    let value = format!("--set=watchNodes={is_enabled},replicas=1");
+    upgrade_operator(&["--reuse-values", &value])?;
+    let operators = format!("--selector=app.kubernetes.io/name={OPERATOR}");
+    wait_until("the end of the former operators", SHORT_TIMEOUT, || {
+        let running = "--field-selector=status.phase=Running";
+        let pods = kubectl(&["get", "pods", &operators, running, "--output=name"])?;
+        Ok((pods.lines().count() == 1).then_some(()))
+    })
 }
 
 /// Two operators run until this is dropped.

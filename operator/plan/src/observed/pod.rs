@@ -52,6 +52,10 @@ pub struct Pod {
     pub damage: Option<Damage>,
     /// Name of its unreachable node, if the pod should have terminated already.
     pub unreachable_node: Option<String>,
+    /// Name of its node; `None` until it is scheduled.
+    pub node: Option<String>,
+    /// Whether Kubernetes reports that its node is not ready. Its member may still run.
+    pub is_node_down: bool,
     /// The zone of its node, if Kubernetes reports it.
     pub zone: Option<String>,
     /// Its version of MetaStore.
@@ -152,6 +156,8 @@ pub struct Claim {
     pub has_used_by_annotation: bool,
     /// DNS name of the member for which its volume was made, according to its annotation.
     pub host: Option<String>,
+    /// Name of the only node that can mount its volume, if the volume is local and the operator may read nodes.
+    pub node: Option<String>,
 }
 
 /// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.

@@ -46,6 +46,7 @@ pub(crate) fn new_cluster(cluster: ClusterObject, template: &str) -> ObservedClu
         set: None,
         pods: BTreeMap::new(),
         claims: BTreeMap::new(),
+        nodes: None,
         members: None,
         last_log_ids: BTreeMap::new(),
         requested_survivor: None,

@@ -20,6 +20,10 @@
 //!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node. The annotation of a
 //!                              claim names its own host, unless it is `unmarked` or a `copied-claim`; a pod reports `copied-data`.
 //!                              A member reports that its files are `damaged` or `gone`, or exits because it has `diverged`.
+//! node a1 cordoned             A node, whose zone is its first letter; it can be `cordoned`, `unselected` or `down`. Without any, the
+//!                              operator may not read nodes. An ordinal is `on=<node>` with its volume, unless that is `remote`, and its
+//!                              pod can report `node-down`. The cluster has `own-nodes`, `even-zones`, `replace-after=<seconds>`, and the
+//!                              time `now=<seconds>` since everything else happened.
 //! ```
 
 use std::collections::BTreeSet;
@@ -27,7 +31,7 @@ use std::collections::BTreeSet;
 use metastore_crd::{FailedTemplate, Metadata};
 use metastore_plan::names::member_host;
 use metastore_plan::{
-    Claim, ClusterObject, Damage, Health, IsolationPod, Member, ObservedCluster, Ordinal,
+    Claim, ClusterObject, Damage, Health, IsolationPod, Member, Node, ObservedCluster, Ordinal,
     PeerScheme, Pod, PodProblem, RestoreProgress, StatefulSetState, VolumeContent, VolumeIdentity,
 };
 
@@ -75,6 +79,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     if has("leader-zones") {
         cluster.spec.scheduling.leader_zones = vec!["a".into(), "b".into()];
     }
+    cluster.spec.storage.replace_after_seconds = number("replace-after=");
     let desired = cluster.spec.replicas;
     let mut observed = ObservedCluster {
         members: (!has("no-quorum")).then(Vec::new),
@@ -83,9 +88,14 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
         restoration: value("backup=").map(restore_progress),
         ..new_cluster(cluster, "new")
     };
+    observed.maintenance.now = number("now=").unwrap_or(0).into();
     observed.record.survivor = number("survivor=");
     for part in parts {
         let words: Vec<&str> = part.split_whitespace().collect();
+        if words[0] == "node" {
+            add_node(&mut observed, &words[1..], &flags);
+            continue;
+        }
         let ordinal = words[0].parse().unwrap();
         add_ordinal(&mut observed, ordinal, &words[1..], desired);
     }
@@ -118,6 +128,19 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     observed
 }
 
+fn add_node(observed: &mut ObservedCluster, words: &[&str], flags: &[&str]) {
+    let nodes = observed.nodes.get_or_insert_default();
+    nodes.needs_own_node = flags.contains(&"own-nodes");
+    nodes.needs_even_zones = flags.contains(&"even-zones");
+    let node = Node {
+        zone: Some(words[0][..1].into()),
+        is_selected: !words.contains(&"unselected"),
+        is_cordoned: words.contains(&"cordoned"),
+        not_ready_since: words.contains(&"down").then_some(0),
+    };
+    nodes.by_name.insert(words[0].into(), node);
+}
+
 /// Sets the members in the annotations of pods with an assigned volume.
 fn set_peers(observed: &mut ObservedCluster) {
     let members = observed.members.iter().flatten();
@@ -135,6 +158,7 @@ fn set_rollout_record(observed: &mut ObservedCluster, flags: &[&str]) {
     let mut pods = observed.pods.values();
     let is_rolling_out = has("changed") || pods.any(|pod| pod.template == "former");
     let last = if is_rolling_out { "former" } else { "new" };
+    observed.record.outdated_since = is_rolling_out.then_some(0);
     let rollout = &mut observed.record.rollout;
     rollout.template = (!has("unrecorded")).then(|| last.into());
     rollout.failed = has("failed").then(|| FailedTemplate {
@@ -181,12 +205,14 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
     if has("retained") {
         observed.record.retained_claims.insert(uid.clone());
     }
+    let node = words.iter().find_map(|word| word.strip_prefix("on="));
     let claim = Claim {
         uid,
         is_terminating: has("deleted"),
         requested: STORAGE,
         capacity: STORAGE,
         host: claim_host(&observed.cluster, ordinal, words),
+        node: node.filter(|_| !has("remote")).map(str::to_owned),
         ..Claim::default()
     };
     observed.claims.insert(ordinal, claim);
@@ -242,6 +268,10 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
             .then_some(Damage::Gone)
             .or(has("damaged").then_some(Damage::Unreadable)),
         unreachable_node: has("overdue").then(|| format!("worker-{ordinal}")),
+        node: value("on=")
+            .filter(|_| !has("unschedulable"))
+            .map(str::to_owned),
+        is_node_down: has("node-down"),
         zone: value("zone=").map(str::to_owned),
         version: "1.0.0".into(),
         assigned_volume: has("assigned").then(|| volume.clone()),

@@ -408,6 +408,8 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
         has_corrupt_data: !running.up && !running.is_halted && is_corrupt,
         damage: None,
         unreachable_node: running.is_off.then(|| "worker".into()),
+        node: None,
+        is_node_down: false,
         zone: None,
         version: "1.0.0".into(),
         volume,

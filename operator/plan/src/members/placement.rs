@@ -1,0 +1,71 @@
+//! Predicts on which nodes the scheduler can run the pod of a member. Free CPU, memory and disk space are not considered.
+//! Without the permission to read nodes, every pod is assumed to fit.
+
+use std::collections::BTreeSet;
+
+use crate::{Node, Nodes, ObservedCluster, Ordinal};
+
+/// Returns whether some node can run the next pod of an ordinal, if it gets a new volume.
+pub fn can_place_new_member(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+    let placement = Placement::new(observed, ordinal);
+    placement.is_none_or(|placement| {
+        let mut names = placement.nodes.by_name.keys();
+        names.any(|name| placement.fits(name))
+    })
+}
+
+/// Returns whether the next pod of an ordinal can run where its volume is.
+pub fn fits_node_of_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+    observed.node_of_volume(ordinal).is_none_or(|name| {
+        Placement::new(observed, ordinal).is_none_or(|placement| placement.fits(name))
+    })
+}
+
+/// The nodes, without the pod that is to be placed.
+struct Placement<'a> {
+    nodes: &'a Nodes,
+    /// The node of each other pod.
+    occupied: Vec<&'a str>,
+    /// The zones among which pods are spread. As for the scheduler, nodes that are down or cordoned count.
+    zones: BTreeSet<&'a str>,
+}
+
+impl<'a> Placement<'a> {
+    fn new(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
+        let nodes = observed.nodes.as_ref()?;
+        let others = observed.pods.iter().filter(|(other, _)| **other != ordinal);
+        Some(Self {
+            nodes,
+            occupied: others.filter_map(|(_, pod)| pod.node.as_deref()).collect(),
+            zones: nodes.by_name.values().filter_map(selected_zone).collect(),
+        })
+    }
+
+    fn fits(&self, name: &str) -> bool {
+        self.nodes.by_name.get(name).is_some_and(|node| {
+            let is_taken = self.nodes.needs_own_node && self.occupied.contains(&name);
+            let is_uneven = self.nodes.needs_even_zones && !self.keeps_zones_even(node);
+            node.accepts_pods() && !is_taken && !is_uneven
+        })
+    }
+
+    /// Evaluates a topology spread constraint with `maxSkew: 1` and `minDomains: 2`.
+    fn keeps_zones_even(&self, node: &Node) -> bool {
+        let pods_in = |zone: &str| {
+            let nodes = self
+                .occupied
+                .iter()
+                .filter_map(|name| self.nodes.by_name.get(*name));
+            nodes
+                .filter(|node| selected_zone(node) == Some(zone))
+                .count()
+        };
+        let fewest = self.zones.iter().map(|zone| pods_in(zone)).min();
+        let fewest = fewest.filter(|_| self.zones.len() > 1).unwrap_or(0);
+        selected_zone(node).is_some_and(|zone| pods_in(zone) <= fewest)
+    }
+}
+
+fn selected_zone(node: &Node) -> Option<&str> {
+    node.zone.as_deref().filter(|_| node.is_selected)
+}

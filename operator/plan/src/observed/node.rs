@@ -1,0 +1,77 @@
+//! The nodes of Kubernetes, as the members of one cluster see them.
+
+use std::collections::BTreeMap;
+
+use crate::{ObservedCluster, Ordinal};
+
+/// All nodes, and how the StatefulSet's current pod template spreads the members over them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Nodes {
+    pub by_name: BTreeMap<String, Node>,
+    /// Whether members must not share a node.
+    pub needs_own_node: bool,
+    /// Whether members must be distributed evenly over at least two zones.
+    pub needs_even_zones: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Node {
+    pub zone: Option<String>,
+    /// Whether it matches the node selector and the required node affinity of the members.
+    pub is_selected: bool,
+    /// Whether it is cordoned, or has another taint that the members do not tolerate.
+    pub is_cordoned: bool,
+    /// Unix time.
+    pub not_ready_since: Option<i64>,
+}
+
+impl Node {
+    /// Returns whether a new pod of a member could run here, if there were no others.
+    pub fn accepts_pods(&self) -> bool {
+        self.is_selected && !self.is_cordoned && self.not_ready_since.is_none()
+    }
+}
+
+impl ObservedCluster {
+    pub fn node(&self, name: &str) -> Option<&Node> {
+        self.nodes.as_ref()?.by_name.get(name)
+    }
+
+    /// Returns the name of the only node that can mount the volume of an ordinal.
+    pub fn node_of_volume(&self, ordinal: Ordinal) -> Option<&str> {
+        self.claims.get(&ordinal)?.node.as_deref()
+    }
+
+    /// Returns the name of the node to which the pod of an ordinal is bound.
+    pub fn node_of_pod(&self, ordinal: Ordinal) -> Option<&str> {
+        self.pods.get(&ordinal)?.node.as_deref()
+    }
+
+    /// Returns the name of the node of an ordinal's pod, or else of its local volume.
+    pub fn node_of(&self, ordinal: Ordinal) -> Option<&str> {
+        self.node_of_pod(ordinal)
+            .or_else(|| self.node_of_volume(ordinal))
+    }
+
+    /// Returns the zone of that node. Since Kubernetes 1.35 the pod has it, too.
+    pub fn zone_of(&self, ordinal: Ordinal) -> Option<&str> {
+        let of_node = self
+            .node_of(ordinal)
+            .and_then(|name| self.node(name)?.zone.as_deref());
+        of_node.or_else(|| self.pods.get(&ordinal)?.zone.as_deref())
+    }
+
+    /// Returns whether the volume of an ordinal is known to have been on a node that is deleted.
+    pub fn is_volume_gone(&self, ordinal: Ordinal) -> bool {
+        let name = self.node_of_volume(ordinal);
+        self.nodes.is_some() && name.is_some_and(|name| self.node(name).is_none())
+    }
+
+    /// Returns whether the volume of an ordinal is known to be on a node that is deleted, or accepts no pods.
+    pub fn is_volume_out_of_reach(&self, ordinal: Ordinal) -> bool {
+        let node = self
+            .node_of_volume(ordinal)
+            .and_then(|name| self.node(name));
+        self.is_volume_gone(ordinal) || node.is_some_and(|node| !node.accepts_pods())
+    }
+}
