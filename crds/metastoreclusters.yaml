@@ -1256,6 +1256,13 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  replaceAfterSeconds:
+                    description: |-
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
+                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                    format: int32
+                    minimum: 10.0
+                    type: integer
                   retention:
                     default: Retain
                     description: |-
@@ -1732,6 +1739,9 @@ spec:
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string
+                    node:
+                      description: Node of its pod, or else of its local volume.
+                      type: string
                     ordinal:
                       description: Ordinal of the member's pod.
                       format: int32
@@ -1745,6 +1755,9 @@ spec:
                       type: string
                     version:
                       description: Version that it runs.
+                      type: string
+                    zone:
+                      description: Zone of that node.
                       type: string
                   required:
                   - name
@@ -3239,6 +3252,13 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  replaceAfterSeconds:
+                    description: |-
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
+                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                    format: int32
+                    minimum: 10.0
+                    type: integer
                   retention:
                     default: Retain
                     description: |-
@@ -3715,6 +3735,9 @@ spec:
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string
+                    node:
+                      description: Node of its pod, or else of its local volume.
+                      type: string
                     ordinal:
                       description: Ordinal of the member's pod.
                       format: int32
@@ -3728,6 +3751,9 @@ spec:
                       type: string
                     version:
                       description: Version that it runs.
+                      type: string
+                    zone:
+                      description: Zone of that node.
                       type: string
                   required:
                   - name

@@ -3640,6 +3640,13 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  replaceAfterSeconds:
+                    description: |-
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
+                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                    format: int32
+                    minimum: 10
+                    type: integer
                   retention:
                     default: Retain
                     description: |-
@@ -4171,6 +4178,9 @@ spec:
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string
+                    node:
+                      description: Node of its pod, or else of its local volume.
+                      type: string
                     ordinal:
                       description: Ordinal of the member's pod.
                       format: int32
@@ -4184,6 +4194,9 @@ spec:
                       type: string
                     version:
                       description: Version that it runs.
+                      type: string
+                    zone:
+                      description: Zone of that node.
                       type: string
                   required:
                   - name
@@ -6091,6 +6104,13 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  replaceAfterSeconds:
+                    description: |-
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
+                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                    format: int32
+                    minimum: 10
+                    type: integer
                   retention:
                     default: Retain
                     description: |-
@@ -6622,6 +6642,9 @@ spec:
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string
+                    node:
+                      description: Node of its pod, or else of its local volume.
+                      type: string
                     ordinal:
                       description: Ordinal of the member's pod.
                       format: int32
@@ -6635,6 +6658,9 @@ spec:
                       type: string
                     version:
                       description: Version that it runs.
+                      type: string
+                    zone:
+                      description: Zone of that node.
                       type: string
                   required:
                   - name

@@ -25,6 +25,10 @@ watchNamespaces: []
 # no requests to the API server. Without it the operator asks for each Secret of a cluster every 30 seconds.
 watchSecrets: false
 
+# Whether the operator is allowed to read Nodes and PersistentVolumes, which needs a ClusterRole. With it the leader leaves a cordoned
+# node, and a member whose local volume was on a deleted node is rebuilt. Without it the status names the command for that.
+watchNodes: false
+
 # Number of clusters that are reconciled concurrently, for each of the watchNamespaces.
 concurrency: 8
 

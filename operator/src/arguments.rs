@@ -23,6 +23,10 @@ pub(crate) struct Arguments {
     #[arg(long, env = "METASTORE_ASSIGNED_IDS")]
     pub(crate) assigned_ids: bool,
 
+    /// Read Nodes and PersistentVolumes, so that members can leave nodes that are cordoned, down or deleted.
+    #[arg(long, env = "METASTORE_WATCH_NODES")]
+    pub(crate) watch_nodes: bool,
+
     /// URL of the page that explains alerts, `docs/en/runbooks.md`; if empty, alerts have no link.
     #[arg(
         long = "runbook-url",

@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::FutureExt as _;
 use futures::future::join_all;
 use kube::Client;
+use tokio::time::{Instant, sleep};
 
 use crate::apply::adopt_crds;
 use crate::arguments::Arguments;
 use crate::check::check_installation;
 use crate::lease::Election;
 use crate::metrics::{self, Metrics};
-use crate::observe::Caches;
+use crate::observe::{Caches, NodeCache};
 use crate::runtime::{FIELD_MANAGER, raise_file_limit, shutdown_signal};
 use crate::{access, backups, clusters, schedules, tasks};
 
@@ -20,6 +22,9 @@ use crate::{access, backups, clusters, schedules, tasks};
 const API_READ_TIMEOUT: Duration = Duration::from_secs(295);
 /// Maximum time until another operator takes over after a crash.
 const LEASE_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum time for which the controllers wait for the first list of nodes.
+const NODE_LIST_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits for the lease, then runs all controllers until the process shuts down or loses the lease.
 pub(crate) async fn run_operator(arguments: Arguments) -> anyhow::Result<()> {
@@ -81,12 +86,35 @@ fn new_client(mut config: kube::Config) -> anyhow::Result<Client> {
 /// Runs separate controllers for each namespace, so that a missing permission in one does not affect the others.
 async fn run_controllers(client: Client, arguments: &Arguments, metrics: Metrics) {
     let namespaces = arguments.per_namespace();
-    let work = |arguments| run_namespace_controllers(client.clone(), arguments, metrics.clone());
-    join_all(namespaces.iter().map(work)).await;
+    let nodes = arguments.watch_nodes.then(Arc::<NodeCache>::default);
+    let work = |arguments| {
+        run_namespace_controllers(client.clone(), arguments, metrics.clone(), nodes.clone())
+    };
+    let controllers = join_all(namespaces.iter().map(work));
+    match &nodes {
+        None => drop(controllers.await),
+        Some(nodes) => tokio::select! {
+            () = nodes.run(client.clone()) => {}
+            _ = wait_for_nodes(nodes).then(|()| controllers) => {}
+        },
+    }
 }
 
-async fn run_namespace_controllers(client: Client, arguments: &Arguments, metrics: Metrics) {
-    let (caches, events, reflectors) = Caches::start(&client, &arguments.namespace).await;
+/// Without the nodes, a first pass could restart a member that cannot return to its volume.
+async fn wait_for_nodes(nodes: &NodeCache) {
+    let started = Instant::now();
+    while !nodes.is_loaded() && started.elapsed() < NODE_LIST_TIMEOUT {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn run_namespace_controllers(
+    client: Client,
+    arguments: &Arguments,
+    metrics: Metrics,
+    nodes: Option<Arc<NodeCache>>,
+) {
+    let (caches, events, reflectors) = Caches::start(&client, &arguments.namespace, nodes).await;
     let caches = Arc::new(caches);
     let controllers = async {
         tokio::join!(

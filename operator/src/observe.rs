@@ -22,6 +22,7 @@ mod maintenance;
 mod members;
 mod migration;
 mod named_clusters;
+mod nodes;
 mod operator_user;
 mod password_port;
 mod pods;
@@ -71,6 +72,7 @@ pub(crate) use issuer_change::{combined_trust, copied_client_certificate};
 pub(crate) use jobs::{job_state, next_pod as next_job_pod};
 pub(crate) use maintenance::revision_status;
 pub(crate) use members::lag;
+pub(crate) use nodes::NodeCache;
 pub(crate) use operator_user::{missing_secret, operator_user, restored_operator_user};
 pub(crate) use password_port::is_password_port_open;
 pub(crate) use reader::{Reader, api_and_name};
@@ -146,11 +148,8 @@ pub(crate) async fn observe(
     let restore_jobs = restore::restore_jobs(reader, &cluster, &record, &tasks).await?;
     let task = tasks::active_task(&tasks).map(tasks::task_state);
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
-    let (last_log_ids, min_available) = if has_quorum || !record.is_bootstrapped() {
-        (BTreeMap::new(), 0)
-    } else {
-        remaining_logs(reader, object, &cluster, ordinals).await?
-    };
+    let silent = (!has_quorum && record.is_bootstrapped()).then_some(ordinals);
+    let (last_log_ids, min_available) = remaining_logs(reader, object, &cluster, silent).await?;
     let states = pod_states(&cluster, &pods, &terminating, &responses.statuses);
     let observed = ObservedCluster {
         selected_backup: restore::selected_backup(&cluster, &restore_jobs, &tasks),
@@ -176,6 +175,7 @@ pub(crate) async fn observe(
         cluster,
     };
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
+    nodes::observe_nodes(reader, &mut observed, set.as_ref(), &workload.claims).await;
     observe_causes(reader, &mut observed, &pods).await;
     let mut objects = observe_objects(reader, object, &mut observed, tls).await?;
     objects.claim_metadata = volumes::claim_metadata(&observed.cluster, workload.claims);
@@ -274,8 +274,11 @@ async fn remaining_logs(
     reader: &Reader,
     object: &MetaStoreCluster,
     cluster: &ClusterObject,
-    ordinals: Vec<Ordinal>,
+    without_quorum: Option<Vec<Ordinal>>,
 ) -> kube::Result<(BTreeMap<Ordinal, LastLogId>, usize)> {
+    let Some(ordinals) = without_quorum else {
+        return Ok((BTreeMap::new(), 0));
+    };
     let logs = logs::last_log_ids(cluster, ordinals).await;
     Ok((
         logs,

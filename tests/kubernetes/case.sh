@@ -2,7 +2,7 @@
 # Runs one case, for run.sh:
 #   tests/kubernetes/case.sh SUITE DIRECTORY NAME [FLAG...]
 # SUITE is the test binary, which gets the flags. Prints one line with the result, the duration, and the longest time without a
-# successful write, which is marked ABOVE THE GOAL if it missed the goal, or the cost that the case has measured. The line is also
+# successful write, which is marked ABOVE THE GOAL if it missed the goal, and what else the case has measured. The line is also
 # appended to DIRECTORY/times. If the case fails, its complete output is printed first.
 set -euo pipefail
 suite="$1" directory="$2" name="$3"; shift 3
@@ -22,7 +22,7 @@ fi
 # A case can measure several pauses. A pause that misses its goal is reported before a longer one that was allowed.
 pauses="$(sed -n 's/.*: \(at most [0-9.]* s without a write.*\); [0-9]* writes$/\1/p' "$output" | sort --key=3,3g)"
 pause="$(grep ABOVE <<<"$pauses" | tail --lines=1)" || pause="$(tail --lines=1 <<<"$pauses")"
-cost="$(sed -n 's/.*cost: \(each of .*\)/\1/p' "$output")"
+cost="$(sed -n 's/.*cost: \(each of .*\)/\1/p; s/.*measured: //p' "$output")"
 [ "$result" != FAILED ] || cat "$output"
 printf '%5s s  %s: %s%s%s\n' "$duration" "$name" "$result" "${pause:+, $pause}" "${cost:+, $cost}" |
   tee --append "$directory/times"

@@ -47,7 +47,7 @@ work wherever they are applied. */}}
 
 {{- /* If bindings outside of the release's namespace name that namespace, so does every object in it. */}}
 {{- define "metastore-operator.namespace" -}}
-{{- if or .Values.allNamespaces .Values.watchNamespaces }}
+{{- if or .Values.allNamespaces .Values.watchNamespaces .Values.watchNodes }}
   namespace: {{ .Release.Namespace | quote }}
 {{- end }}
 {{- end }}

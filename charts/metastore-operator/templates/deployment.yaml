@@ -41,6 +41,9 @@ spec:
             {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
             - --assigned-ids
             {{- end }}
+            {{- if .Values.watchNodes }}
+            - --watch-nodes
+            {{- end }}
             {{- if not .Values.allNamespaces }}
             - --namespace={{ join "," .Values.watchNamespaces | default "$(POD_NAMESPACE)" }}
             {{- end }}

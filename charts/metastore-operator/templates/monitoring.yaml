@@ -81,6 +81,18 @@ spec:
             {{- with $.Values.monitoring.runbooks }}
             runbook_url: {{ . }}#metastoremembersilent
             {{- end }}
+        - alert: MetaStoreNotFaultTolerant
+          # Unreachable members have a separate alert.
+          expr: >-
+            max by (namespace, name, failure) (metastore_operator_single_point_of_failure{job="{{ $job }}"}) == 1
+            unless on (namespace, name) metastore_operator_members{job="{{ $job }}", state="unreachable"} > 0
+          for: 30m
+          labels: { severity: warning }
+          annotations:
+            summary: {{ `"{{ $labels.namespace }}/{{ $labels.name }}: the failure of one {{ $labels.failure }} would end the quorum; the condition FaultTolerant names it"` }}
+            {{- with $.Values.monitoring.runbooks }}
+            runbook_url: {{ . }}#metastorenotfaulttolerant
+            {{- end }}
         - alert: MetaStoreBackupUnhealthy
           expr: max by (namespace, name) (metastore_operator_cluster_condition{job="{{ $job }}", condition="BackupHealthy"}) == 0
           for: 15m

@@ -50,7 +50,7 @@ pub use password_port::PASSWORD_PORT_LABEL;
 pub use pod::{
     ASSIGNED_VOLUME_ANNOTATION, HALTED_ANNOTATION, INCARNATION_ANNOTATION,
     INITIAL_CLUSTER_ANNOTATION, INITIAL_CLUSTER_STATE_ANNOTATION, TEMPLATE_ANNOTATION,
-    VERSION_LABEL, initial_cluster,
+    VERSION_LABEL, initial_cluster, template as pod_template,
 };
 pub use pod_patch::patch_error;
 pub use security_context::USER_ID;

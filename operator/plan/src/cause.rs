@@ -1,6 +1,7 @@
 //! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
 //! changes the reason and the message of a wait, never a step.
 
+use crate::members::stranded::{Stranded, replace_command, stranded_members};
 use crate::rollout::was_removed;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 
@@ -66,9 +67,33 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
     };
     let mut pods = observed.pods.iter().filter(is_needed);
     let describe = |(ordinal, pod): (&Ordinal, &Pod)| {
-        Some(pod.problem.as_ref()?.describe(&observed.name_of(*ordinal)))
+        let problem = pod.problem.as_ref()?;
+        possibly_stranded(observed, *ordinal, problem)
+            .or_else(|| Some(problem.describe(&observed.name_of(*ordinal))))
     };
-    wrong_domain(observed).or_else(|| pods.find_map(describe))
+    let mut stranded = stranded_members(observed).filter(|stranded| !stranded.is_misplaced());
+    wrong_domain(observed)
+        .or_else(|| stranded.next().map(Stranded::describe))
+        .or_else(|| pods.find_map(describe))
+}
+
+/// Describes a pending member that has a volume. Another node does not help if that is bound to a node or zone.
+fn possibly_stranded(
+    observed: &ObservedCluster,
+    ordinal: Ordinal,
+    problem: &PodProblem,
+) -> Option<(Reason, String)> {
+    let PodProblem::Unschedulable(text) = problem else {
+        return None;
+    };
+    let has_volume = observed.claims.get(&ordinal)?.capacity > 0;
+    let command = replace_command(observed, ordinal).filter(|_| has_volume)?;
+    let message = format!(
+        "no node can run {} with its volume ({text}): if the volume is bound to a node or zone that will not run it again, \
+         `{command}` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node",
+        observed.name_of(ordinal),
+    );
+    Some((Reason::Unschedulable, message))
 }
 
 fn wrong_domain(observed: &ObservedCluster) -> Option<(Reason, String)> {
@@ -112,6 +137,7 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
             | Reason::CatchingUp
             | Reason::ReplacingVolumes
             | Reason::VolumeInUse
+            | Reason::VolumeStranded
     );
     if plan.step != Step::NoOp || !waits_for_members {
         return plan;

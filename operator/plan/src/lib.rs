@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Each [stage](stage::STAGES) proposes steps for one kind of work, the best first. The
-//! [safety rules](rules::safety::SAFETY_RULES) are independent of the stages: they reject every step that could cost the quorum, the
+//! [safety rules](rules) are independent of the stages: they reject every step that could cost the quorum, the
 //! data or a member's identity, whichever stage proposed it. The first step that all rules allow is the plan. A new stage
 //! therefore cannot do harm that the rules know.
 //!
@@ -56,23 +56,26 @@ pub use status::operation::current_operation;
 pub use step::{ConditionUpdate, JobAction, JobChange, Plan, Reason, StartMode, Step};
 
 use rules::Rule;
+use rules::cost::{Cost, costs};
 
 /// Returns the next step for a cluster.
 pub fn plan<'a>(input: impl Into<PlanInput<'a>>) -> Plan {
-    plan_with_rules(rules::safety::SAFETY_RULES, input.into())
+    plan_without_rules(&[], input.into())
 }
 
-/// Returns the next step under other safety rules. The simulation removes them one by one and checks that it then fails.
-pub fn plan_with_rules(rules: &[Rule], input: PlanInput<'_>) -> Plan {
-    cause::with_cause(input.observed, first_allowed(rules, input))
+/// Returns the next step without some safety rules. The simulation removes them one by one and checks that it then fails.
+pub fn plan_without_rules(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
+    cause::with_cause(input.observed, first_allowed(ignored, input))
 }
 
-fn first_allowed(rules: &[Rule], input: PlanInput<'_>) -> Plan {
+fn first_allowed(ignored: &[Rule], input: PlanInput<'_>) -> Plan {
     let observed = input.observed;
     let mut rejection = None;
     for proposal in stage::proposals(input) {
         let step = &proposal.step;
-        let broken = rules.iter().find(|rule| !(rule.allows)(observed, step));
+        let mut rules = costs(step).iter().map(Cost::rule);
+        let is_ignored = |rule: &Rule| ignored.iter().any(|other| other.name == rule.name);
+        let broken = rules.find(|rule| !is_ignored(rule) && !(rule.allows)(observed, step));
         let reason = broken.map(|rule| rule.reason);
         match reason.or_else(|| rules::preconditions::first_unmet(input, step)) {
             None => return proposal,

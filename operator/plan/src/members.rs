@@ -8,5 +8,6 @@ pub mod history_retention;
 pub mod placement;
 pub mod quorum;
 pub mod recovery;
+pub(crate) mod stranded;
 pub(crate) mod unreachable_node;
 pub(crate) mod zones;

@@ -1,10 +1,10 @@
 //! Proposals of steps that several stages and tasks share.
 
-use crate::members::zones::leader_zone_rank;
+use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Reason, StatefulSetState, Step};
 
 /// Transfers leadership if this member is the leader and another voter is up to date. Members that remain in the
-/// cluster are preferred, and among these the one in the best zone.
+/// cluster and on their nodes are preferred, and among these the one in the best zone.
 pub(crate) fn transfer_leadership(
     observed: &ObservedCluster,
     member: &Member,
@@ -14,8 +14,13 @@ pub(crate) fn transfer_leadership(
         .voters()
         .filter(|candidate| candidate.id != member.id && candidate.health == Health::Healthy);
     let is_surplus = |candidate: &Member| candidate.ordinal >= observed.desired_members();
-    let best = candidates
-        .min_by_key(|candidate| (is_surplus(candidate), leader_zone_rank(observed, candidate)));
+    let best = candidates.min_by_key(|candidate| {
+        (
+            is_surplus(candidate),
+            is_on_leaving_node(observed, candidate),
+            leader_zone_rank(observed, candidate),
+        )
+    });
     let to = best.filter(|_| member.is_leader)?.id;
     Some(Plan::new(
         Step::TransferLeadership {

@@ -247,7 +247,7 @@ pub(crate) fn forbids_interruption(observed: &ObservedCluster, pod: &Pod) -> boo
 /// Rule: a template is recorded only after all members have run it for a while.
 pub(crate) fn records_stable_template(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::RecordTemplate { template } = step else {
-        return true;
+        return false;
     };
     let members = observed.members.as_ref();
     members.is_some_and(|members| {
@@ -277,7 +277,7 @@ fn may_need_other_template(
 /// may repair them. A return to the template that all members ran last is always allowed.
 pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &Step) -> bool {
     let (Step::SetTemplate { template }, Some(set)) = (step, &observed.set) else {
-        return true;
+        return false;
     };
     if observed.record.rollout.template.as_ref() == Some(template) {
         return true;
@@ -309,7 +309,7 @@ pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &St
 /// Rule: a template that has failed is not tried again.
 pub(crate) fn rejects_failed_template(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::SetTemplate { template } = step else {
-        return true;
+        return false;
     };
     let failed = observed.record.rollout.failed.as_ref();
     failed.is_none_or(|failed| failed.template != *template)

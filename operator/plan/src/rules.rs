@@ -1,5 +1,7 @@
 //! Rules that can reject a step, whichever stage proposed it.
 
+pub(crate) mod cost;
+mod guards;
 pub(crate) mod preconditions;
 pub mod safety;
 

@@ -10,6 +10,7 @@ mod expand_volumes;
 mod force_delete;
 mod halt;
 mod leader_zone;
+mod leave_nodes;
 mod pod_settings;
 mod recover;
 mod replace;
@@ -56,6 +57,7 @@ pub const STAGES: &[Stage] = &[
     // Must run before lengthy changes: a task needs only a few steps.
     task::steps,
     alarm::wait_for_consistent_data,
+    leave_nodes::replace_stranded_members,
     scale::scale_in,
     scale::scale_out,
     rolling_update::roll_out,
@@ -66,10 +68,13 @@ pub const STAGES: &[Stage] = &[
     replace_volumes::replace_volumes,
     expand_volumes::expand_volumes,
     claim_metadata::update_claim_template,
+    // Must run after all stages that take leadership from a member, or it could return at once.
+    leave_nodes::transfer_from_cordoned_node,
     leader_zone::transfer_leadership_to_preferred_zone,
     // The remaining stages only report what the cluster waits for.
     stop_copy::explain_copied_volumes,
     rolling_update::explain_held_rollout,
+    leave_nodes::explain_misplaced_members,
     halt::explain_halt,
     replace::explain_damage,
     replace::explain_terminating_volumes,

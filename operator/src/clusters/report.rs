@@ -13,7 +13,7 @@ use metastore_plan::{
 use super::Context;
 use crate::apply;
 use crate::events::publish;
-use crate::observe::Observation;
+use crate::observe::{Observation, ordinal};
 use crate::status::member_of;
 
 /// Reports a step: in the log, as an event, and in the metrics.
@@ -51,9 +51,20 @@ pub(super) async fn publish_step(
     );
     context.metrics.count_step(&namespace, &name, reason);
     // Events that differ only in their notes are merged, and only the first note is shown. The related pod keeps them
-    // apart.
+    // apart, and its UID those about a member and its successor.
+    let uid_of = |member: &str| {
+        Some(
+            observation
+                .observed
+                .pods
+                .get(&ordinal(member, &name)?)?
+                .uid
+                .clone(),
+        )
+    };
     let pod = member_of(observation, &plan.step).map(|member| ObjectReference {
         kind: Some("Pod".into()),
+        uid: uid_of(&member),
         name: Some(member),
         namespace: Some(namespace),
         ..ObjectReference::default()

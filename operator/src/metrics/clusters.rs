@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kube::ResourceExt as _;
 use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::certificates::condition::CertificateValidity;
-use metastore_plan::{Health, Member, ObservedCluster};
+use metastore_plan::{Health, Member, ObservedCluster, Reason};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use prometheus::core::{Collector, Desc};
@@ -17,12 +17,13 @@ use crate::observe::Observation;
 const STATES: [&str; 5] = ["leader", "follower", "learner", "unreachable", "silent"];
 /// The state of an unreachable member, and its former name. Each has a series of its own.
 const UNREACHABLE: [&str; 2] = ["unreachable", "silent"];
-const CONDITIONS: [ConditionType; 7] = [
+const CONDITIONS: [ConditionType; 8] = [
     ConditionType::Available,
     ConditionType::Progressing,
     ConditionType::Degraded,
     ConditionType::QuorumLost,
     ConditionType::UpToDate,
+    ConditionType::FaultTolerant,
     ConditionType::BackupHealthy,
     ConditionType::CertificatesReady,
 ];
@@ -33,6 +34,8 @@ struct ClusterState {
     members: Option<[f64; STATES.len()]>,
     /// Whether each of [`CONDITIONS`] is true.
     conditions: [Option<bool>; CONDITIONS.len()],
+    /// Whether one `member`, `node` or `zone` can end the quorum.
+    single_point_of_failure: Option<&'static str>,
     certificates: Vec<CertificateValidity>,
     /// Completion time of the newest scheduled backup, in Unix time.
     newest_backup: Option<i64>,
@@ -51,7 +54,7 @@ struct ClusterMetric {
     series: fn(&ClusterState) -> Vec<Series<'_>>,
 }
 
-const METRICS: [ClusterMetric; 6] = [
+const METRICS: [ClusterMetric; 7] = [
     ClusterMetric {
         name: "metastore_operator_members",
         help: "Members of a cluster by their state: leader, follower, learner, or unreachable (also as silent).",
@@ -63,6 +66,12 @@ const METRICS: [ClusterMetric; 6] = [
         help: "Whether a condition of a cluster's status is true.",
         labels: &["condition"],
         series: conditions,
+    },
+    ClusterMetric {
+        name: "metastore_operator_single_point_of_failure",
+        help: "1 if the failure of one member, node or zone would end the quorum of a cluster of three or more.",
+        labels: &["failure"],
+        series: single_point_of_failure,
     },
     ClusterMetric {
         name: "metastore_operator_certificate_expiry_timestamp_seconds",
@@ -100,6 +109,11 @@ fn members(state: &ClusterState) -> Vec<Series<'_>> {
     counts
         .map(|(state, count)| (vec![*state], *count))
         .collect()
+}
+
+fn single_point_of_failure(state: &ClusterState) -> Vec<Series<'_>> {
+    let failures = state.single_point_of_failure.into_iter();
+    failures.map(|failure| (vec![failure], 1.0)).collect()
 }
 
 fn conditions(state: &ClusterState) -> Vec<Series<'_>> {
@@ -221,7 +235,10 @@ impl ClusterMetrics {
     /// Sets the metrics for the conditions in a cluster's status.
     pub(crate) fn set_conditions(&self, object: &MetaStoreCluster) {
         let conditions = CONDITIONS.map(|condition| is_true(object, condition));
-        self.update(object, |state| state.conditions = conditions);
+        self.update(object, |state| {
+            state.conditions = conditions;
+            state.single_point_of_failure = fatal_failure(object);
+        });
     }
 
     pub(crate) fn set_certificates(
@@ -236,6 +253,23 @@ impl ClusterMetrics {
         let cluster = (namespace.to_owned(), name.to_owned());
         self.clusters.lock().remove(&cluster);
     }
+}
+
+/// Returns the kind of failure that the condition `FaultTolerant` names. Fewer than three members are not meant to survive one.
+fn fatal_failure(object: &MetaStoreCluster) -> Option<&'static str> {
+    let status = object
+        .status
+        .as_ref()
+        .filter(|_| object.spec.replicas > 2)?;
+    let condition = ConditionType::FaultTolerant.find_in(&status.conditions)?;
+    let kinds = [
+        (Reason::NoSpareMember, "member"),
+        (Reason::SharedNode, "node"),
+        (Reason::SharedZone, "zone"),
+    ];
+    kinds
+        .into_iter()
+        .find_map(|(reason, kind)| (condition.reason == reason.name()).then_some(kind))
 }
 
 /// Returns whether a condition is true; `None` if it is unknown, or false on purpose, so that no alert fires.
@@ -344,7 +378,8 @@ mod tests {
     #[test]
     fn exports_every_metric_that_alerts_use() {
         let metrics = Metrics::new().unwrap();
-        let orders = cluster(false, "Available", "True");
+        let conditions = [condition("FaultTolerant", "False", "SharedNode")];
+        let orders = orders(json!({ "status": { "conditions": conditions } }));
         metrics.reconcile_started("shop", "orders", 1.0);
         metrics.clusters.set_conditions(&orders);
         metrics

@@ -27,6 +27,7 @@ use tokio::sync::mpsc;
 
 use super::compact_cache::{CompactCache, ObjectWriter};
 use super::kinds::Watched;
+use super::nodes::{NodeCache, NodeWatch};
 use super::refused_pods::MissingPods;
 use super::secrets::SecretCache;
 use super::triggers::{Change, ClusterEvents, Urgency};
@@ -57,6 +58,7 @@ pub(crate) struct Caches {
     accounts: Cache<CompactCache<PartialObjectMeta<ServiceAccount>>>,
     budgets: Cache<CompactCache<PartialObjectMeta<PodDisruptionBudget>>>,
     policies: Cache<CompactCache<PartialObjectMeta<NetworkPolicy>>>,
+    pub(super) nodes: Cache<NodeWatch>,
     pub(super) connections: ConnectionPool,
     pub(super) missing_pods: MissingPods,
 }
@@ -78,6 +80,7 @@ impl Caches {
     pub(crate) async fn start(
         client: &Client,
         namespace: &str,
+        nodes: Option<Arc<NodeCache>>,
     ) -> (Self, ControllerEvents, BoxFuture<'static, ()>) {
         let (clusters, access) = (
             mpsc::channel(MAX_WAITING_CHANGES),
@@ -93,6 +96,7 @@ impl Caches {
             (clusters.0.clone(), Urgency::IfRelevant),
             (access.0.clone(), Urgency::IfRelevant),
         ];
+        let controller = clusters.0.clone();
         let later = &vec![(clusters.0, Urgency::NextPass)];
         let users = &vec![(access.0, Urgency::Now)];
         let labelled = || watcher::Config::default().labels(CLUSTER_LABEL);
@@ -115,6 +119,7 @@ impl Caches {
             accounts: reflectors.start_if_allowed(labelled(), later).await,
             budgets: reflectors.start_if_allowed(labelled(), later).await,
             policies: reflectors.start_if_allowed(labelled(), later).await,
+            nodes: nodes.map(|cache| NodeWatch { cache, controller }),
             connections: ConnectionPool::default(),
             missing_pods: MissingPods::default(),
         };

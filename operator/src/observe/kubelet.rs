@@ -56,11 +56,15 @@ pub(crate) fn is_node_down(pod: &Pod) -> bool {
         && condition(pod, "ContainersReady").is_some_and(|containers| containers.status == "True")
 }
 
-/// Returns the node of a pod that should have terminated long ago.
+/// Returns the node of a pod that should have terminated long ago, or cannot because the node is down.
 pub(crate) fn unreachable_node(pod: &Pod, now: Timestamp) -> Option<String> {
     let end = pod.metadata.deletion_timestamp.as_ref()?;
     let is_overdue = now.as_second() - end.0.as_second() >= NODE_UNREACHABLE_SECONDS;
-    pod.spec.as_ref()?.node_name.clone().filter(|_| is_overdue)
+    pod.spec
+        .as_ref()?
+        .node_name
+        .clone()
+        .filter(|_| is_overdue || is_node_down(pod))
 }
 
 /// Returns the seconds within which a pod must become ready: `least`, or more if members took long when they last

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::serde::Serialize;
 use kube::api::{DynamicObject, ListParams, LogParams, ObjectMeta};
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::caches::Caches;
 use super::kinds::Readable;
+use super::nodes::NodeWatch;
 use crate::members::{ClientIdentity, MemberClient};
 use crate::rejection;
 
@@ -61,6 +62,31 @@ impl Reader {
         Self {
             uses_caches: false,
             ..self.clone()
+        }
+    }
+
+    pub(super) fn uses_caches(&self) -> bool {
+        self.uses_caches
+    }
+
+    pub(super) fn node_watch(&self) -> Option<&NodeWatch> {
+        self.caches.as_ref()?.nodes.as_ref()
+    }
+
+    /// Requests the node with this name, or else one with this label.
+    pub(super) async fn find_node(
+        &self,
+        name: &str,
+        label: Option<String>,
+    ) -> kube::Result<Option<Node>> {
+        let nodes: Api<Node> = Api::all(self.client.clone());
+        match (nodes.get_opt(name).await?, label) {
+            (None, Some(label)) => Ok(nodes
+                .list(&ListParams::default().labels(&label))
+                .await?
+                .items
+                .pop()),
+            (node, _) => Ok(node),
         }
     }
 

@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// Returns the information that is needed first after a failure.
-    pub(crate) fn description(&self) -> String {
+    pub fn description(&self) -> String {
         let label = format!("--selector=metastore.io/cluster={}", self.name);
         let operator = "--selector=app.kubernetes.io/name=metastore-operator";
         let commands: [&[&str]; 4] = [

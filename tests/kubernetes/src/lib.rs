@@ -65,7 +65,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns whether the limits on real time apply that only an idle machine can keep.
-fn has_time_limits() -> bool {
+pub fn has_time_limits() -> bool {
     std::env::var("E2E_TIME_LIMITS").is_ok_and(|value| value == "1")
 }
 

@@ -76,7 +76,7 @@ pub(super) fn template_with_hash(cluster: &ClusterObject) -> Value {
 
 /// Returns the template with the user's patch. An invalid patch is left out, and no step applies the result
 /// ([`super::patch_error`]).
-pub(super) fn template(cluster: &ClusterObject) -> Value {
+pub fn template(cluster: &ClusterObject) -> Value {
     let (base, patch) = (base_template(cluster), cluster.spec.pod.template.as_ref());
     let patched = patch.and_then(|patch| patched(cluster, &base, patch).ok());
     patched.unwrap_or(base)

@@ -82,7 +82,7 @@ pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
 /// accept the certificates of both phases. Neither does the replacement of expired certificates, because no member serves.
 pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::ChangeIssuer { phase } = step else {
-        return true;
+        return false;
     };
     let change = &observed.cluster.issuer_change;
     let is_step_back = match change.phase {

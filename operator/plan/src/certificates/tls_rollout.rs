@@ -13,7 +13,7 @@ use crate::{Member, ObservedCluster, PeerScheme, Reason, Step, TlsRollout};
 /// Rule: a member gets an `https` peer URL only if it accepts TLS and all others support TLS, also after a restart.
 pub(crate) fn all_peers_accept_tls(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::UpdatePeerUrl { ordinal, .. } = step else {
-        return true;
+        return false;
     };
     let accepts_tls = observed
         .member(*ordinal)

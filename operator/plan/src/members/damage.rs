@@ -25,7 +25,7 @@ pub(crate) fn can_replace_damaged(observed: &ObservedCluster, member: &Member) -
 }
 
 /// Returns whether a member is missing, is joining, or has lost its data.
-fn is_replacing(observed: &ObservedCluster) -> bool {
+pub(crate) fn is_replacing(observed: &ObservedCluster) -> bool {
     let pods = observed.set.as_ref().map_or(0, |set| set.replicas);
     (0..pods.min(observed.desired_members())).any(|ordinal| {
         observed

@@ -10,7 +10,7 @@ pub(crate) fn halt_keeps_quorum(observed: &ObservedCluster, step: &Step) -> bool
         ordinal: Some(ordinal),
     } = step
     else {
-        return true;
+        return false;
     };
     let reachable = |id| reachable_peers(observed, Some(id));
     let quorum = quorum_size(observed.voters().count());

@@ -14,6 +14,13 @@ pub fn can_place_new_member(observed: &ObservedCluster, ordinal: Ordinal) -> boo
     })
 }
 
+pub(crate) fn no_node_message(observed: &ObservedCluster, ordinal: Ordinal) -> String {
+    format!(
+        "{} is not replaced, because no node could run the new member: add or uncordon a node, or correct `scheduling`",
+        observed.name_of(ordinal)
+    )
+}
+
 /// Returns whether the next pod of an ordinal can run where its volume is.
 pub fn fits_node_of_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     observed.node_of_volume(ordinal).is_none_or(|name| {

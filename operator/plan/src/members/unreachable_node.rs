@@ -6,7 +6,16 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
     let mut pods = observed.pods.iter();
     let is_unfenced = |pod: &Pod| observed.fenced.as_ref() != Some(&pod.uid);
     let (ordinal, node) = pods.find_map(|(ordinal, pod)| {
-        let node = pod.unreachable_node.as_ref().filter(|_| is_unfenced(pod))?;
+        // Without a quorum, a recovery or a restore will have to stop the pod.
+        let down = pod
+            .node
+            .as_ref()
+            .filter(|_| pod.is_node_down && observed.members.is_none());
+        let node = pod
+            .unreachable_node
+            .as_ref()
+            .or(down)
+            .filter(|_| is_unfenced(pod))?;
         Some((*ordinal, node))
     })?;
     let mut message = format!(

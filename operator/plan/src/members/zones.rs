@@ -1,24 +1,33 @@
-//! Zones of the members, and the preferred zones of the leader.
-//!
-//! A pod's label has its zone: Kubernetes copies it from the node since version 1.35. The operator does not read nodes,
-//! which would need a cluster-wide permission.
+//! Where the leader should be: in a preferred zone, and not on a node that is about to go.
 
 use crate::names::ZONE_LABEL;
 use crate::{Member, ObservedCluster};
 
+/// Returns whether a member's node is cordoned or not ready, so that its pod may be evicted soon.
+pub(crate) fn is_on_leaving_node(observed: &ObservedCluster, member: &Member) -> bool {
+    let node = observed
+        .node_of_pod(member.ordinal)
+        .and_then(|name| observed.node(name));
+    node.is_some_and(|node| node.is_cordoned || node.not_ready_since.is_some())
+}
+
 /// Returns how suitable a member's zone is for the leader; 0 is the best. All are equal if the spec prefers no zone.
 pub(crate) fn leader_zone_rank(observed: &ObservedCluster, member: &Member) -> usize {
     let preferred = &observed.cluster.spec.scheduling.leader_zones;
-    let pod = observed.pods.get(&member.ordinal);
-    let zone = pod.and_then(|pod| pod.zone.as_ref());
-    let rank = preferred.iter().position(|name| Some(name) == zone);
+    let zone = observed.zone_of(member.ordinal);
+    let rank = preferred
+        .iter()
+        .position(|name| Some(name.as_str()) == zone);
     rank.unwrap_or(preferred.len())
 }
 
 /// Returns why the preference has no effect, if no zone is known.
 pub(crate) fn unknown_zones_message(observed: &ObservedCluster) -> Option<String> {
     let is_requested = !observed.cluster.spec.scheduling.leader_zones.is_empty();
-    let mut zones = observed.pods.values().map(|pod| pod.zone.as_ref());
+    let mut zones = observed
+        .pods
+        .keys()
+        .map(|ordinal| observed.zone_of(*ordinal));
     // Without pods no zone can be known yet.
     let is_unknown = !observed.pods.is_empty() && zones.all(|zone| zone.is_none());
     (is_requested && is_unknown).then(|| {

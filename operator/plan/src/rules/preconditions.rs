@@ -1,7 +1,6 @@
-//! Preconditions of steps other than a quorum. `status/details.rs` tells users about unmet ones.
+//! What must wait in an unusual state, such as an alarm. `status/details.rs` tells users about it.
 
 use crate::build::patch_error;
-use crate::certificates::{issuer_change, tls_rollout};
 use crate::members::alarm::removal_keeps_consistent_majority;
 use crate::members::{damage, halted_member};
 use crate::rollout::blockers::{
@@ -11,8 +10,7 @@ use crate::rules::Rule;
 use crate::volumes::{copied, leftover, terminating};
 use crate::{ObservedCluster, PlanInput, Reason, Step, object_conflict};
 
-/// Rules that the simulation does not remove one by one, because most do not protect the quorum. Each has a scenario
-/// test instead.
+/// Each holds back the steps that it names, in addition to their rules in `cost.rs`, and has a scenario test.
 const PRECONDITIONS: &[Rule] = &[
     Rule {
         name: "no pod is created from a spec whose patch of the template is invalid",
@@ -38,14 +36,6 @@ const PRECONDITIONS: &[Rule] = &[
         reason: Reason::QuotaTooSmall,
         allows: |observed, step| {
             !changes_template(step) || quota_below_data_size(observed).is_none()
-        },
-    },
-    Rule {
-        name: "a pod is force-deleted only if its node is fenced",
-        reason: Reason::NodeUnreachable,
-        allows: |observed, step| match step {
-            Step::ForceDeletePod { pod, .. } => observed.fenced.as_ref() == Some(pod),
-            _ => true,
         },
     },
     Rule {
@@ -84,24 +74,9 @@ const PRECONDITIONS: &[Rule] = &[
         allows: damage::keeps_intact_copy,
     },
     Rule {
-        name: "a member is halted only if the others have a quorum without it",
-        reason: Reason::QuorumAtRisk,
-        allows: halted_member::halt_keeps_quorum,
-    },
-    Rule {
         name: "a halted member and its volume are not changed",
         reason: Reason::MemberHalted,
         allows: halted_member::leaves_halted_member,
-    },
-    Rule {
-        name: "a peer URL changes to `https` only if all members accept TLS",
-        reason: Reason::IntroducingTls,
-        allows: tls_rollout::all_peers_accept_tls,
-    },
-    Rule {
-        name: "members move to another issuer of certificates together",
-        reason: Reason::ChangingIssuer,
-        allows: issuer_change::all_members_run_phase,
     },
 ];
 

@@ -1,8 +1,9 @@
-//! Safety rules for all steps, whichever stage proposed them. The simulation fails if any of them is removed.
+//! The rules of `cost.rs` on which the stages rely. The simulation fails if any of them is removed.
 
 use crate::members::alarm::is_corrupt_member;
 use crate::members::quorum::{quorum_size, reachable_or_terminating_peers, reachable_peers};
 use crate::members::recovery::{lost_members, recovery_blocker};
+use crate::members::zones::is_on_leaving_node;
 use crate::observed::{is_data_being_replaced, is_stable_member};
 use crate::rules::Rule;
 use crate::volumes::copied::is_copy;
@@ -12,82 +13,98 @@ use crate::{
 };
 
 pub const SAFETY_RULES: &[Rule] = &[
-    Rule {
-        name: "a cluster is bootstrapped only once",
-        reason: Reason::IdentityInUse,
-        allows: bootstraps_once,
-    },
-    Rule {
-        name: "an empty volume is recorded only for an ordinal without a member",
-        reason: Reason::IdentityInUse,
-        allows: records_volume_for_free_ordinal,
-    },
-    Rule {
-        name: "a pod is assigned only the recorded volume",
-        reason: Reason::IdentityInUse,
-        allows: assigns_recorded_volume,
-    },
-    Rule {
-        name: "a volume is deleted only if no member uses it",
-        reason: Reason::IdentityInUse,
-        allows: deletes_unused_volume_only,
-    },
-    Rule {
-        name: "a removal leaves a quorum",
-        reason: Reason::QuorumAtRisk,
-        allows: removal_leaves_a_quorum,
-    },
-    Rule {
-        name: "a promotion leaves a quorum",
-        reason: Reason::CatchingUp,
-        allows: promotion_leaves_a_quorum,
-    },
-    Rule {
-        name: "a running member restarts only while all others are stable",
-        reason: Reason::OneAtATime,
-        allows: restart_waits_for_peers,
-    },
-    Rule {
-        name: "scaling in removes no pod of a member",
-        reason: Reason::QuorumAtRisk,
-        allows: scale_in_keeps_members,
-    },
-    Rule {
-        name: "a survivor is recorded only if no quorum can return",
-        reason: Reason::QuorumAtRisk,
-        allows: survivor_needs_quorum_loss,
-    },
-    Rule {
-        name: "a survivor becomes the only member only after all pods have terminated",
-        reason: Reason::Recovering,
-        allows: isolation_needs_stopped_pods,
-    },
-    Rule {
-        name: "pods use restored data only after all others have terminated",
-        reason: Reason::Restoring,
-        allows: restored_data_needs_stopped_pods,
-    },
-    Rule {
-        name: "data from before a recovery is never deleted",
-        reason: Reason::DataRetained,
-        allows: keeps_recovery_data,
-    },
-    Rule {
-        name: "a template is recorded only after all members have run it for a while",
-        reason: Reason::Starting,
-        allows: rollout::records_stable_template,
-    },
-    Rule {
-        name: "a template changes only while all members are stable",
-        reason: Reason::OneAtATime,
-        allows: rollout::changes_when_members_healthy,
-    },
-    Rule {
-        name: "a template that has failed is not applied again",
-        reason: Reason::RolloutFailed,
-        allows: rollout::rejects_failed_template,
-    },
+    BOOTSTRAPS_ONCE,
+    FREE_ORDINAL,
+    RECORDED_VOLUME,
+    UNUSED_VOLUME,
+    REMOVAL_LEAVES_QUORUM,
+    PROMOTION_LEAVES_QUORUM,
+    STABLE_PEERS,
+    KEEPS_PODS_OF_MEMBERS,
+    LOST_QUORUM,
+    STOPPED_FOR_ISOLATION,
+    STOPPED_FOR_RESTORE,
+    KEEPS_RECOVERY_DATA,
+    STABLE_TEMPLATE,
+    HEALTHY_MEMBERS,
+    UNTRIED_TEMPLATE,
 ];
+
+pub(super) const BOOTSTRAPS_ONCE: Rule = Rule {
+    name: "a cluster is bootstrapped only once",
+    reason: Reason::IdentityInUse,
+    allows: bootstraps_once,
+};
+pub(super) const FREE_ORDINAL: Rule = Rule {
+    name: "an empty volume is recorded only for an ordinal without a member",
+    reason: Reason::IdentityInUse,
+    allows: records_volume_for_free_ordinal,
+};
+pub(super) const RECORDED_VOLUME: Rule = Rule {
+    name: "a pod is assigned only the recorded volume",
+    reason: Reason::IdentityInUse,
+    allows: assigns_recorded_volume,
+};
+pub(super) const UNUSED_VOLUME: Rule = Rule {
+    name: "a volume is deleted only if no member uses it",
+    reason: Reason::IdentityInUse,
+    allows: deletes_unused_volume_only,
+};
+pub(super) const REMOVAL_LEAVES_QUORUM: Rule = Rule {
+    name: "a removal leaves a quorum",
+    reason: Reason::QuorumAtRisk,
+    allows: removal_leaves_a_quorum,
+};
+pub(super) const PROMOTION_LEAVES_QUORUM: Rule = Rule {
+    name: "a promotion leaves a quorum",
+    reason: Reason::CatchingUp,
+    allows: promotion_leaves_a_quorum,
+};
+pub(super) const STABLE_PEERS: Rule = Rule {
+    name: "a running member restarts only while all others are stable",
+    reason: Reason::OneAtATime,
+    allows: restart_waits_for_peers,
+};
+pub(super) const KEEPS_PODS_OF_MEMBERS: Rule = Rule {
+    name: "scaling in removes no pod of a member",
+    reason: Reason::QuorumAtRisk,
+    allows: scale_in_keeps_members,
+};
+pub(super) const LOST_QUORUM: Rule = Rule {
+    name: "a survivor is recorded only if no quorum can return",
+    reason: Reason::QuorumAtRisk,
+    allows: survivor_needs_quorum_loss,
+};
+pub(super) const STOPPED_FOR_ISOLATION: Rule = Rule {
+    name: "a survivor becomes the only member only after all pods have terminated",
+    reason: Reason::Recovering,
+    allows: isolation_needs_stopped_pods,
+};
+pub(super) const STOPPED_FOR_RESTORE: Rule = Rule {
+    name: "pods use restored data only after all others have terminated",
+    reason: Reason::Restoring,
+    allows: restored_data_needs_stopped_pods,
+};
+pub(super) const KEEPS_RECOVERY_DATA: Rule = Rule {
+    name: "data from before a recovery is never deleted",
+    reason: Reason::DataRetained,
+    allows: keeps_recovery_data,
+};
+pub(super) const STABLE_TEMPLATE: Rule = Rule {
+    name: "a template is recorded only after all members have run it for a while",
+    reason: Reason::Starting,
+    allows: rollout::records_stable_template,
+};
+pub(super) const HEALTHY_MEMBERS: Rule = Rule {
+    name: "a template changes only while all members are stable",
+    reason: Reason::OneAtATime,
+    allows: rollout::changes_when_members_healthy,
+};
+pub(super) const UNTRIED_TEMPLATE: Rule = Rule {
+    name: "a template that has failed is not applied again",
+    reason: Reason::RolloutFailed,
+    allows: rollout::rejects_failed_template,
+};
 
 fn bootstraps_once(observed: &ObservedCluster, step: &Step) -> bool {
     let blank = |pod: &Pod| matches!(pod.volume, VolumeContent::Blank(_));
@@ -99,7 +116,7 @@ fn bootstraps_once(observed: &ObservedCluster, step: &Step) -> bool {
             is_new && empty && observed.pods.values().all(blank)
         }
         Step::Restore | Step::RecordRestoredVolume { .. } => is_new && observed.pods.is_empty(),
-        _ => true,
+        _ => false,
     }
 }
 
@@ -108,7 +125,7 @@ fn records_volume_for_free_ordinal(observed: &ObservedCluster, step: &Step) -> b
         Step::RecordVolume { ordinal, .. } => {
             observed.members.is_some() && observed.member(*ordinal).is_none()
         }
-        _ => true,
+        _ => false,
     }
 }
 
@@ -120,7 +137,7 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
         ..
     } = step
     else {
-        return true;
+        return false;
     };
     let recorded = observed.record.volumes.get(ordinal);
     // An initial member that was removed before it started must not bootstrap the cluster again while no other member
@@ -144,7 +161,7 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
 
 fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::DeleteVolume { ordinal, .. } = step else {
-        return true;
+        return false;
     };
     if has_no_data(observed, *ordinal) {
         return true;
@@ -167,7 +184,7 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
 /// terminating: on an unreachable node they may do so forever.
 fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::RemoveMember { member } = step else {
-        return true;
+        return false;
     };
     let remaining = observed
         .voters()
@@ -186,7 +203,7 @@ fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
 /// A voter must be recorded first: if the quorum is lost, only the record shows that its pod is needed.
 fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::PromoteLearner { member } = step else {
-        return true;
+        return false;
     };
     let mut members = observed.known_members();
     let may_vote = members.any(|learner| {
@@ -202,14 +219,17 @@ fn promotion_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
 fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     let ordinal = match step {
         Step::EvictPod { ordinal, .. } => Some(*ordinal),
-        Step::TransferLeadership { from, to } if is_leader_being_removed(observed, *from, *to) => {
+        Step::TransferLeadership { from, to }
+            if is_leader_being_removed(observed, *from, *to)
+                || escapes_drain(observed, *from, *to) =>
+        {
             return true;
         }
         // Leadership is transferred only if the restart may follow.
         Step::TransferLeadership { from, .. } => {
             observed.member_by_id(*from).map(|leader| leader.ordinal)
         }
-        _ => return true,
+        _ => return false,
     };
     let Some((ordinal, pod)) =
         ordinal.and_then(|ordinal| Some((ordinal, observed.pods.get(&ordinal)?)))
@@ -245,6 +265,12 @@ fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -
     is_surplus || is_replaced || is_corrupt_member(observed, leader)
 }
 
+/// Returns whether leadership moves off a node that is about to go, which does not wait for the other members either.
+fn escapes_drain(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
+    let is_leaving = |id| Some(is_on_leaving_node(observed, observed.member_by_id(id)?));
+    is_leaving(leader) == Some(true) && is_leaving(next) == Some(false)
+}
+
 fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::Scale { to: 0, .. } if is_data_being_replaced(observed) || is_copy(observed) => true,
@@ -262,30 +288,29 @@ fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
                 }
             }
         }
-        _ => true,
+        step => matches!(step, Step::Scale { .. }),
     }
 }
 
 fn survivor_needs_quorum_loss(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::RecordSurvivor { survivor, .. } => recovery_blocker(observed, *survivor).is_none(),
-        _ => true,
+        _ => false,
     }
 }
 
 fn isolation_needs_stopped_pods(observed: &ObservedCluster, step: &Step) -> bool {
-    !matches!(step, Step::StartIsolationPod { .. }) || observed.pods.is_empty()
+    matches!(step, Step::StartIsolationPod { .. }) && observed.pods.is_empty()
 }
 
 fn restored_data_needs_stopped_pods(observed: &ObservedCluster, step: &Step) -> bool {
     let is_scaled_down = || observed.set.as_ref().is_some_and(|set| set.replicas == 0);
-    !matches!(step, Step::StartOnRestoredData { .. })
-        || (observed.pods.is_empty() && is_scaled_down())
+    matches!(step, Step::StartOnRestoredData { .. }) && observed.pods.is_empty() && is_scaled_down()
 }
 
 fn keeps_recovery_data(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
         Step::DeleteVolume { claim, .. } => !observed.is_retained(claim),
-        _ => true,
+        _ => false,
     }
 }

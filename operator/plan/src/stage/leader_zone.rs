@@ -1,7 +1,7 @@
 //! Moves the leader to the preferred zone. This is the last change: a step that stops a member transfers its leadership
 //! first, and it must not return immediately.
 
-use crate::members::zones::leader_zone_rank;
+use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::rollout::outdated_pods;
 use crate::{Member, ObservedCluster, Plan, Reason, Step};
 
@@ -12,8 +12,10 @@ pub(super) fn transfer_leadership_to_preferred_zone(observed: &ObservedCluster) 
     let Some(leader) = leader.filter(|_| is_idle) else {
         return Vec::new();
     };
-    let is_better =
-        |member: &&Member| leader_zone_rank(observed, member) < leader_zone_rank(observed, leader);
+    let is_better = |member: &&Member| {
+        !is_on_leaving_node(observed, member)
+            && leader_zone_rank(observed, member) < leader_zone_rank(observed, leader)
+    };
     let candidates = observed.voters().filter(is_better);
     let best = candidates.min_by_key(|member| leader_zone_rank(observed, member));
     let step = best.map(|best| Step::TransferLeadership {

@@ -2,6 +2,7 @@
 //! transferred its leadership. If a member fails with the change, the template is reverted before anything else
 //! happens.
 
+use crate::members::stranded::is_misplaced;
 use crate::proposals::transfer_leadership;
 use crate::rollout::{awaits_approval, forbids_interruption, outdated_pods, revert_target};
 use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
@@ -49,7 +50,9 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
     let restarts = outdated
         .into_iter()
         .filter(|(ordinal, pod)| {
-            !awaits_approval(observed, *ordinal) && !forbids_interruption(observed, pod)
+            !awaits_approval(observed, *ordinal)
+                && !forbids_interruption(observed, pod)
+                && !is_misplaced(observed, *ordinal)
         })
         .flat_map(|(ordinal, pod)| restart_pod(observed, ordinal, pod, Reason::Updating));
     steps.extend(restarts);

@@ -1,5 +1,6 @@
 //! The conditions in a cluster's status, derived from the observed state and the planned step.
 
+mod fault_tolerance;
 mod maintenance;
 
 use metastore_crd::ConditionType;
@@ -30,6 +31,7 @@ pub fn conditions<'a>(input: impl Into<PlanInput<'a>>, plan: &Plan) -> Vec<Condi
         degraded(observed, plan),
         quorum_lost(observed),
         up_to_date(input, plan),
+        fault_tolerance::fault_tolerant(observed),
     ]
 }
 

@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::Operation;
 
 use crate::members::recovery::is_quorum_lost;
+use crate::members::stranded::{Stranded, stranded_members};
 use crate::{ObservedCluster, Plan, Pod, Reason, Step};
 
 /// Returns the operation that a plan belongs to, which may be the `former` one; `None` if nothing is in progress.
@@ -48,7 +49,9 @@ fn belongs_to(plan: &Plan, kind: &str) -> bool {
             | Step::DeleteVolume { .. }
             | Step::RecordTemplate { .. }
     );
-    serves_any || plan.reason == Reason::LeaderEnding || plan.reason.name() == kind
+    serves_any
+        || matches!(plan.reason, Reason::LeaderEnding | Reason::NodeCordoned)
+        || plan.reason.name() == kind
 }
 
 /// Returns whether a change is in progress, including waiting for something that resolves without a user.
@@ -83,6 +86,7 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::PodNotStarted
         | Reason::OutOfMemory
         | Reason::MemberCrashing => observed.record.had_operation && resolves_itself(),
+Reason::NodeDown | Reason::VolumeStranded => stranded_members(observed).any(Stranded::will_leave),
         Reason::DataUnreadable => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.
         Reason::VolumeLeaving => observed.desired_members() > 1 && resolves_itself(),

@@ -159,6 +159,20 @@ reasons! {
         "The requested quota is smaller than the data of a member.";
     MemoryLimitTooLow => "MemoryLimitTooLow",
         "The memory limit is lower than what a member needs for its data and clients.";
+    NodeDown => "NodeDown",
+        "The node of a member is not ready.";
+    NodeCordoned => "NodeCordoned",
+        "The leader's node is cordoned or not ready, so another member becomes the leader.";
+    VolumeStranded => "VolumeStranded",
+        "The local volume of a member is on a node that is deleted, or cannot run its pod.";
+    MovingMembers => "MovingMembers",
+        "A member gives up its volume, and is rebuilt on another node.";
+    NoSpareMember => "NoSpareMember",
+        "The failure of one member would end the quorum.";
+    SharedNode => "SharedNode",
+        "The failure of one node would end the quorum.";
+    SharedZone => "SharedZone",
+        "The failure of one zone would end the quorum.";
     NodeUnreachable => "NodeUnreachable",
         "A pod cannot terminate because its node is unreachable.";
     DataRetained => "DataKept",

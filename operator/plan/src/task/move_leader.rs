@@ -3,7 +3,7 @@
 use metastore_crd::MoveLeader;
 
 use super::State;
-use crate::members::zones::leader_zone_rank;
+use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::{Health, Member, ObservedCluster, Plan, Reason, Step};
 
 pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
@@ -18,8 +18,15 @@ pub(super) fn state(observed: &ObservedCluster, request: &MoveLeader) -> State {
     if next.is_leader {
         return State::succeeded(format!("{name} is the leader"));
     }
+    let is_leaving = |member| is_on_leaving_node(observed, member);
+    if is_leaving(next) && !observed.voters().all(is_leaving) {
+        return State::rejected(format!(
+            "leadership would return immediately: the node of {name} is cordoned or not ready"
+        ));
+    }
     let is_preferred = |member: &Member| {
         member.health == Health::Healthy
+            && !is_on_leaving_node(observed, member)
             && leader_zone_rank(observed, member) < leader_zone_rank(observed, next)
     };
     if let Some(other) = observed.voters().find(|member| is_preferred(member)) {

@@ -6,6 +6,7 @@ use metastore_crd::ReplaceMember;
 
 use super::State;
 use crate::members::alarm::removal_keeps_consistent_majority;
+use crate::members::placement::{can_place_new_member, no_node_message};
 use crate::proposals::{delete_volume, remove};
 use crate::{Health, ObservedCluster, Ordinal, Plan, Reason, Step, Task, VolumeContent};
 
@@ -41,6 +42,9 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
         Some(member) if member.id == former && !observed.is_stable_except(request.ordinal) => {
             State::waiting(observed)
         }
+        Some(member) if member.id == former && lacks_node(observed, request) => {
+            State::rejected(no_node_message(observed, request.ordinal))
+        }
         Some(member) if member.id == former && is_needed_for_comparison(observed, former) => {
             State::running(
                 format!(
@@ -62,6 +66,14 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
             delete_unreachable_claim(observed, task, request.ordinal),
         ),
     }
+}
+
+/// Returns whether the task would exchange a member that runs, or may return, for one that cannot start.
+fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
+    let member = observed.member(request.ordinal);
+    let is_silent = member.is_some_and(|member| member.health == Health::Unreachable);
+    let is_lost = is_silent && (request.fenced || observed.is_volume_gone(request.ordinal));
+    !is_lost && !can_place_new_member(observed, request.ordinal)
 }
 
 fn is_needed_for_comparison(observed: &ObservedCluster, member: u64) -> bool {

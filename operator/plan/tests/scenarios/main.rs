@@ -32,6 +32,7 @@ mod memory_limit;
 mod migration;
 mod mistakes;
 mod monitoring;
+mod nodes;
 mod object_conflicts;
 mod objects;
 mod operation;

@@ -12,12 +12,13 @@ use metastore_plan::{Reason, Step, build};
 
 use crate::monitoring::rules;
 
-const CONDITIONS: [ConditionType; 11] = [
+const CONDITIONS: [ConditionType; 12] = [
     ConditionType::Available,
     ConditionType::Progressing,
     ConditionType::Degraded,
     ConditionType::QuorumLost,
     ConditionType::UpToDate,
+    ConditionType::FaultTolerant,
     ConditionType::Ready,
     ConditionType::BackupHealthy,
     ConditionType::CertificatesReady,

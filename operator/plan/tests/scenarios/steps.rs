@@ -377,7 +377,8 @@ fn conditions_describe_the_observed_state() {
         STABLE,
         expect![[r#"
             Available: AsWanted: 3 of 3 voting members serve
-            UpToDate: AsWanted: 3 of 3 members run the current spec"#]],
+            UpToDate: AsWanted: 3 of 3 members run the current spec
+            FaultTolerant: AsWanted: the quorum survives the failure of any one node; no second zone is known"#]],
     );
     check_conditions(
         "replicas 3 bootstrapped; 0 voter leader outdated; 1 voter unreachable; 2 voter",
@@ -390,7 +391,8 @@ fn conditions_describe_the_observed_state() {
         "replicas 4 bootstrapped; 0 voter leader; 1 voter; 2 voter; 3 voter",
         expect![[r#"
             Available: AsWanted: 4 of 4 voting members serve; one member less would tolerate as many failures
-            UpToDate: AsWanted: 4 of 4 members run the current spec"#]],
+            UpToDate: AsWanted: 4 of 4 members run the current spec
+            FaultTolerant: AsWanted: the quorum survives the failure of any one node; no second zone is known"#]],
     );
     check_conditions(
         "replicas 1 bootstrapped; 0 voter leader",

@@ -6,6 +6,7 @@ mod copied_volumes;
 mod faults;
 mod interruption;
 pub(crate) mod mistakes;
+pub(crate) mod nodes;
 mod recreated_cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use metastore_plan::members::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
     BackupJob, DataHash, Health, IsolationPod, MaintenanceState, Member, ObservedCluster, Ordinal,
-    Plan, PlanInput, Pod, PodProblem, Reason, StartMode, Step, VolumeContent, plan_with_rules,
+    Plan, PlanInput, Pod, PodProblem, Reason, StartMode, Step, VolumeContent, plan_without_rules,
     rollout, task,
 };
 use rand::rngs::StdRng;
@@ -49,7 +50,7 @@ const MIGRATED: &str = "{version: 1.0.0, bootstrap: {migrate: {endpoints: ['http
 const MAX_PASSES: usize = 300;
 
 struct Episode<'a> {
-    rules: &'a [Rule],
+    ignored_rules: &'a [Rule],
     conditions: Conditions,
     random: StdRng,
     world: World,
@@ -65,12 +66,12 @@ struct Episode<'a> {
 }
 
 pub(crate) fn run(
-    rules: &[Rule],
+    ignored_rules: &[Rule],
     conditions: Conditions,
     seed: u64,
     rounds: u64,
 ) -> Result<Interruptions, Violation> {
-    let mut episode = Episode::new(rules, conditions, seed);
+    let mut episode = Episode::new(ignored_rules, conditions, seed);
     if seed % 4 == 3 {
         episode.observed.cluster.spec = serde_yaml::from_str(RESTORED).unwrap();
     }
@@ -85,9 +86,9 @@ pub(crate) fn run(
 }
 
 impl<'a> Episode<'a> {
-    fn new(rules: &'a [Rule], conditions: Conditions, seed: u64) -> Self {
+    fn new(ignored_rules: &'a [Rule], conditions: Conditions, seed: u64) -> Self {
         Self {
-            rules,
+            ignored_rules,
             conditions,
             random: StdRng::seed_from_u64(seed),
             world: World::new(conditions == Conditions::Stale),
@@ -237,6 +238,7 @@ impl<'a> Episode<'a> {
         self.advance()?;
         self.observe();
         self.observe_claims();
+        self.observe_nodes();
         self.annotate_claims();
         self.world.min_available = min_available(&self.observed, None);
         let observed_at = self.world.moment();
@@ -244,7 +246,7 @@ impl<'a> Episode<'a> {
             observed: &self.observed,
             rejections: &self.check_expansion(),
         };
-        let plan = plan_with_rules(self.rules, input);
+        let plan = plan_without_rules(self.ignored_rules, input);
         if self.conditions == Conditions::Stale {
             for _ in 0..self.random.random_range(0..3) {
                 self.cause_event()?;
@@ -385,7 +387,9 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     let is_corrupt = disk.is_some_and(|disk| world.corrupt_volumes.contains(&disk.volume));
     // A halted pod does not crash.
     let crashes = !running.is_halted && (running.fails() || world.is_removed(ordinal));
-    let mounted = disk.filter(|disk| disk.is_bound() && !running.is_unschedulable());
+    let mounted = disk.filter(|disk| {
+        disk.is_bound() && !running.is_unschedulable() && !world.is_pending(running)
+    });
     let volume = match mounted {
         None => VolumeContent::Unknown,
         Some(disk) => match running.blank {
@@ -395,7 +399,7 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     };
     Pod {
         uid: running.uid.to_string(),
-        created: 0,
+        created: running.created,
         template: running.template.clone(),
         incarnation: running.incarnation,
         is_halted: running.is_halted,
@@ -408,8 +412,8 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
         has_corrupt_data: !running.up && !running.is_halted && is_corrupt,
         damage: None,
         unreachable_node: running.is_off.then(|| "worker".into()),
-        node: None,
-        is_node_down: false,
+        node: running.node.clone(),
+        is_node_down: running.node.is_some() && !world.has_running_node(running),
         zone: None,
         version: "1.0.0".into(),
         volume,

@@ -30,13 +30,13 @@ const ROUNDS: u64 = 1_000;
 
 /// Returns where the operator was interrupted.
 fn episodes(
-    rules: &[Rule],
+    ignored: &[Rule],
     conditions: Conditions,
     seeds: impl Iterator<Item = u64>,
 ) -> Result<Interruptions, String> {
     let mut interruptions = Interruptions::new();
     for seed in seeds {
-        let points = run(rules, conditions, seed, ROUNDS)
+        let points = run(ignored, conditions, seed, ROUNDS)
             .map_err(|violation| format!("seed {seed}, {conditions:?}: {violation}"))?;
         interruptions.extend(points);
     }
@@ -45,7 +45,7 @@ fn episodes(
 
 fn assert_safety(seed_count: u64) {
     for conditions in [Conditions::Exact, Conditions::Stale] {
-        episodes(SAFETY_RULES, conditions, seeds(seed_count))
+        episodes(&[], conditions, seeds(seed_count))
             .unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
@@ -63,7 +63,7 @@ fn soak_a_million_random_steps_lose_no_quorum_no_write_and_no_identity() {
 
 #[test]
 fn the_operator_can_crash_at_any_point_of_a_step() {
-    let interruptions = episodes(SAFETY_RULES, Conditions::Interrupted, seeds(400))
+    let interruptions = episodes(&[], Conditions::Interrupted, seeds(400))
         .unwrap_or_else(|violation| panic!("{violation}"));
     let steps_at = |point: CrashPoint| -> BTreeSet<&str> {
         let matching = interruptions
@@ -89,6 +89,21 @@ fn the_operator_can_crash_at_any_point_of_a_step() {
 }
 
 #[test]
+#[ignore = "a pod without a member can take the node that a quorum needs"]
+fn members_on_local_volumes_outlast_their_nodes() {
+    for conditions in [
+        Conditions::Exact,
+        Conditions::Stale,
+        Conditions::Interrupted,
+    ] {
+        for seed in seeds(48) {
+            episode::nodes::run(conditions, seed)
+                .unwrap_or_else(|violation| panic!("seed {seed}, {conditions:?}: {violation}"));
+        }
+    }
+}
+
+#[test]
 fn a_mistake_is_undone_within_30_seconds_by_correcting_the_spec() {
     for mistake in MISTAKES {
         for seed in seeds(300) {
@@ -101,12 +116,7 @@ fn a_mistake_is_undone_within_30_seconds_by_correcting_the_spec() {
 #[test]
 fn the_simulation_fails_without_any_one_of_the_rules() {
     for missing in SAFETY_RULES {
-        let remaining: Vec<Rule> = SAFETY_RULES
-            .iter()
-            .filter(|rule| rule.name != missing.name)
-            .copied()
-            .collect();
-        let result = episodes(&remaining, Conditions::Exact, 0..300);
+        let result = episodes(&[*missing], Conditions::Exact, 0..300);
         assert!(result.is_err(), "nothing needs the rule: {}", missing.name);
     }
 }

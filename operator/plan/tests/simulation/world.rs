@@ -6,8 +6,9 @@ mod evictions;
 mod in_place_restore;
 pub(crate) mod initial_restore;
 mod issuer_change;
-mod node;
+pub(crate) mod node;
 mod objects;
+mod recovery;
 mod recreated_cluster;
 mod tls_rollout;
 
@@ -38,8 +39,10 @@ pub(crate) struct SimulatedPod {
     pub(crate) blank: Option<u64>,
     /// Its state with its template.
     pub(crate) run: template::Run,
-    /// Whether its node is shut down.
+    /// Whether it is deleted, and cannot terminate because its node is shut down.
     pub(crate) is_off: bool,
+    pub(crate) node: Option<String>,
+    pub(crate) created: i64,
 }
 
 /// A claim and its volume.
@@ -63,6 +66,10 @@ pub(crate) struct Disk {
     pub(crate) has_foreign_host: bool,
     /// Number of writes in its log.
     log: u64,
+    /// The node of a local volume.
+    pub(crate) node: Option<String>,
+    /// The last time at which its pod was on a running node.
+    last_mounted: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -102,6 +109,9 @@ pub(crate) struct World {
     pub(crate) record_version: u64,
     pub(crate) pods: BTreeMap<Ordinal, SimulatedPod>,
     pub(crate) disks: BTreeMap<Ordinal, Disk>,
+    /// With nodes, all volumes are local. Without any, each pod runs somewhere and finds its volume.
+    pub(crate) nodes: BTreeMap<String, node::SimulatedNode>,
+    pub(crate) node_policy: node::NodePolicy,
     pub(crate) members: Vec<SimulatedMember>,
     pub(crate) isolation: Option<Isolation>,
     pub(crate) leader: Option<u64>,
@@ -229,6 +239,7 @@ impl World {
             return Ok(());
         }
         self.start_isolated()?;
+        self.evict_from_failed_nodes();
         self.delete_terminating_claims();
         let Some(set) = self.set.clone() else {
             if !self.has_orphaned_pods {
@@ -238,6 +249,7 @@ impl World {
         };
         self.has_orphaned_pods = false;
         self.pods.retain(|ordinal, _| *ordinal < set.replicas);
+        self.schedule_waiting_pods();
         for ordinal in 0..set.replicas {
             let uid = self.number();
             if self.is_claim_refused(ordinal) {
@@ -260,47 +272,18 @@ impl World {
                 blank,
                 run: template::Run::default(),
                 is_off: false,
+                node: None,
+                created: if self.nodes.is_empty() { 0 } else { self.now },
             });
+            if !self.schedule(ordinal) {
+                continue;
+            }
             let pod = self.pods.get_mut(&ordinal).unwrap();
             pod.up = !pod.is_off && pod.run.advance(&pod.template, pod.up);
             self.start(ordinal)?;
         }
         self.check_copied_data()?;
         self.check_certificates()
-    }
-
-    /// Starts the survivor with `--force-new-cluster`.
-    fn start_isolated(&mut self) -> Result<(), Violation> {
-        let Some(isolation) = self
-            .isolation
-            .clone()
-            .filter(|isolation| isolation.may_start && !isolation.up)
-        else {
-            return Ok(());
-        };
-        let survivor = isolation.survivor;
-        if self.pods.get(&survivor).is_some_and(|pod| pod.up) {
-            return Err(format!("two processes use the volume of {survivor}"));
-        }
-        let has_data = |member: &&SimulatedMember| {
-            let disk = self.disks.get(&member.ordinal);
-            !member.is_learner && disk.is_some_and(|disk| disk.member == Some(member.id))
-        };
-        if self.members.iter().filter(has_data).count() >= quorum_size(self.voters()) {
-            return Err("a recovery discards a quorum that could return".into());
-        }
-        let disk = &self.disks[&survivor];
-        self.members.retain(|member| disk.member == Some(member.id));
-        self.members
-            .iter_mut()
-            .for_each(|member| member.is_learner = false);
-        self.acknowledged = disk.log;
-        self.leader = None;
-        self.isolation = Some(Isolation {
-            up: true,
-            ..isolation
-        });
-        Ok(())
     }
 
     fn start(&mut self, ordinal: Ordinal) -> Result<(), Violation> {
@@ -423,6 +406,7 @@ impl World {
 
     /// Executes a step like Kubernetes and the members: if its target has changed, nothing happens.
     pub(crate) fn apply_step(&mut self, step: &Step, observed_at: Moment) -> Result<(), Violation> {
+        self.check_departure(step)?;
         let served = self.serves();
         match step {
             Step::NoOp => {}
@@ -552,44 +536,5 @@ impl World {
             !other.is_learner && other.id != *member && self.is_up_to_date(other)
         };
         self.leader == Some(*member) && self.members.iter().any(could_lead)
-    }
-
-    fn recover(&mut self, step: &Step) {
-        match step {
-            Step::RecordSurvivor { survivor, retained } => {
-                self.record.survivor = Some(*survivor);
-                self.record.retained_claims.extend(retained.iter().cloned());
-                self.record_version += 1;
-            }
-            Step::CreateIsolationPod { survivor } => {
-                let uid = self.number();
-                self.isolation.get_or_insert(Isolation {
-                    uid,
-                    may_start: false,
-                    up: false,
-                    survivor: *survivor,
-                });
-            }
-            Step::StartIsolationPod { pod } => {
-                if let Some(isolation) = self
-                    .isolation
-                    .as_mut()
-                    .filter(|isolation| isolation.uid.to_string() == *pod)
-                {
-                    isolation.may_start = true;
-                }
-            }
-            Step::RecordRecovery { survivor } => {
-                self.record.members = BTreeSet::from([*survivor]);
-                self.record_version += 1;
-            }
-            Step::DeleteIsolationPod { pod } => {
-                self.isolation = self
-                    .isolation
-                    .take()
-                    .filter(|isolation| isolation.uid.to_string() != *pod);
-            }
-            _ => unreachable!("{step:?} is no part of a recovery"),
-        }
     }
 }

@@ -344,6 +344,15 @@ fn operator_cases() -> Vec<Value> {
     );
     let one_unreachable = [condition("Degraded", yes), unreachable_members(yes)].concat();
     let rolled_back = [condition("Degraded", yes), unreachable_members(no)].concat();
+    let fragile = "MetaStoreNotFaultTolerant";
+    let single_point = |unreachable| {
+        let metric = "metastore_operator_single_point_of_failure";
+        [
+            cluster_series(metric, r#",failure="node""#, yes),
+            unreachable_members(unreachable),
+        ]
+        .concat()
+    };
     let overdue = "MetaStoreBackupOverdue";
     vec![
         case("an operator", cluster_series("up", "", yes), down, false),
@@ -362,6 +371,8 @@ fn operator_cases() -> Vec<Value> {
         case("not saved", condition("BackupHealthy", no), backup, true),
         case("soon", backup_deadline("3600+0x60"), overdue, false),
         case("too late", backup_deadline("1200+0x60"), overdue, true),
+        case("on one node", single_point(no), fragile, true),
+        case("fragile by silence", single_point(yes), fragile, false),
         case("degraded by silence", one_unreachable, degraded, false),
         case("a change taken back", rolled_back, degraded, true),
     ]

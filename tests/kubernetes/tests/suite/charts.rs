@@ -221,6 +221,7 @@ fn the_operator_and_users_have_exactly_the_listed_permissions() -> Result<()> {
     let mut list = String::new();
     for (section, template, values) in [
         ("allNamespaces=false", "rights.yaml", "allNamespaces=false"),
+        ("added by watchNodes=true", "nodes.yaml", "watchNodes=true"),
         ("allNamespaces=true", "rights.yaml", "allNamespaces=true"),
         ("people", "people.yaml", "crds.create=true"),
     ] {

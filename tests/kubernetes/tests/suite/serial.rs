@@ -5,6 +5,7 @@ mod installation;
 mod kubeadm;
 mod many_clusters;
 mod member_crash;
+mod nodes;
 mod operator_crashes;
 mod operator_failover;
 mod pages;

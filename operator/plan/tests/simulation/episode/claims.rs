@@ -22,6 +22,7 @@ impl Episode<'_> {
             host: disk
                 .has_foreign_host
                 .then(|| "orders-0.orders-peer.live.svc.cluster.local".into()),
+            node: disk.node.clone(),
             ..Claim::default()
         };
         let disks = world.disks.iter();

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use metastore_plan::rules::safety::SAFETY_RULES;
 use metastore_plan::{Health, JobInputs};
 use rand::RngExt as _;
 
@@ -40,7 +39,7 @@ pub(crate) const MISTAKES: [Mistake; 7] = [
 ];
 
 pub(crate) fn run(mistake: Mistake, seed: u64) -> Result<(), Violation> {
-    let mut episode = Episode::new(SAFETY_RULES, Conditions::Exact, seed);
+    let mut episode = Episode::new(&[], Conditions::Exact, seed);
     let result = episode.make_and_correct(mistake);
     result.map_err(|violation| episode.describe(&violation))
 }

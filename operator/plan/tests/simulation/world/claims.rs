@@ -42,6 +42,8 @@ impl World {
             has_copied_data: false,
             has_foreign_host: false,
             log: 0,
+            node: None,
+            last_mounted: 0,
         });
     }
 
@@ -84,7 +86,12 @@ impl World {
         if members.any(|member| disk.member == Some(member.id)) {
             return Err(format!("the data of member {ordinal} is discarded"));
         }
-        self.lose_volume(ordinal);
+        if pod.is_some_and(|pod| pod.node.is_some() && !self.has_running_node(pod)) {
+            self.deleted_claims.insert(disk.claim);
+            self.shut_down_node(ordinal);
+        } else {
+            self.lose_volume(ordinal);
+        }
         Ok(())
     }
 

@@ -1,0 +1,63 @@
+//! Takes leadership and members away from nodes that are about to go, or cannot run them. A stranded member is removed, and its
+//! volume deleted. The rest is the same as after a volume loss (`stage/replace.rs`).
+
+use crate::members::stranded::{Stranded, is_abandoned, stranded_members};
+use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
+use crate::observed::is_stable_member;
+use crate::proposals::remove;
+use crate::{ObservedCluster, Plan, Reason, Step};
+
+const REASON: Reason = Reason::MovingMembers;
+
+/// Gives up stranded members and their volumes, the leader last.
+pub(super) fn replace_stranded_members(observed: &ObservedCluster) -> Vec<Plan> {
+    let mut leaving: Vec<_> = stranded_members(observed)
+        .filter(|stranded| stranded.ordinal < observed.desired_members() && stranded.can_leave())
+        .filter(|stranded| observed.cluster.spec.halted_member != Some(stranded.ordinal))
+        .collect();
+    leaving.sort_by_key(|stranded| stranded.member().map(|member| member.is_leader));
+    let steps = |stranded: Stranded<'_>| match stranded.member() {
+        Some(member) => remove(observed, member, REASON),
+        None => release_volume(observed, stranded).into_iter().collect(),
+    };
+    leaving.into_iter().flat_map(steps).collect()
+}
+
+fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<Plan> {
+    let (ordinal, pod) = (stranded.ordinal, stranded.pod);
+    let claim = observed.claims.get(&ordinal)?;
+    let step = if is_abandoned(observed, ordinal) {
+        let pod = pod.uid.clone();
+        Step::ForceDeletePod { ordinal, pod }
+    } else if claim.is_terminating && pod.is_terminating {
+        return None;
+    } else {
+        let claim = claim.uid.clone();
+        Step::DeleteVolume { ordinal, claim }
+    };
+    Some(Plan::new(step, REASON))
+}
+
+/// Transfers leadership from a node that is about to be drained.
+pub(super) fn transfer_from_cordoned_node(observed: &ObservedCluster) -> Vec<Plan> {
+    let leader = observed
+        .voters()
+        .find(|voter| voter.is_leader && is_on_leaving_node(observed, voter));
+    let successor = observed
+        .voters()
+        .filter(|voter| is_stable_member(observed, voter) && !is_on_leaving_node(observed, voter))
+        .min_by_key(|voter| leader_zone_rank(observed, voter));
+    let transfer = leader.zip(successor).map(|(leader, successor)| {
+        let (from, to) = (leader.id, successor.id);
+        Plan::new(Step::TransferLeadership { from, to }, Reason::NodeCordoned)
+    });
+    transfer.into_iter().collect()
+}
+
+/// Reports members that are not restarted because they could not return to their volumes.
+pub(super) fn explain_misplaced_members(observed: &ObservedCluster) -> Vec<Plan> {
+    let is_waiting =
+        observed.members.is_some() && stranded_members(observed).any(Stranded::is_misplaced);
+    let wait = is_waiting.then(|| Plan::wait(Reason::VolumeStranded));
+    wait.into_iter().collect()
+}

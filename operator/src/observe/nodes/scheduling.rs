@@ -1,0 +1,183 @@
+//! Evaluates selectors, affinities and taints as the scheduler does.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PodSpec, Taint, Toleration,
+};
+use kube::ResourceExt as _;
+use metastore_plan::names::{CLUSTER_LABEL, ZONE_LABEL};
+
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+/// Labels that identify one node, without their prefix. Storage drivers have their own, such as `topology.topolvm.io/node`.
+const NODE_LABEL_NAMES: [&str; 4] = ["hostname", "node", "nodename", "nodeid"];
+const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+
+/// What scheduling needs of a Node. It does not change with a heartbeat.
+#[derive(Debug, PartialEq)]
+pub(super) struct NodeFacts {
+    name: String,
+    labels: BTreeMap<String, String>,
+    taints: Vec<Taint>,
+    pub(super) not_ready_since: Option<i64>,
+}
+
+impl NodeFacts {
+    pub(super) fn new(node: Node) -> Self {
+        let mut conditions = node
+            .status
+            .iter()
+            .flat_map(|status| status.conditions.iter().flatten());
+        let ready = conditions.find(|condition| condition.type_ == "Ready");
+        let not_ready = ready.filter(|ready| ready.status != "True");
+        let not_ready_since =
+            not_ready.and_then(|ready| Some(ready.last_transition_time.as_ref()?.0.as_second()));
+        let (name, spec) = (node.name_any(), node.spec.unwrap_or_default());
+        let mut taints = spec.taints.unwrap_or_default();
+        // Kubernetes adds this taint a moment after the field is set.
+        taints.retain(|taint| taint.key != CORDON_TAINT && taint.effect != "PreferNoSchedule");
+        if spec.unschedulable == Some(true) {
+            taints.push(Taint {
+                key: CORDON_TAINT.into(),
+                effect: "NoSchedule".into(),
+                ..Taint::default()
+            });
+        }
+        Self {
+            name,
+            labels: node.metadata.labels.unwrap_or_default(),
+            taints,
+            not_ready_since,
+        }
+    }
+
+    pub(super) fn state_for(&self, pod: &PodSpec) -> metastore_plan::Node {
+        let is_tolerated = |taint| {
+            pod.tolerations
+                .iter()
+                .flatten()
+                .any(|toleration| tolerates(toleration, taint))
+        };
+        metastore_plan::Node {
+            zone: self.labels.get(ZONE_LABEL).cloned(),
+            is_selected: self.is_selected_by(pod),
+            is_cordoned: !self.taints.iter().all(is_tolerated),
+            not_ready_since: self.not_ready_since,
+        }
+    }
+
+    pub(super) fn has_label(&self, label: &NodeLabel) -> bool {
+        self.labels.get(&label.key) == Some(&label.value)
+    }
+
+    fn is_selected_by(&self, pod: &PodSpec) -> bool {
+        let affinity = pod
+            .affinity
+            .as_ref()
+            .and_then(|affinity| affinity.node_affinity.as_ref());
+        let required = affinity.and_then(|affinity| {
+            affinity
+                .required_during_scheduling_ignored_during_execution
+                .as_ref()
+        });
+        let mut selector = pod.node_selector.iter().flatten();
+        selector.all(|(key, value)| self.labels.get(key) == Some(value))
+            && required.is_none_or(|required| {
+                required
+                    .node_selector_terms
+                    .iter()
+                    .any(|term| self.matches(term))
+            })
+    }
+
+    fn matches(&self, term: &NodeSelectorTerm) -> bool {
+        let labels = term.match_expressions.iter().flatten();
+        let labels =
+            labels.map(|requirement| is_met(requirement, self.labels.get(&requirement.key)));
+        // The name is the only field that can be selected.
+        let fields = term.match_fields.iter().flatten();
+        let fields = fields.map(|requirement| is_met(requirement, Some(&self.name)));
+        // An empty term matches no node.
+        labels.chain(fields).min().unwrap_or(false)
+    }
+}
+
+fn is_met(requirement: &NodeSelectorRequirement, value: Option<&String>) -> bool {
+    let values = requirement.values.as_deref().unwrap_or_default();
+    let number = |text: Option<&String>| text?.parse::<i64>().ok();
+    let numbers = number(value).zip(number(values.first()));
+    match requirement.operator.as_str() {
+        "In" => value.is_some_and(|value| values.contains(value)),
+        "NotIn" => value.is_none_or(|value| !values.contains(value)),
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => numbers.is_some_and(|(value, limit)| value > limit),
+        "Lt" => numbers.is_some_and(|(value, limit)| value < limit),
+        _ => false,
+    }
+}
+
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let covers =
+        |field: Option<&str>, actual| field.is_none_or(|field| field.is_empty() || field == actual);
+    let is_equal = toleration.value.as_deref().unwrap_or_default()
+        == taint.value.as_deref().unwrap_or_default();
+    covers(toleration.key.as_deref(), taint.key.as_str())
+        && covers(toleration.effect.as_deref(), taint.effect.as_str())
+        && (is_equal || toleration.operator.as_deref() == Some("Exists"))
+}
+
+pub(super) fn needs_own_node(pod: &PodSpec) -> bool {
+    let apart = pod
+        .affinity
+        .iter()
+        .flat_map(|affinity| &affinity.pod_anti_affinity);
+    let terms = apart.flat_map(|apart| {
+        apart
+            .required_during_scheduling_ignored_during_execution
+            .iter()
+            .flatten()
+    });
+    terms
+        .filter(|term| term.topology_key == HOSTNAME_LABEL)
+        .filter_map(|term| term.label_selector.as_ref()?.match_labels.as_ref())
+        .any(|labels| labels.contains_key(CLUSTER_LABEL))
+}
+
+pub(super) fn needs_even_zones(pod: &PodSpec) -> bool {
+    let mut constraints = pod.topology_spread_constraints.iter().flatten();
+    constraints.any(|spread| {
+        let is_required = spread.when_unsatisfiable == "DoNotSchedule";
+        is_required
+            && spread.topology_key == ZONE_LABEL
+            && spread.max_skew == 1
+            && spread.min_domains.is_some()
+    })
+}
+
+/// A label that only one node has.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct NodeLabel {
+    key: String,
+    pub(super) value: String,
+}
+
+impl NodeLabel {
+    /// Returns the label of the only node that can mount a volume. A volume of a zone has none, even if the zone has one node.
+    pub(super) fn of_volume(volume: PersistentVolume) -> Option<Self> {
+        let terms = volume.spec?.node_affinity?.required?.node_selector_terms;
+        let [term] = <[_; 1]>::try_from(terms).ok()?;
+        let requirements = term.match_expressions.into_iter().chain(term.match_fields);
+        requirements.flatten().find_map(|requirement| {
+            let [value] = <[_; 1]>::try_from(requirement.values?).ok()?;
+            let key = requirement.key;
+            let names_node =
+                key == "metadata.name" || NODE_LABEL_NAMES.contains(&key.rsplit('/').next()?);
+            (names_node && requirement.operator == "In").then_some(Self { key, value })
+        })
+    }
+
+    pub(super) fn selector(&self) -> String {
+        format!("{}={}", self.key, self.value)
+    }
+}
