@@ -144,9 +144,13 @@ impl StateDirectory {
     }
 
     /// Deletes the directories that are not in use. The replaced engine is closed when its last reader is dropped; its
-    /// open files stay readable until then.
-    pub(crate) fn remove_unused(&self) -> io::Result<()> {
-        remove_others(&self.path, *self.number.lock())
+    /// open files stay readable until then, and its background work can create more while the directory is being deleted.
+    pub(crate) fn remove_unused(&self) {
+        let keep = *self.number.lock();
+        let remove = || remove_others(&self.path, keep);
+        if let Err(error) = remove().or_else(|_| remove()) {
+            tracing::warn!(%error, path = %self.path.display(), "failed to delete a replaced state; it is deleted at the next start");
+        }
     }
 }
 

@@ -364,7 +364,8 @@ impl RaftStateMachine<C> for StateMachineAdapter {
             self.history
                 .reload(&self.machine)
                 .map_err(io::Error::other)?;
-            self.directory.remove_unused()
+            self.directory.remove_unused();
+            io::Result::Ok(())
         })?;
         self.assert_installed(meta, previous_revision);
         self.flusher.set_durable(meta.clone());
