@@ -40,8 +40,6 @@ use node_options::node_options;
 /// The message of a removed member (etcd: `applyEntries` in `server/etcdserver/server.go`).
 const MEMBER_REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
 
-/// Timeout for closing the client ports.
-const STOP_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for stopping a member that has failed.
 const ERROR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The store of a received snapshot starts its persister and its compactor before those of the old store end.
@@ -218,17 +216,13 @@ async fn stop_member(
     node: &Node,
     name: &str,
     stop: &CancellationToken,
-    mut serving: JoinHandle<anyhow::Result<()>>,
+    serving: JoinHandle<anyhow::Result<()>>,
 ) {
     tracing::info!(name, "closing etcd server");
     node.transfer_leadership().await;
     stop.cancel();
-    if tokio::time::timeout(STOP_TIMEOUT, &mut serving)
-        .await
-        .is_err()
-    {
-        serving.abort();
-    }
+    // The ports limit their own time. An error changes nothing now.
+    let _ = serving.await;
     node.stop().await;
     tracing::info!(name, "closed etcd server");
 }

@@ -40,7 +40,7 @@ pub(crate) struct Interceptor {
     pub(crate) status: watch::Receiver<Status>,
     /// Changes each time streams that require a leader must be cancelled.
     pub(crate) leader_lost: watch::Receiver<u64>,
-    /// Cancels all streams when the server stops.
+    /// Cancels endless streams when the server stops.
     pub(crate) stopping: CancellationToken,
     pub(crate) message_limit: usize,
 }
@@ -67,7 +67,7 @@ struct CallMetadata {
 }
 
 impl Interceptor {
-    /// Cancels all streams with etcd's error `server stopped`. Unary requests in progress are finished.
+    /// Cancels endless streams with etcd's error `server stopped`. Other requests in progress are finished.
     pub(crate) fn stop_streams(&self) {
         self.stopping.cancel();
     }
@@ -261,9 +261,10 @@ impl Interceptor {
             .services
             .stream(method, &call_metadata.credentials, request_stream, sink);
         let stream = trace::with_span(request_metrics.span(), stream);
+        let is_endless = !matches!(method, Method::RangeStream | Method::Snapshot);
         let result = tokio::select! {
             biased;
-            () = self.stopping.cancelled() => Err(error::STOPPED),
+            () = self.stopping.cancelled(), if is_endless => Err(error::STOPPED),
             rpc_error = self.wait_unavailable(method, call_metadata.requires_leader) => Err(rpc_error),
             () = wait_timeout(call_metadata.timeout, request_metrics.since()) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
             result = stream => result,

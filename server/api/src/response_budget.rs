@@ -87,6 +87,12 @@ impl ResponseBudget {
         self.pages.resize(bytes / 2, bytes / 2);
         self.whole.resize(bytes / 2, max_response_memory);
     }
+
+    /// Returns whether a large response or a snapshot is being sent.
+    pub(crate) fn is_used(&self) -> bool {
+        let pools = [&self.pages, &self.whole, &self.snapshots];
+        pools.iter().any(|pool| pool.used() > 0) || self.exempt_bytes.load(Relaxed) > 0
+    }
 }
 
 impl Collect for ResponseBudget {

@@ -79,6 +79,8 @@ pub struct ConnectionOptions {
     pub handshake_timeout: Duration,
     /// Maximum time for finishing requests on shutdown.
     pub drain: Duration,
+    /// The same, if large responses or snapshots are being sent.
+    pub transfer_drain: Duration,
 }
 
 impl Default for ConnectionOptions {
@@ -90,12 +92,13 @@ impl Default for ConnectionOptions {
             keepalive_timeout: Duration::from_secs(20),
             handshake_timeout: Duration::from_secs(120),
             drain: Duration::from_millis(500),
+            transfer_drain: Duration::from_secs(7),
         }
     }
 }
 
 impl ClientListener {
-    /// Serves the API until `stop` is cancelled. Then it cancels all streams, finishes the requests in progress and
+    /// Serves the API until `stop` is cancelled. Then it cancels endless streams, finishes the requests in progress and
     /// returns. The listener is closed before.
     pub async fn serve(
         self,
@@ -134,10 +137,12 @@ impl ClientListener {
         drop(listener);
         api.interceptor.stop_streams();
         tasks.close();
-        if tokio::time::timeout(options.drain, tasks.wait())
-            .await
-            .is_err()
-        {
+        let drain = if api.exporter.responses.is_used() {
+            options.transfer_drain
+        } else {
+            options.drain
+        };
+        if tokio::time::timeout(drain, tasks.wait()).await.is_err() {
             kill.cancel();
             tasks.wait().await;
         }

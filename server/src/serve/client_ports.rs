@@ -90,7 +90,8 @@ pub(super) async fn serve_clients(
     };
     serve(bound_ports.metrics, ListenerRole::Metrics);
     let advertised = url::to_strings(&config.advertise.client);
-    node.wait_ready(&config.name, &advertised).await;
+    stop.run_until_cancelled(node.wait_ready(&config.name, &advertised))
+        .await;
     let split = !bound_ports.client_http.is_empty();
     let calls = if split {
         ListenerRole::Grpc
@@ -98,7 +99,7 @@ pub(super) async fn serve_clients(
         ListenerRole::Both
     };
     // A member that has failed meanwhile may have wrong data.
-    if !node.is_stopped() {
+    if !node.is_stopped() && !stop.is_cancelled() {
         serve(bound_ports.client, calls);
         serve(bound_ports.client_http, ListenerRole::Http);
         tracing::info!("ready to serve client requests");

@@ -82,8 +82,11 @@ impl TestServer {
             limit: ConnectionLimit::new("client", 1000),
         };
         let stop = CancellationToken::new();
-        let task =
-            tokio::spawn(port.serve(api.clone(), ConnectionOptions::default(), stop.clone()));
+        let connections = ConnectionOptions {
+            transfer_drain: Duration::from_secs(3600),
+            ..ConnectionOptions::default()
+        };
+        let task = tokio::spawn(port.serve(api.clone(), connections, stop.clone()));
         Self {
             node,
             api,

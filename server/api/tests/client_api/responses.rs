@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
-use metastore_api::Options;
+use metastore_api::{ConnectionOptions, Options};
 use metastore_grpc::EncodedMessage;
 use metastore_metrics::Collect;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use metastore_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RangeStreamResponse};
 use metastore_proto::requests::{IntoOp, all, delete_range, get, put, txn};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -82,6 +82,14 @@ async fn send_unread(
         });
     }
     calls
+}
+
+async fn count_keys(mut stream: tonic::Streaming<RangeStreamResponse>) -> usize {
+    let mut keys = 0;
+    while let Some(message) = stream.message().await.expect("not cut off") {
+        keys += message.range_response.expect("keys").kvs.len();
+    }
+    keys
 }
 
 pub(crate) async fn wait_for(server: &TestServer, metric: &str, condition: impl Fn(f64) -> bool) {
@@ -221,7 +229,7 @@ async fn clients_that_do_not_read_use_only_their_share_and_delay_no_small_reques
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_responses_are_cut_off_only_if_a_request_waits_for_their_memory() {
     let (server, mut kv) = start(Duration::from_millis(300)).await;
-    let mut paused = server
+    let paused = server
         .kv()
         .await
         .range_stream(all())
@@ -237,11 +245,19 @@ async fn unread_responses_are_cut_off_only_if_a_request_waits_for_their_memory()
     let _blocked = send_unread(&server, "Txn", &writing, 2).await;
     wait_for(&server, STALLS, |stalls| stalls >= 1.0).await;
     kv.range(sorted()).await.expect("a list");
-    let mut keys = 0;
-    while let Some(message) = paused.message().await.expect("not cut off") {
-        keys += message.range_response.expect("keys").kvs.len();
-    }
+    let keys = count_keys(paused).await;
     assert_eq!((keys, server.api.metric(STALLS)), (KEYS, 1.0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_is_finished_while_the_member_stops() {
+    let (mut server, mut kv) = start(NEVER).await;
+    let paused = kv.range_stream(all()).await.expect("a stream");
+    server.stop.cancel();
+    let stopped = tokio::time::timeout(2 * ConnectionOptions::default().drain, &mut server.task);
+    assert!(stopped.await.is_err(), "the port waits for the list");
+    assert_eq!(count_keys(paused.into_inner()).await, KEYS);
+    (&mut server.task).await.expect("the port closes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
