@@ -159,23 +159,6 @@ impl<G> AsRef<[u8]> for Slice<G> {
     }
 }
 
-/// Copies a huge message of a stream into slices. The connection would take one buffer at once, so that the stream would end and
-/// release its reservation before the client has read anything.
-pub(crate) fn slice_if_huge(message: EncodedMessage, progress: &Arc<Progress>) -> EncodedMessage {
-    if message.len() <= MAX_SHARED_BYTES {
-        return message;
-    }
-    let mut chunks = message.into_chunks();
-    let (head, mut slices) = (chunks.next().unwrap_or_default(), Vec::new());
-    for chunk in chunks {
-        slices.extend(chunk.chunks(SLICE_BYTES).map(|slice| {
-            let unwritten = progress.start_part(slice.len());
-            Bytes::from_owner(Slice(Bytes::copy_from_slice(slice), unwritten))
-        }));
-    }
-    EncodedMessage::from_chunks(head, slices)
-}
-
 /// Returns the slices of a body. It ends only after the connection has written them, so that the request can be cancelled
 /// until then. Must be called by that request.
 pub(crate) fn send_reserved(

@@ -118,6 +118,12 @@ pub(crate) fn put_element(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
+/// Removes the first element that [`put_element`] has written, and returns its bytes.
+pub(crate) fn take_element<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    *rest = rest.get(1..)?;
+    take_bytes(rest)
+}
+
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);

@@ -169,6 +169,13 @@ async fn responses_that_are_built_as_a_whole_are_counted_or_rejected() {
         sort_target: SortTarget::Mod.into(),
         ..all()
     };
+    // This client accepts only messages of up to 4 MiB.
+    let stream = server.kv().await.range_stream(by_revision.clone()).await;
+    assert_eq!(
+        count_keys(stream.expect("a stream").into_inner()).await,
+        KEYS
+    );
+    wait_for(&server, RESERVED, |bytes| bytes == 0.0).await;
     let _unread = send_unread(&server, "RangeStream", &by_revision, 2).await;
     wait_for(&server, RESERVED, |bytes| bytes > (BUDGET / 2) as f64).await;
     let taking = DeleteRangeRequest {

@@ -10,7 +10,7 @@ use crate::read::count::count_from_index;
 use crate::read::range::{RangeResultBuilder, TAG_RANGE_KVS};
 use crate::read::range_size::RangeSize;
 use crate::read::scan::Scan;
-use crate::record::{KeyValue, put_element};
+use crate::record::{KeyValue, put_element, take_element};
 use crate::revision_pins::Pin;
 use crate::shared::StoreInner;
 use crate::shared::open_cursors::{CursorSource, DetachedResult, OpenCursor};
@@ -27,6 +27,8 @@ pub struct RangeCursor {
     sent: usize,
     sent_bytes: u64,
     resume: Option<Vec<u8>>,
+    /// A result that had to be read at once, until its last part is returned.
+    whole: Option<RangeResult>,
 }
 
 impl RangeCursor {
@@ -37,7 +39,7 @@ impl RangeCursor {
         let pin = shared.pins.pin(at);
         let source = Mutex::new(Some(CursorSource::Index(pin.clone())));
         let open = Arc::new(OpenCursor { query, at, source });
-        if !is_one_part(&open.query) {
+        if !is_read_at_once(&open.query) {
             shared.cursors.add(&open);
         }
         let key_range = KeyRange::decode(&open.query.key, &open.query.end);
@@ -55,6 +57,7 @@ impl RangeCursor {
             sent: 0,
             sent_bytes: 0,
             resume: None,
+            whole: None,
         })
     }
 
@@ -63,13 +66,18 @@ impl RangeCursor {
     /// one also has `more`.
     pub fn next(&mut self, byte_budget: usize) -> Result<Option<RangeResult>, Error> {
         let (part, is_last) = match self.open.source() {
-            None => return Ok(None),
-            Some(_) if is_one_part(&self.open.query) => {
+            None => match self.whole.take() {
+                Some(whole) => self.split(whole, byte_budget),
+                None => return Ok(None),
+            },
+            Some(_) if is_read_at_once(&self.open.query) => {
                 let query = Query {
                     revision: self.open.at,
                     ..self.open.query.clone()
                 };
-                (self.shared.range(&query, None)?, true)
+                let whole = self.shared.range(&query, None)?;
+                self.open.source.lock().take();
+                self.split(whole, byte_budget)
             }
             Some(CursorSource::Index(pin)) => self.read_index(pin, byte_budget)?,
             Some(CursorSource::Detached(result)) => self.read_detached(&result, byte_budget)?,
@@ -87,11 +95,20 @@ impl RangeCursor {
         }))
     }
 
-    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. The keys must be sorted by key.
+    /// Returns the size of the parts that [`RangeCursor::next`] has not returned yet. Before the first one, the keys
+    /// must be sorted by key.
     pub fn remaining(&self) -> Result<RangeSize, Error> {
         let query = &self.open.query;
         match self.open.source() {
-            None => Ok(RangeSize::default()),
+            None => {
+                let rest = self.whole.as_ref().map(|whole| RangeSize {
+                    bytes: whole.kvs.len() as u64 - self.sent_bytes,
+                    kv_count: whole.kv_count - self.sent,
+                    more: whole.more,
+                    ..RangeSize::default()
+                });
+                Ok(rest.unwrap_or_default())
+            }
             Some(CursorSource::Index(pin)) => {
                 let mut scan = self.scan(pin, usize::MAX);
                 self.shared
@@ -107,7 +124,23 @@ impl RangeCursor {
     }
 
     pub fn is_done(&self) -> bool {
-        self.open.source.lock().is_none()
+        self.whole.is_none() && self.open.source.lock().is_none()
+    }
+
+    /// Returns the next part of a result, and whether it is the last one. Keeps the result otherwise.
+    fn split(&mut self, whole: RangeResult, byte_budget: usize) -> (RangeResult, bool) {
+        let mut part = RangeResult::default();
+        let mut rest = &whole.kvs[self.sent_bytes as usize..];
+        while part.kvs.len() < byte_budget
+            && let Some(record) = take_element(&mut rest)
+        {
+            put_element(&mut part.kvs, TAG_RANGE_KVS, record);
+            part.kv_count += 1;
+        }
+        let is_last = rest.is_empty();
+        part.more = is_last && whole.more;
+        self.whole = (!is_last).then_some(whole);
+        (part, is_last)
     }
 
     fn scan(&self, pin: Pin, step_bytes: usize) -> Scan<'_> {
@@ -175,6 +208,6 @@ impl RangeCursor {
     }
 }
 
-fn is_one_part(query: &Query) -> bool {
+fn is_read_at_once(query: &Query) -> bool {
     query.count_only || query.target != SortTarget::Key
 }

@@ -26,7 +26,7 @@ use crate::rpc::Method;
 use crate::services::LargeReply;
 use crate::services::response_writer::ResponseWriter;
 use crate::trace;
-use crate::unary_response::{UnaryResponse, UnreadKeys, slice_if_huge};
+use crate::unary_response::{UnaryResponse, UnreadKeys};
 
 /// Maximum size of a result that is read in the task of its connection.
 const MAX_INLINE_BYTES: u64 = 1 << 20;
@@ -262,7 +262,7 @@ impl KvService {
         sink: &mut ResponseSink,
     ) -> Result<(), RpcError> {
         let (store, connection) = (self.node.store(), &credentials.connection);
-        // A result in another order is one part.
+        // A result in another order is read at once.
         let is_sorted = query.target != SortTarget::Key;
         let is_small = store
             .range_memory(&query, MAX_INLINE_KEYS)?
@@ -295,8 +295,7 @@ impl KvService {
                 ResponseWriter::without_header().finish_with_body(part.kvs)
             };
             let _unwritten = progress.start_part(response.len());
-            let response = EncodedMessage::wrap_in_field_1(response);
-            sink.send(slice_if_huge(response, &progress)).await;
+            sink.send(EncodedMessage::wrap_in_field_1(response)).await;
         }
         Ok(())
     }
