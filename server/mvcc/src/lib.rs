@@ -52,7 +52,7 @@ pub use read::range_cursor::RangeCursor;
 pub use read::range_size::RangeSize;
 pub use record::{KeyValue, is_deletion};
 pub use revision::Revision;
-pub use revision_pins::Pin;
+pub use revision_pins::{CompactionWaiter, Pin};
 pub use size::{EMPTY_STORE_BYTES, revision_bytes};
 pub use store::{Snapshot, Store};
 pub use usage::{Group, Grouping, Growth, KeyUsage, MAX_GROUPS, Usage};

@@ -11,8 +11,25 @@ use std::time::{Duration, Instant};
 use metastore_blocking::Condvar;
 use parking_lot::Mutex;
 
-/// While writes wait, pins of events get this fraction of the timeout.
-const HURRIED_SHARE: u32 = 10;
+/// What waits for a compaction. Pins of events then get only a part of the timeout.
+#[derive(Debug, Clone, Copy)]
+pub enum CompactionWaiter {
+    /// A write to a full store.
+    Write,
+    /// The client of a physical compaction. etcdctl gives up after five seconds.
+    Client,
+}
+
+impl CompactionWaiter {
+    const ALL: [Self; 2] = [Self::Write, Self::Client];
+
+    fn shorten(self, timeout: Duration) -> Duration {
+        match self {
+            Self::Write => timeout / 10,
+            Self::Client => timeout / 4,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Pins {
@@ -21,8 +38,8 @@ pub(crate) struct Pins {
     released: Condvar,
     /// Pins below this revision are invalid, because a compaction may have removed data before it.
     revoked_below: AtomicI64,
-    /// The revision at which a write has last waited for a compaction.
-    hurried_through: AtomicI64,
+    /// The revision at which each kind of waiter has last waited.
+    hurried_through: [AtomicI64; CompactionWaiter::ALL.len()],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +64,7 @@ impl Pins {
             pinned: Mutex::default(),
             released: Condvar::new(),
             revoked_below: AtomicI64::new(compact_revision),
-            hurried_through: AtomicI64::new(-1),
+            hurried_through: CompactionWaiter::ALL.map(|_| AtomicI64::new(-1)),
         }
     }
 
@@ -84,15 +101,18 @@ impl Pins {
     }
 
     /// Shortens the timeout for the pins of events up to `revision`.
-    pub(crate) fn hurry(&self, revision: i64) {
-        self.hurried_through.fetch_max(revision, Ordering::Relaxed);
+    pub(crate) fn hurry(&self, waiter: CompactionWaiter, revision: i64) {
+        self.hurried_through[waiter as usize].fetch_max(revision, Ordering::Relaxed);
     }
 
     /// Returns whether a compaction that has `waited` for a pin must go on waiting.
     fn must_wait(&self, (at, kind): (i64, PinKind), waited: Duration, timeout: Duration) -> bool {
-        let is_hurried =
-            kind == PinKind::Events && at <= self.hurried_through.load(Ordering::Relaxed);
-        waited < timeout / if is_hurried { HURRIED_SHARE } else { 1 }
+        let is_overdue = |waiter: CompactionWaiter| {
+            kind == PinKind::Events
+                && at <= self.hurried_through[waiter as usize].load(Ordering::Relaxed)
+                && waited >= waiter.shorten(timeout)
+        };
+        waited < timeout && !CompactionWaiter::ALL.into_iter().any(is_overdue)
     }
 
     /// Waits until there are no pins below `revision`, or until `timeout` has passed, and then invalidates the
@@ -173,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_write_shortens_the_timeout_only_for_earlier_events() {
+    fn a_waiter_shortens_the_timeout_only_for_earlier_events() {
         let pins = Pins::new(-1);
         let must_wait = |seconds| {
             [
@@ -184,7 +204,10 @@ mod tests {
             .map(|pin| pins.must_wait(pin, Duration::from_secs(seconds), Duration::from_secs(10)))
         };
         assert_eq!(must_wait(9), [true; 3]);
-        pins.hurry(5);
+        pins.hurry(CompactionWaiter::Client, 5);
+        assert_eq!(must_wait(2), [true; 3]);
+        assert_eq!(must_wait(3), [false, true, true]);
+        pins.hurry(CompactionWaiter::Write, 5);
         assert_eq!(must_wait(0), [true; 3]);
         assert_eq!(must_wait(1), [false, true, true]);
         assert_eq!(must_wait(10), [false; 3]);

@@ -15,7 +15,7 @@ use metastore_proto::{KeyRange, RangeEnd};
 
 use crate::persister::unwritten;
 use crate::read::count::count_from_index;
-use crate::revision_pins::Pin;
+use crate::revision_pins::{CompactionWaiter, Pin};
 use crate::shared::StoreInner;
 use crate::shared::open_snapshots::Retention;
 use crate::system_rows::scan_prefix;
@@ -147,9 +147,9 @@ impl Store {
         self.shared().pins.pin_events(from)
     }
 
-    /// Reports that a write waits for a compaction. The existing pins of events then delay one only briefly.
-    pub fn hurry_compactions(&self) {
-        self.shared().pins.hurry(self.revision());
+    /// Reports that a request waits for a compaction. The existing pins of events then delay one only briefly.
+    pub fn hurry_compactions(&self, waiter: CompactionWaiter) {
+        self.shared().pins.hurry(waiter, self.revision());
     }
 
     /// Returns the encoded `mvccpb.KeyValue` that was written at a revision. Returns `None` for a deletion or a

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
 use metastore_metrics::{Collect, Scrape, metrics};
-use metastore_mvcc::{Group, Store, Usage, human_size};
+use metastore_mvcc::{CompactionWaiter, Group, Store, Usage, human_size};
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use metastore_proto::metastorepb::UsageResponse;
@@ -252,7 +252,7 @@ impl Quota {
                 self.recovery
                     .make_room(command, summary.bytes, in_flight, is_behind)
             {
-                self.store.hurry_compactions();
+                self.store.hurry_compactions(CompactionWaiter::Write);
                 return Err(reason);
             }
         }

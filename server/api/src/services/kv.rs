@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use metastore_grpc::decode;
+use metastore_mvcc::CompactionWaiter;
 use metastore_node::{Node, RequestKind, Status};
 use metastore_proto::commandpb::command::Request;
 use metastore_state_machine::Response;
@@ -105,6 +106,9 @@ impl KvService {
             return Err(unexpected_response_error(&applied.response));
         };
         if physical {
+            self.node
+                .store()
+                .hurry_compactions(CompactionWaiter::Client);
             let (sender, finished) = tokio::sync::oneshot::channel();
             done.on_done(Box::new(move || {
                 // The client may have disconnected.
