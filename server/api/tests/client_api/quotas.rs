@@ -12,9 +12,9 @@ use metastore_proto::etcdserverpb::lease_client::LeaseClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
-    LeaseGrantRequest,
+    Compare, LeaseGrantRequest,
 };
-use metastore_proto::requests::{IntoOp, command, delete, put, txn};
+use metastore_proto::requests::{IntoOp, command, delete, get, put, txn};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -322,6 +322,28 @@ async fn only_one_branch_of_a_transaction_counts_towards_a_limit() {
     let both = txn([], [first.clone(), second.clone()], []);
     kv.txn(both).await.expect_err("two keys");
     kv.txn(txn([], [first], [second])).await.expect("one key");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_compare_is_answered_at_a_limit() {
+    let server = start_with_max_keys(1).await;
+    let mut kv = server.kv().await;
+    write(&kv, "/a/leader", 1).await.expect("written");
+    let if_missing = |key: &'static str| {
+        let is_missing = Compare {
+            key: key.into(),
+            ..Compare::default()
+        };
+        txn([is_missing], [put("/a/new", "").op()], [get(key).op()])
+    };
+    let lost = kv
+        .txn(if_missing("/a/leader"))
+        .await
+        .expect("answered")
+        .into_inner();
+    assert_eq!((lost.succeeded, lost.responses.len()), (false, 1));
+    let error = kv.txn(if_missing("/a/new")).await.expect_err("no room");
+    assert_eq!(error.code(), Code::ResourceExhausted);
 }
 
 async fn enable_auth(server: &TestServer) {

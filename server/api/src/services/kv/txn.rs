@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use metastore_grpc::decode;
+use metastore_grpc::{Code, decode};
 use metastore_proto::commandpb::Caller;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::request_op::Request as Operation;
@@ -14,7 +14,9 @@ use super::KvService;
 use super::memory::returned_keys;
 use crate::caller::Credentials;
 use crate::check;
-use crate::error::{internal_error, unexpected_response_error};
+use crate::error::{
+    DISK_FULL, NO_SPACE, RpcError, TOO_MANY_REQUESTS, internal_error, unexpected_response_error,
+};
 use crate::response_budget::Reservation;
 use crate::rpc::Method;
 use crate::services::LargeReply;
@@ -48,8 +50,49 @@ impl KvService {
         let applied = self
             .proposer
             .propose_reserved(credentials, request, size, reservation.as_mut())
+            .await;
+        match applied {
+            Ok(applied) => self.txn_response(applied, reservation),
+            Err(error) => {
+                drop(reservation);
+                Box::pin(self.read_failure_branch(credentials, message, error)).await
+            }
+        }
+    }
+
+    /// Answers a transaction that the quota of a prefix or group has rejected, if its compares fail and it then only reads,
+    /// as for the loser of an election. Otherwise returns the `rejection`.
+    async fn read_failure_branch(
+        &self,
+        credentials: &Credentials,
+        message: Bytes,
+        rejection: RpcError,
+    ) -> LargeReply {
+        if rejection.code() != Code::ResourceExhausted
+            || [NO_SPACE, DISK_FULL, TOO_MANY_REQUESTS].contains(&rejection)
+        {
+            return Err(rejection);
+        }
+        let txn: TxnRequest = decode(message)?;
+        let reads = TxnRequest {
+            success: Vec::new(),
+            ..txn.clone()
+        };
+        if reads.compare.is_empty() || !is_read_only(&reads) || self.read_barrier().await.is_err() {
+            return Err(rejection);
+        }
+        let check = |view: &StateView, caller: Option<&Caller>| view.check_txn(caller, &txn);
+        let read = self.read_txn_in_turn(credentials, &reads);
+        let (applied, reservation) = self
+            .authorizer
+            .read_authorized(credentials, check, read)
             .await?;
-        self.txn_response(applied, reservation)
+        match applied.response {
+            Response::Txn {
+                succeeded: false, ..
+            } => self.txn_response(applied, reservation),
+            _ => Err(rejection),
+        }
     }
 
     fn txn_response(
@@ -84,12 +127,19 @@ impl KvService {
             self.read_barrier().await?;
         }
         let check = |view: &StateView, caller: Option<&Caller>| view.check_txn(caller, txn);
-        self.authorizer
-            .read_authorized(credentials, check, self.read_txn_in_turn(credentials, txn))
-            .await
+        let read = self.read_txn_in_turn(credentials, txn);
+        let (applied, reservation) = self
+            .authorizer
+            .read_authorized(credentials, check, read)
+            .await?;
+        self.txn_response(applied, reservation)
     }
 
-    async fn read_txn_in_turn(&self, credentials: &Credentials, txn: &TxnRequest) -> LargeReply {
+    async fn read_txn_in_turn(
+        &self,
+        credentials: &Credentials,
+        txn: &TxnRequest,
+    ) -> Result<(AppliedCommand, Option<Reservation>), RpcError> {
         let reservation = self.reserve(credentials, returned_keys(txn)).await?;
         let outcome = if reservation.is_none() && is_small_read_txn(txn) {
             read_txn(self.node.store(), txn)
@@ -101,7 +151,7 @@ impl KvService {
                 .read(move || Ok(read_txn(&store, &txn)))
                 .await?
         };
-        self.txn_response(outcome.map_err(internal_error)??, reservation)
+        Ok((outcome.map_err(internal_error)??, reservation))
     }
 }
 
