@@ -2567,7 +2567,7 @@ spec:
                     'force-new-cluster', 'strict-reconfig-check', 'max-learners',
                     'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-',
                     'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-',
-                    'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+                    'auto-tls', 'auto-repair', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
               extraMetadata:
                 description: Additional labels and annotations of the cluster's objects.
                   A change restarts no member.
@@ -5031,7 +5031,7 @@ spec:
                     'force-new-cluster', 'strict-reconfig-check', 'max-learners',
                     'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-',
                     'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-',
-                    'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+                    'auto-tls', 'auto-repair', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
               extraMetadata:
                 description: Additional labels and annotations of the cluster's objects.
                   A change restarts no member.

@@ -125,6 +125,7 @@ pub struct Cluster {
     pub token: String,
     pub state: ClusterState,
     pub force_new: bool,
+    pub auto_repair: bool,
     /// --force-new-cluster-bump-amount, if it is set.
     pub revision_bump: Option<u64>,
     pub member_rules: MemberRules,

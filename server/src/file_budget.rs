@@ -26,6 +26,7 @@ pub struct LimitTooLow {
 }
 
 /// The number of file descriptors for each purpose.
+#[derive(Clone)]
 pub struct FileBudget {
     /// SST files that the engine keeps open.
     pub engine_files: u32,

@@ -1,6 +1,8 @@
 //! Settings of the kernel at the start of the process, and its exit.
 
 use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -39,6 +41,20 @@ pub fn lock_memory() -> io::Result<()> {
     mlockall(MlockAllFlags::CURRENT)?;
     // Without `ONFAULT` the whole stack of each thread would be resident.
     Ok(mlockall(MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT)?)
+}
+
+/// Replaces this process by a new one with the same id, arguments and environment.
+pub fn restart() -> ! {
+    crate::logging::close();
+    // The link also leads to a binary that was deleted, but the process would get its name.
+    let binary = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut arguments = std::env::args_os();
+    let error = Command::new(binary.unwrap_or_else(|| "/proc/self/exe".into()))
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments)
+        .exec();
+    crate::logging::close_with_error(&format!("failed to restart: {error}\n"));
+    signal_hook::low_level::exit(1)
 }
 
 /// Writes the last lines of the log, and exits without destructors: threads of RocksDB may still run, and must not access

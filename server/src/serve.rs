@@ -9,6 +9,7 @@ mod joining;
 mod memory;
 mod node_options;
 mod peer_port;
+mod repair;
 mod switch;
 mod wrong_directory;
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 use metastore_blocking::{reserve_threads, start_runtime};
 use metastore_data_dir::{DataDirectory, Identity};
 use metastore_node::{Node, StartError};
+use metastore_repair::Repairer;
 use metastore_transport::dial::Dialer;
 use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::tls::{ServerTls, TlsOptions};
@@ -49,6 +51,7 @@ const SPARE_THREADS: usize = 2;
 /// [`EXIT_DATA_CORRUPT`] if its data is the cause. After a signal, the process exits by that signal.
 pub fn run(config: Config, files: FileBudget) -> ! {
     let data_dir = config.data.location.directory.clone();
+    let can_repair = config.cluster.auto_repair;
     let runtime = reserve_threads(SPARE_THREADS).and_then(|()| {
         start_runtime(&mut metastore_machine::runtime_builder(
             process::MAX_WORKERS,
@@ -56,7 +59,7 @@ pub fn run(config: Config, files: FileBudget) -> ! {
     });
     let result = match runtime {
         Ok(runtime) => {
-            let result = runtime.block_on(run_member(config, files));
+            let result = runtime.block_on(run_until_exit(config, files));
             runtime.shutdown_background();
             result
         }
@@ -65,10 +68,15 @@ pub fn run(config: Config, files: FileBudget) -> ! {
     match result {
         Ok(ExitReason::Signal(signal)) => signal::exit_by_signal(signal),
         Ok(ExitReason::Removed) => process::exit(0),
+        Ok(ExitReason::Restart) => process::restart(),
         Err(error) => {
             let code = corruption::log_advice(&error, &data_dir);
             match error.downcast_ref::<discovery::Error>() {
                 Some(error) => error.log_fatal(),
+                None if !can_repair && corruption::is_repairable(&error) => {
+                    let event = DeferredEvent::fatal("discovery failed").error(error);
+                    event.with("hint", corruption::REPAIR_HINT).log();
+                }
                 None => DeferredEvent::fatal("discovery failed").error(error).log(),
             }
             process::exit(code)
@@ -81,6 +89,8 @@ enum ExitReason {
     Signal(Signal),
     /// The member was removed from its cluster.
     Removed,
+    /// A repair has prepared new files.
+    Restart,
 }
 
 impl ExitReason {
@@ -92,18 +102,32 @@ impl ExitReason {
     }
 }
 
-async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<ExitReason> {
+async fn run_until_exit(config: Config, files: FileBudget) -> anyhow::Result<ExitReason> {
     let signals = Signals::catch()?;
+    if config.cluster.auto_repair {
+        repair::run(config, files, &signals).await
+    } else {
+        metastore_data_dir::replacement::discard(&config.data.location).map_err(with_causes)?;
+        run_member(config, files, &signals, None).await
+    }
+}
+
+async fn run_member(
+    mut config: Config,
+    files: FileBudget,
+    signals: &Signals,
+    repairer: Option<&Repairer>,
+) -> anyhow::Result<ExitReason> {
     let peers = listen::bind_all(&config.listen.peer, config.listen.reuse_port)?;
     let clients = BoundPorts::open(&config)?;
-    let imported = etcd_import::use_etcd_data(&mut config, &signals).await;
+    let imported = etcd_import::use_etcd_data(&mut config, signals).await;
     let mut etcd = match imported.map_err(with_causes)? {
         ControlFlow::Continue(directory) => directory,
         ControlFlow::Break(signal) => return Ok(ExitReason::Signal(signal)),
     };
     let data = DataDirectory::open(&config.data.location)?;
     data.check_identity()?;
-    if let Some(signal) = find_members(&mut config, &signals).await? {
+    if let Some(signal) = find_members(&mut config, signals).await? {
         return Ok(ExitReason::Signal(signal));
     }
     config.log_start(Identity::exists(&config.data.location.directory));
@@ -138,7 +162,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         None => switch::check_founder(&config, &dialer, &peers, peer_tls.as_ref(), &files).await?,
     }
     let node = start_node(&config, &data, dialer, &files).await?;
-    let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), &files);
+    let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), repairer, &files);
     let (name, stop) = (config.name.clone(), CancellationToken::new());
     let (served_node, served_stop) = (node.clone(), stop.clone());
     let serving = tokio::spawn(async move {
@@ -153,7 +177,7 @@ async fn run_member(mut config: Config, files: FileBudget) -> anyhow::Result<Exi
         )
         .await
     });
-    supervise(&node, &name, &stop, serving, &signals).await
+    supervise(&node, &name, &stop, serving, signals).await
 }
 
 /// The log shows only the outermost message of an error.
@@ -168,11 +192,15 @@ fn serve_peers(
     ports: Vec<BoundListener>,
     tls: Option<Arc<ServerTls>>,
     has_imported: bool,
+    repairer: Option<&Repairer>,
     files: &FileBudget,
 ) -> JoinSet<()> {
     let mut router = peer_port::router(node);
     if has_imported {
         router = router.merge(metastore_switch::started_routes());
+    }
+    if let Some(repairer) = repairer {
+        router = router.merge(repairer.attach(node));
     }
     let mut tasks = JoinSet::new();
     for port in ports {
@@ -195,6 +223,7 @@ async fn supervise(
         signal = signals.received() => ExitReason::Signal(signal),
         () = node.membership().wait_removed() => ExitReason::removed(),
         failure = node.wait_failed() => {
+            stop.cancel();
             stop_after_error(node).await;
             return Err(failure.into());
         }

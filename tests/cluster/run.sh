@@ -69,7 +69,7 @@ if is_selected privileged::; then
 fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
 "$root/tests/reference/build.sh" >&2
-if is_selected upgrade:: || is_selected change_archive::soak_ || is_selected mistakes::soak || is_selected runbooks::upgrade::; then "$root/tests/released/build.sh" >&2; fi
+if is_selected upgrade:: || is_selected change_archive::soak_ || is_selected mistakes::soak || is_selected repair::soak::members_of || is_selected runbooks::upgrade::; then "$root/tests/released/build.sh" >&2; fi
 if [[ "${cases[*]}" == *1f7b0e9* ]]; then "$root/tests/released/build.sh" 1f7b0e9 >&2; fi
 [ -z "$build_only" ] || exit 0
 

@@ -500,7 +500,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: name, version, addresses, folders, membership, quotas, certificates and engine are set by the operator from other fields
-                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'auto-repair', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
               extraMetadata:
                 description: Additional labels and annotations of the cluster's objects. A change restarts no member.
                 properties:
@@ -2496,7 +2496,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: name, version, addresses, folders, membership, quotas, certificates and engine are set by the operator from other fields
-                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
+                  rule: self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', 'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', 'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', 'auto-tls', 'auto-repair', 'unsafe-', '-'].exists(own, flag.startsWith(own)))
               extraMetadata:
                 description: Additional labels and annotations of the cluster's objects. A change restarts no member.
                 properties:

@@ -209,13 +209,13 @@ const BOOTSTRAP_CHANGE_RULE: &str = "!has(self.spec.bootstrap) || !has(oldSelf.s
     || self.spec.bootstrap == oldSelf.spec.bootstrap \
     || !has(self.status) || !has(self.status.clusterId) && !has(self.status.volumes)";
 
-/// Prefixes of flags that follow from other fields. Two more are reserved because the operator changes the membership:
-/// one makes members reject a removal that was decided on an outdated state and would cost the quorum, the other allows
-/// learners.
+/// Prefixes of flags that follow from other fields. Three more are reserved because the operator changes the membership:
+/// one makes members reject a removal that was decided on an outdated state and would cost the quorum, one allows
+/// learners, and one would let members replace themselves.
 const OWN_FLAGS_RULE: &str = "self.all(flag, !['name', 'version', 'data-dir', 'wal-dir', 'config-file', 'listen-', 'advertise-', \
     'initial-', 'discovery', 'force-new-cluster', 'strict-reconfig-check', 'max-learners', 'storage-engine', \
     'quota-', 'group-', 'prefix-quota-', 'auto-compaction-', 'cert-file', 'key-file', 'trusted-ca-file', 'client-', 'peer-', \
-    'auto-tls', 'unsafe-', '-'].exists(own, flag.startsWith(own)))";
+    'auto-tls', 'auto-repair', 'unsafe-', '-'].exists(own, flag.startsWith(own)))";
 
 /// Where the state is stored. The log is always on the volume.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -241,7 +241,12 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
         names.collect::<io::Result<Vec<_>>>()
     });
     let empty = entries.is_ok_and(|names| {
-        let ignored = [STAGING_DIR, directory::WRITE_TEST_FILE, "lost+found"];
+        let ignored = [
+            STAGING_DIR,
+            directory::DAMAGED_DIR,
+            directory::WRITE_TEST_FILE,
+            "lost+found",
+        ];
         names.iter().all(|name| {
             ignored.iter().any(|ignored_name| name == *ignored_name)
                 || Layout::of(directory).is_leftover(name.as_ref())

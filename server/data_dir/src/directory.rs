@@ -33,6 +33,8 @@ use marker::{MARKER, Marker, read_marker, read_matching};
 const LOCK: &str = "LOCK";
 /// A file that is created and deleted to check that the directory is writable. A power failure may leave it behind.
 pub(crate) const WRITE_TEST_FILE: &str = ".touch";
+/// The directory with the files that repairs have replaced.
+pub(crate) const DAMAGED_DIR: &str = "damaged";
 const PRIVATE_DIR_MODE: u32 = 0o700;
 
 /// Where a member stores its data.
@@ -330,7 +332,13 @@ pub(crate) fn create_private_dir(directory: &Path) -> Result<(), Error> {
         .map_err(failure("open", &probe))
 }
 
-fn lock(member: &Path) -> Result<FileLock, Error> {
+/// Creates the directory `member` of a new member.
+pub(crate) fn create_member(member: &Path, engine: Kind) -> Result<(), Error> {
+    create_private_dir(member)?;
+    Marker::create(member, engine).map(drop)
+}
+
+pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
     let path = member.join(LOCK);
     let file = OpenOptions::new()
         .write(true)
@@ -351,7 +359,7 @@ fn lock(member: &Path) -> Result<FileLock, Error> {
 /// As in etcd, unexpected files are logged and otherwise ignored.
 fn warn_unexpected_files(directory: &Path) {
     for name in names(directory).unwrap_or_default() {
-        if name != "member" && name != "fixtures" {
+        if name != "member" && name != "fixtures" && name != DAMAGED_DIR {
             let data_dir = directory.display().to_string();
             tracing::warn!(
                 filename = name,

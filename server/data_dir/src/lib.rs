@@ -15,6 +15,7 @@ pub mod fuzzing;
 mod identity;
 pub mod migrate;
 mod origin;
+pub mod replacement;
 pub mod snapshot;
 mod stopped_member;
 

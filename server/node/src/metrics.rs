@@ -24,10 +24,18 @@ metrics! {
         defragmenting: Gauge = "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.";
         defragmentation: Histogram(0.1, 2.0, 13) = "etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.";
         hash: Histogram(0.01, 2.0, 15) = "etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.";
+        repairs: Counter = "metastore_repairs_total", "Repairs of this member that its data directory records.";
+        last_repair: Gauge = "metastore_last_repair_timestamp_seconds", "Unix time of the last repair of this member; 0 if there was none.";
     }
 }
 
 impl NodeMetrics {
+    /// To be called once, because each repair starts a new process.
+    pub fn set_repairs(&self, count: u64, last_unix_time: u64) {
+        self.repairs.add(count);
+        self.last_repair.set(last_unix_time);
+    }
+
     fn applied(&self, command: &Command, outcome: &Outcome, took: Duration) {
         let labels = [
             RequestKind::of(command) as usize,

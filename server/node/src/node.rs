@@ -15,7 +15,9 @@ use metastore_proto::etcdserverpb::{
 };
 use metastore_proto::metastorepb::{UsageRequest, UsageResponse};
 use metastore_proto::requests::command;
-use metastore_raft::{Damage, Failure, PeerQuery, ProposalFlow, RaftHandle, Routes, Severity};
+use metastore_raft::{
+    Damage, Failure, PeerQuery, ProposalFlow, RaftHandle, Replacer, Routes, Severity,
+};
 use metastore_snapshot::Export;
 use metastore_state_machine::{AppliedCommand, StateView};
 use metastore_watch::WatchableStore;
@@ -147,6 +149,13 @@ impl Node {
         self.has_damage(Severity::Gone) && self.is_sole_voter()
     }
 
+    /// Returns whether [`Self::wait_failed`] has stopped the member instead of resolving.
+    pub fn is_serving_without_files(&self) -> bool {
+        self.is_stopped()
+            && self.has_damage(Severity::Gone)
+            && self.inner.was_ready.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn has_damage(&self, severity: Severity) -> bool {
         self.damage()
             .is_some_and(|damage| damage.severity == severity)
@@ -178,6 +187,14 @@ impl Node {
 
     pub fn membership(&self) -> &Membership {
         &self.inner.membership
+    }
+
+    pub fn replacer(&self) -> Replacer {
+        self.inner.raft.replacer()
+    }
+
+    pub fn peer_query(&self) -> &PeerQuery {
+        &self.inner.peer_query
     }
 
     pub fn downgrade(&self) -> &ClusterDowngrade {

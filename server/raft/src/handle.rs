@@ -4,6 +4,7 @@ mod bootstrap;
 mod force_new;
 mod options;
 mod peer_port;
+mod replacement;
 mod start;
 
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use crate::shared_state::Leadership;
 use crate::shared_state::waiters::Waiter;
 
 pub use options::{Options, Settings};
+pub use replacement::{Replacer, Survey};
 
 /// How long the exit after a failure of the engine is delayed. The cause may be a deletion that has not reached its directory yet.
 const DELETION_GRACE_PERIOD: Duration = Duration::from_millis(200);

@@ -6,6 +6,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod difference;
+pub(crate) mod known;
 pub(crate) mod marker;
 #[cfg(test)]
 mod tests;

@@ -17,11 +17,13 @@ use std::sync::Arc;
 
 use metastore_engine::{Engine, Kind, Options, offline, replace_file};
 use metastore_mvcc::Snapshot;
+use metastore_proto::peerpb::{HistoryReport, LogId};
 use metastore_state_machine::{AppliedState, FatalError};
-use metastore_wal::Wal;
+use metastore_wal::{Position, Wal};
 use parking_lot::Mutex;
 
 use crate::error::StartError;
+use crate::history::{chain, known::KnownHistory, marker};
 use crate::log::continuity;
 use crate::log::store::LogEntry;
 
@@ -115,6 +117,35 @@ impl StateDirectory {
         let state = path.join(read_current(path, &numbers)?.unwrap_or(1).to_string());
         offline::needs_recovery(kind, &state)?;
         check_complete(kind, &state, log)
+    }
+
+    /// Returns what can still be read of the history of a member that does not run. Changes nothing.
+    pub fn read_history(path: &Path, log: &Path, kind: Kind) -> KnownHistory {
+        let lost_index = marker::read_lost_index(path);
+        if lost_index == Some(Some(marker::EVERYTHING)) {
+            return KnownHistory::default();
+        }
+        let read_state = |state: &PathBuf| {
+            let rows = Snapshot::of(offline::read(kind, state).ok()??).ok()?;
+            let applied = AppliedState::read_from(&rows).ok()?.applied?;
+            let history = AppliedState::read_history(&rows).ok()?;
+            Some(HistoryReport {
+                applied: Some(chain::decode(history, Some(applied))),
+                origin: AppliedState::read_origin(&rows).ok(),
+                ..HistoryReport::default()
+            })
+        };
+        let committed = Wal::<LogEntry>::verify(log, u64::MAX)
+            .ok()
+            .and_then(|log| log.committed);
+        KnownHistory {
+            is_diverged: lost_index == Some(None),
+            state: Self::candidates(path)
+                .iter()
+                .find_map(read_state)
+                .unwrap_or_default(),
+            committed: committed.map(|Position { term, index }| LogId { term, index }),
+        }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -148,7 +148,7 @@ mod tests {
         let nodes = BTreeMap::from([(1, node("a")), (2, node("b")), (u64::MAX, node("c"))]);
         let joint =
             Membership::new(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], nodes).unwrap();
-        let proposal = Proposal::without_client(commandpb::Command::default());
+        let proposal = Proposal::without_client([commandpb::Command::default()]);
         for (log_id, payload) in [
             (log_id(0, 0), EntryPayload::Membership(joint)),
             (log_id(1, 1), EntryPayload::Blank),

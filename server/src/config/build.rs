@@ -221,6 +221,7 @@ fn cluster(values: &Values, source: Source, addresses: &advertise::Addresses) ->
         revision_bump: values
             .is_set("force-new-cluster-bump-amount")
             .then(|| values.unsigned("force-new-cluster-bump-amount")),
+        auto_repair: values.bool("auto-repair") && !values.bool("force-new-cluster"),
         member_rules: MemberRules {
             strict: values.bool("strict-reconfig-check"),
             learners_max: usize::try_from(values.signed("max-learners")).unwrap_or(0),

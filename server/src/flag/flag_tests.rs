@@ -53,6 +53,7 @@ const FLAG_TESTS: &[FlagTest] = &[
     ("prefix-quota-bytes", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
     ("prefix-quota-keys", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
     ("raft-log-retention-bytes", DISK, "the_log_is_purged_down_to_its_retention"),
+    ("auto-repair", "tests/cluster/tests/suite/repair.rs", "a_member_waits_for_a_quorum_and_a_leader_with_the_flag"),
     ("force-new-cluster-bump-amount", "tests/cluster/tests/suite/revision_bump.rs", "the_flag_sets_the_amount_for_any_store"),
     ("client-cert-allowed-cn", OUR_TLS, "a_client_needs_an_allowed_common_name"),
     ("initial-advertise-peer-urls", FLAGS, "the_ids_follow_the_peer_urls_and_the_token"),

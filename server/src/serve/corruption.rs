@@ -8,12 +8,15 @@ use std::path::Path;
 
 use metastore_data_dir as data_dir;
 use metastore_node::{Failure, StartError};
+use metastore_repair::Cause;
 
 use super::identity;
 
 /// Exit code of such a member: `EX_DATAERR` of `sysexits.h`. The operator depends on it
 /// (`operator/src/observe/kubelet.rs`).
 pub const EXIT_DATA_CORRUPT: i32 = 65;
+pub(super) const REPAIR_HINT: &str =
+    "with --auto-repair on all members, a member replaces such files itself";
 
 /// Logs what to do about the error that stopped a member, and returns the exit code.
 ///
@@ -38,6 +41,36 @@ pub(super) fn log_advice(error: &anyhow::Error, data_dir: &Path) -> i32 {
         data_dir.display()
     );
     code
+}
+
+/// Returns why `--auto-repair` may cure an error.
+pub(super) fn repair_cause(error: &anyhow::Error) -> Option<Cause> {
+    match error.downcast_ref() {
+        Some(identity::Error::File(error)) => error.is_corruption().then_some(Cause::Files),
+        // The flags of a member are outdated once other members have joined.
+        Some(identity::Error::Joining(_) | identity::Error::Flags(_)) => Some(Cause::Rejected),
+        None => Cause::of(error),
+    }
+}
+
+pub(super) fn is_repairable(error: &anyhow::Error) -> bool {
+    repair_cause(error) == Some(Cause::Files)
+}
+
+/// Logs the error after which a member waits for its repair.
+pub(super) fn log_repair(error: &anyhow::Error, cause: Cause, data_dir: &Path) {
+    match cause {
+        Cause::Rejected => {
+            tracing::warn!(%error, "failed to join; waiting briefly for the offer of a repair")
+        }
+        Cause::Files => tracing::error!(
+            %error,
+            "the data of this member is corrupt or incomplete; it repairs itself when the others are a quorum without it. If they \
+             cannot be one, stop it, and recover from an intact member, or restore a backup or the result of `metastore snapshot \
+             save --salvage --data-dir {} FILE`",
+            data_dir.display()
+        ),
+    }
 }
 
 /// Returns whether corruption has caused an error; none if the error is not about the member's data.

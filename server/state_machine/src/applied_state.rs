@@ -1,7 +1,7 @@
 //! The raft data in a snapshot of the engine, which can be that of another member.
 
 use metastore_engine::Keyspace;
-use metastore_mvcc::Snapshot;
+use metastore_mvcc::{ReadSystemRows, Snapshot};
 
 use crate::{FatalError, LogPosition, system_rows};
 
@@ -29,5 +29,18 @@ impl AppliedState {
             applied,
             raft_membership,
         })
+    }
+
+    /// Reads the value of [`crate::Members::origin`].
+    pub fn read_origin(snapshot: &Snapshot) -> Result<u64, FatalError> {
+        Ok(system_rows::read_number(snapshot, system_rows::ORIGIN)?.unwrap_or(0))
+    }
+
+    /// Reads the values of [`crate::StateMachine::raft_history`].
+    pub fn read_history(snapshot: &Snapshot) -> Result<[Option<Vec<u8>>; 2], FatalError> {
+        Ok([
+            snapshot.read_system(system_rows::RAFT_HISTORY)?,
+            snapshot.read_system(system_rows::RAFT_HISTORY_CURRENT)?,
+        ])
     }
 }

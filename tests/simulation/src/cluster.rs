@@ -11,7 +11,7 @@ use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::address::Address;
 use crate::checks::history_recorder::HistoryRecorder;
-use crate::member::{Member, MemberConfig};
+use crate::member::{Features, Member, MemberConfig};
 use crate::panics;
 use crate::world::World;
 
@@ -26,11 +26,13 @@ pub(crate) struct Cluster {
     pub(crate) history: HistoryRecorder,
     /// The member that joins or is being replaced.
     pub(crate) changing: Option<Address>,
-    has_limits: bool,
+    features: Features,
     /// The addresses of the initial members.
     addresses: Range<Address>,
     /// All members of the cluster, from their addition until their removal.
     configs: BTreeMap<Address, MemberConfig>,
+    /// The ids that repairs have given to members, whose flags stay the same.
+    new_ids: BTreeMap<Address, u64>,
     /// The members that were started and not killed.
     members: BTreeMap<Address, Member>,
 }
@@ -38,14 +40,15 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the cluster on the calling thread, which must be new. Its files are in the current directory, because their
     /// paths are the same in each run.
-    pub(crate) fn start(seed: u64, members: usize, has_limits: bool) -> Result<Self> {
+    pub(crate) fn start(seed: u64, members: usize, features: Features) -> Result<Self> {
         let mut cluster = Self {
             world: World::new(seed, members + 1)?,
             history: HistoryRecorder::default(),
             changing: None,
-            has_limits,
+            features,
             addresses: 1..members + 1,
             configs: BTreeMap::new(),
+            new_ids: BTreeMap::new(),
             members: BTreeMap::new(),
         };
         let ids: BTreeMap<_, _> = cluster.addresses().map(|at| (at, at as u64)).collect();
@@ -53,7 +56,7 @@ impl Cluster {
             let config = MemberConfig {
                 id,
                 joins: false,
-                has_limits,
+                features,
                 members: ids.clone(),
             };
             cluster.configs.insert(address, config);
@@ -75,7 +78,14 @@ impl Cluster {
 
     /// Returns the id of a member, unless it was not added or was removed.
     pub(crate) fn id(&self, address: Address) -> Option<u64> {
-        self.configs.get(&address).map(|config| config.id)
+        let config = self.configs.get(&address)?;
+        Some(self.new_ids.get(&address).copied().unwrap_or(config.id))
+    }
+
+    pub(crate) fn update_ids(&mut self) {
+        for (address, node) in self.nodes() {
+            self.new_ids.insert(address, node.header(0).member_id);
+        }
     }
 
     /// Returns a member, unless it does not run.
@@ -114,7 +124,7 @@ impl Cluster {
         let config = MemberConfig {
             id,
             joins: true,
-            has_limits: self.has_limits,
+            features: self.features,
             members: others.chain([(address, id)]).collect(),
         };
         self.configs.insert(address, config);
@@ -124,6 +134,7 @@ impl Cluster {
     /// Ends the member that was removed, and deletes its files.
     pub(crate) fn delete_removed_member(&mut self, address: Address) -> Result<()> {
         self.configs.remove(&address);
+        self.new_ids.remove(&address);
         self.kill_member(address, false)?;
         self.world.replace_disk(address)
     }

@@ -6,21 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
+use axum::Router;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, serve_stream};
-use metastore_data_dir::{DataDirectory, Location};
+use metastore_data_dir::{DataDirectory, Identity, Location};
 use metastore_engine::Kind;
 use metastore_node::{
     ConsistencyChecks, InitialMember, Limits, MemberRules, Node, Options, PeerStream, StartError,
     Versions,
 };
+use metastore_repair::{Cause, Outcome, Repairer};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use crate::address::Address;
 use crate::checks::metrics;
@@ -36,14 +39,20 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval of progress notifications for idle watches. By default, it is ten minutes, longer than most simulations.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(7);
 
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Features {
+    /// Whether the members have the [`small_limits`].
+    pub(crate) has_limits: bool,
+    pub(crate) has_repair: bool,
+}
+
 /// What a member knows about its cluster at its first start.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberConfig {
     pub(crate) id: u64,
     /// Whether the member was added to a running cluster.
     pub(crate) joins: bool,
-    /// Whether the member has the [`small_limits`].
-    pub(crate) has_limits: bool,
+    pub(crate) features: Features,
     /// The ids of all members.
     pub(crate) members: BTreeMap<Address, u64>,
 }
@@ -53,6 +62,8 @@ pub(crate) struct MemberConfig {
 pub(crate) enum MemberFailure {
     /// It has learned that it was removed from its cluster, at its start or later.
     Removed,
+    /// A repair needs a new process.
+    Restart,
     Other(String),
 }
 
@@ -69,6 +80,7 @@ impl fmt::Display for MemberFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Removed => f.write_str("it was removed from the cluster"),
+            Self::Restart => f.write_str("it restarts"),
             Self::Other(error) => f.write_str(error),
         }
     }
@@ -103,7 +115,11 @@ impl Member {
         };
         let (started, network) = (member.clone(), network.clone());
         runtime.spawn(async move {
-            let ended = started.run(&network, &config, &location).await;
+            let ended = if config.features.has_repair {
+                started.run_with_repair(&network, &config, &location).await
+            } else {
+                started.run(&network, &config, &location, None).await
+            };
             *started.failure.lock() = Some(ended.unwrap_or_else(MemberFailure::from));
         });
         member
@@ -129,30 +145,83 @@ impl Member {
         self.failure.lock().clone()
     }
 
-    async fn run(
+    async fn run_with_repair(
         &self,
         network: &Network,
         config: &MemberConfig,
         location: &Location,
     ) -> Result<MemberFailure> {
+        let repairer = Repairer::open(metastore_repair::Options {
+            location: location.clone(),
+            peer_urls: vec![peer_url(self.address)],
+            is_founder: !config.joins,
+            has_peer_certificates: false,
+        })?;
+        let member = async {
+            let ended = self.run(network, config, location, Some(&repairer)).await;
+            *self.is_ready.lock() = false;
+            network.close_ports(self.address);
+            if let Some(node) = self.node() {
+                node.stop().await;
+            }
+            ended
+        };
+        let cause_of = |ended: &Result<_>| {
+            ended
+                .as_ref()
+                .map_or_else(Cause::of, |_| Some(Cause::Rejected))
+        };
+        let serve = |routes| async move {
+            let stop = CancellationToken::new();
+            let _open = stop.clone().drop_guard();
+            serve_members(network, self.address, routes, Handle::current(), stop);
+            std::future::pending().await
+        };
+        match repairer.run(member, cause_of, serve).await? {
+            Outcome::Ended(ended) => ended,
+            Outcome::Restart => Ok(MemberFailure::Restart),
+        }
+    }
+
+    async fn run(
+        &self,
+        network: &Network,
+        config: &MemberConfig,
+        location: &Location,
+        repairer: Option<&Repairer>,
+    ) -> Result<MemberFailure> {
         let directory = DataDirectory::open(location)?;
         let mut options = options(network, self.address, config, &directory);
-        if config.has_limits {
+        if config.features.has_limits {
             options.limits.quota_backend_bytes = small_limits::QUOTA_BYTES;
             options.quota_rules = small_limits::quota_rules();
+        }
+        if repairer.is_some() {
+            directory.check_identity()?;
+            use_stored_identity(&mut options, &location.directory)?;
         }
         let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await?;
         directory.record_log_path()?;
         *self.node.lock() = Some(node.clone());
-        serve_members(network, self.address, &node);
+        let mut routes = node.peer_routes().into_axum_router();
+        if let Some(repairer) = repairer {
+            routes = routes.merge(repairer.attach(&node));
+        }
+        serve_members(
+            network,
+            self.address,
+            routes,
+            node.peer_runtime().clone(),
+            CancellationToken::new(),
+        );
         let serve = async {
             node.wait_ready(&name, &client_urls).await;
             self.serve(network, &node, config).await
         };
         tokio::select! {
             () = node.membership().wait_removed() => Ok(MemberFailure::Removed),
-            failure = node.wait_failed() => bail!("{failure:?}"),
+            failure = node.wait_failed() => Err(failure.into()),
             Err(error) = serve => Err(error),
         }
     }
@@ -160,7 +229,7 @@ impl Member {
     /// Serves clients until a metric exceeds its limit.
     async fn serve(&self, network: &Network, node: &Node, config: &MemberConfig) -> Result<()> {
         let mut options = api_options(self.registry.clone());
-        if config.has_limits {
+        if config.features.has_limits {
             options.response_memory_bytes = small_limits::RESPONSE_MEMORY_BYTES;
         }
         let api = ClientApi::new(node.clone(), options)?;
@@ -182,18 +251,38 @@ pub(crate) fn peer_url(address: Address) -> String {
     format!("http://member{address}:2380")
 }
 
-/// Serves connections of other members.
-fn serve_members(network: &Network, address: Address, node: &Node) {
-    let (routes, runtime) = (
-        node.peer_routes().into_axum_router(),
-        node.peer_runtime().clone(),
-    );
+/// Lets the stored identity override the flags, or stores theirs.
+fn use_stored_identity(options: &mut Options, directory: &Path) -> Result<()> {
+    if let Some(stored) = Identity::load(directory)? {
+        options.member_id = stored.member_id;
+        options.initial_members = stored.members;
+        options.joins = stored.joins;
+        return Ok(());
+    }
+    let identity = Identity {
+        cluster_id: options.cluster_id,
+        member_id: options.member_id,
+        members: options.initial_members.clone(),
+        joins: options.joins,
+    };
+    Ok(identity.save(directory)?)
+}
+
+/// Serves connections of other members until `stop`.
+fn serve_members(
+    network: &Network,
+    address: Address,
+    routes: Router,
+    runtime: Handle,
+    stop: CancellationToken,
+) {
     let accept = move |stream: Stream| {
         let service = TowerToHyperService::new(routes.clone());
+        let stop = stop.clone();
         runtime.spawn(async move {
             let builder = auto::Builder::new(TokioExecutor::new());
             let served = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-            if let Err(error) = served.await {
+            if let Some(Err(error)) = stop.run_until_cancelled(served).await {
                 tracing::debug!(%error, "a connection has ended");
             }
         });

@@ -16,7 +16,7 @@ use crate::checks::{Conditions, groups};
 use crate::clients::{ClientKind, Clients, probe};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
-use crate::member::{ELECTION, Member};
+use crate::member::{ELECTION, Features, Member};
 use crate::trace;
 use conditions::Condition;
 
@@ -64,11 +64,15 @@ pub(crate) struct Summary {
 
 /// Runs a simulation on the calling thread, which must be new.
 pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
-    if !plan.conditions.is_empty() {
+    let repair_steps = plan.conditions.iter().find_map(Condition::repair_steps);
+    if !plan.conditions.is_empty() && repair_steps.is_none() {
         return conditions::simulate(plan);
     }
-    let has_limits = plan.clients.contains(&ClientKind::Flood);
-    let mut cluster = Cluster::start(plan.seed, plan.members, has_limits)?;
+    let features = Features {
+        has_limits: plan.clients.contains(&ClientKind::Flood),
+        has_repair: repair_steps.is_some(),
+    };
+    let mut cluster = Cluster::start(plan.seed, plan.members, features)?;
     if !plan.from_first_start {
         cluster.wait_ready(RECOVERY_LIMIT)?;
     }
@@ -79,6 +83,9 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
         }
     }
     let clients = start_clients(&cluster, plan)?;
+    if let Some(steps) = repair_steps {
+        conditions::repair::check(&mut cluster, steps)?;
+    }
     let mut faults = Faults::new(plan.faults);
     faults.run(&mut cluster, plan.time)?;
     wait_served(&mut cluster)?;
@@ -87,7 +94,7 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
         wait_served(&mut cluster)?;
     }
     let mut conditions = Conditions::default();
-    if !plan.faults.is_empty() {
+    if !plan.faults.is_empty() || features.has_repair {
         conditions.faults_ended = cluster.world.elapsed();
         conditions.clock_error_percent = faults.clock_error_percent();
     }

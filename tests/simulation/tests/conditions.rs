@@ -67,6 +67,12 @@ fn lost_data() {
 }
 
 #[test]
+fn repairs() {
+    simulate(1, 3, 2, "repair:25");
+    simulate(2, 5, 2, "repair:10");
+}
+
+#[test]
 fn all_together() {
     endures("round-trip:200,sync:400,bandwidth:200,throttle:100");
 }

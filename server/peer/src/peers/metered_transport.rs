@@ -50,7 +50,12 @@ where
         Box::pin(async move {
             match response.await {
                 Ok(response) => {
-                    metrics.mark_active();
+                    // The port of a process that does not take part in raft responds with this status.
+                    if response.status() == http::StatusCode::SERVICE_UNAVAILABLE {
+                        metrics.mark_unreachable();
+                    } else {
+                        metrics.mark_active();
+                    }
                     Ok(response.map(|body| counted(body, &metrics, Direction::Received)))
                 }
                 Err(error) => {

@@ -89,7 +89,7 @@ impl Survivor<'_> {
             log_id: log_id(term, last.index + offset),
             payload,
         };
-        let proposal = Proposal::without_client(command(Request::OnlyMember(only_member)));
+        let proposal = Proposal::without_client([command(Request::OnlyMember(only_member))]);
         let entries = vec![
             entry(1, EntryPayload::Membership(membership)),
             entry(2, EntryPayload::Normal(proposal)),

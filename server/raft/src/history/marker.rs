@@ -9,6 +9,8 @@ use metastore_engine::replace_file;
 use crate::error::Failure;
 
 const FILE: &str = "OUTDATED";
+/// The lost index of a founder that has started again with an empty directory, and has accepted no write.
+pub(crate) const EVERYTHING: u64 = u64::MAX;
 
 /// Saves the reason. `lost_index` is an acknowledged entry that the log lacks; none if the member has entries of its own.
 pub(crate) fn save(directory: &Path, lost_index: Option<u64>, reason: &str) -> io::Result<()> {
@@ -44,7 +46,12 @@ pub(crate) fn check(
 
 /// Returns whether a state directory records that a log of this length lacks acknowledged entries.
 pub fn has_lost_entries(directory: &Path, log_length: u64) -> bool {
-    matches!(read(&directory.join(FILE)), Ok(Some((Some(index), _))) if index >= log_length)
+    read_lost_index(directory).flatten() >= Some(log_length)
+}
+
+/// Returns the `lost_index` of [`save`], if the file can be read.
+pub(crate) fn read_lost_index(directory: &Path) -> Option<Option<u64>> {
+    Some(read(&directory.join(FILE)).ok()??.0)
 }
 
 fn read(file: &Path) -> io::Result<Option<(Option<u64>, String)>> {

@@ -142,7 +142,7 @@ fn wait_until_durable(
 fn log_entry((position, command): (LogPosition, Option<Command>)) -> LogEntry {
     let payload = match command {
         None => EntryPayload::Blank,
-        Some(command) => EntryPayload::Normal(Proposal::without_client(command)),
+        Some(command) => EntryPayload::Normal(Proposal::without_client([command])),
     };
     let log_id = types::log_id(position.term, position.index);
     Entry { log_id, payload }.into()

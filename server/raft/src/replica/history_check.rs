@@ -91,6 +91,11 @@ impl HistoryCheck {
         self.failure.borrow().is_some()
     }
 
+    pub(crate) fn record_without_writes(&self) -> std::io::Result<()> {
+        let reason = "it has founded its cluster again, and has accepted no write";
+        marker::save(&self.state_directory, Some(marker::EVERYTHING), reason)
+    }
+
     fn check_running(&self) -> Checked {
         if self.has_failed() {
             return Err("the member stops, because its data is not that of the cluster".into());

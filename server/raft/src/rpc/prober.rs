@@ -4,7 +4,7 @@
 //! Followers rarely send messages to each other, so without this a member would not know which others are reachable
 //! (etcd: `server/etcdserver/api/rafthttp/probing_status.go`).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
+use crate::damage::Severity;
 use crate::feature_level::LevelTracker;
 use crate::replica::Replica;
 use crate::rpc::grpc_service::LocalMemberInfo;
@@ -35,6 +36,8 @@ pub(crate) struct PeerProber {
     appeared: Notify,
     /// Whether each member responded to its last call. Only changes are logged.
     active: Mutex<HashMap<u64, bool>>,
+    /// The members that responded to their last call, and had no damage that needs a replacement.
+    intact: Mutex<HashSet<u64>>,
     other_cluster: Once,
     start: Instant,
 }
@@ -52,6 +55,7 @@ impl PeerProber {
             logged_errors: Mutex::default(),
             appeared: Notify::new(),
             active: Mutex::default(),
+            intact: Mutex::default(),
             other_cluster: Once::new(),
             start: Instant::now(),
         }
@@ -70,6 +74,10 @@ impl PeerProber {
         if self.replica.peers.active_for(id).is_none() {
             self.appeared.notify_one();
         }
+    }
+
+    pub(crate) fn was_intact(&self, id: u64) -> bool {
+        self.intact.lock().contains(&id)
     }
 
     pub(crate) async fn call_all(&self) {
@@ -109,6 +117,11 @@ impl PeerProber {
         let deadline = tokio::time::Instant::now() + self.replica.timeouts.call_timeout;
         let result = timeout_at(deadline, links.calls.hello(request)).await;
         self.replica.peers.keep_connected(id);
+        if matches!(&result, Ok(Ok(hello)) if hello.get_ref().damage < Severity::Corrupt as u32) {
+            self.intact.lock().insert(id);
+        } else {
+            self.intact.lock().remove(&id);
+        }
         match result {
             Ok(Ok(response)) => {
                 peer_metrics.record_round_trip(since.elapsed());

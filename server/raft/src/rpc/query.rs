@@ -1,5 +1,5 @@
-//! Requests the versions and hashes of other members, for comparison. A member can do this before it takes part in
-//! raft.
+//! Requests the versions and hashes of other members, for comparison, and offers them repairs. A member can do this
+//! before it takes part in raft.
 //!
 //! These requests are rare, so each uses its own connection and delays no other message. Neither an election nor a
 //! write waits for them.
@@ -13,7 +13,8 @@ use metastore_mvcc::{Error, HashKv, Store};
 use metastore_peer::{CallChannel, Connect, PeerHeaders, hello_request};
 use metastore_proto::etcdserverpb::Member;
 use metastore_proto::peerpb::peer_client::PeerClient;
-use metastore_proto::peerpb::{HashKvRequest, HashKvResponse};
+use metastore_proto::peerpb::repair_client::RepairClient;
+use metastore_proto::peerpb::{HashKvRequest, HashKvResponse, OfferRequest, OfferResponse};
 use tokio::runtime::Handle;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Status};
@@ -80,6 +81,17 @@ impl PeerQuery {
         .await
     }
 
+    /// Calls the process at the peer URLs of a member, whatever its id. Returns none if it does not answer offers.
+    pub async fn offer_repair(
+        &self,
+        member: &Member,
+        offer: OfferRequest,
+    ) -> Option<OfferResponse> {
+        let mut client = RepairClient::with_interceptor(self.channel(member), self.headers(member));
+        let response = tokio::time::timeout(self.hello_timeout, client.offer(offer)).await;
+        Some(response.ok()?.ok()?.into_inner())
+    }
+
     /// Returns the version of a member, or why it has not responded.
     async fn hello(&self, client: &mut Client) -> Result<String, String> {
         let request = hello_request(self.cluster_id, self.member_id);
@@ -97,15 +109,21 @@ impl PeerQuery {
     }
 
     fn client(&self, member: &Member) -> Client {
+        PeerClient::with_interceptor(self.channel(member), self.headers(member))
+    }
+
+    fn headers(&self, member: &Member) -> PeerHeaders {
+        PeerHeaders::new(self.cluster_id, self.member_id, member.id)
+    }
+
+    fn channel(&self, member: &Member) -> CallChannel {
         let urls = Arc::new(ArcSwap::from_pointee(member.peer_urls.clone()));
-        let identity = PeerHeaders::new(self.cluster_id, self.member_id, member.id);
-        let channel = CallChannel::new(
+        CallChannel::new(
             self.connect.clone(),
             urls,
             self.idle_timeout,
             Handle::current(),
-        );
-        PeerClient::with_interceptor(channel, identity)
+        )
     }
 }
 

@@ -63,12 +63,12 @@ impl Proposal {
     }
 
     /// Creates a proposal for which no client waits: origin 0 is not a member.
-    pub(crate) fn without_client(command: commandpb::Command) -> Self {
+    pub(crate) fn without_client(commands: impl Into<Vec<commandpb::Command>>) -> Self {
         Self::from_entry(commandpb::Entry {
             format: ENTRY_FORMAT,
             origin: 0,
             sequence: 0,
-            commands: vec![command],
+            commands: commands.into(),
         })
     }
 

@@ -1,7 +1,8 @@
-//! A member is removed, and the others fail before they can confirm it.
+//! A member is removed while the others fail, or replace it.
 
 use std::path::Path;
 use std::sync::mpsc;
+use std::time::Duration;
 use std::{fs, io};
 
 use metastore_proto::commandpb::{Command, MemberRemove, command::Request};
@@ -9,7 +10,7 @@ use metastore_proto::requests::command;
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::Mutex;
 
-use crate::member::{Group, Member, start_all, until, within};
+use crate::member::{Group, Member, start_all, until, wait_until_led_by, within};
 use crate::network::Network;
 
 const REMOVED: u64 = 2;
@@ -91,4 +92,24 @@ async fn a_removed_member_exits_if_no_other_member_responds() {
     drop(members);
     within("the removed member exits", removed.raft.wait_removed()).await;
     removed.raft.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_does_not_undo_a_removal() {
+    let times = (Duration::from_millis(50), Duration::from_secs(60));
+    let (_group, members) = start_all(&[1, REMOVED, 3], Some(times)).await;
+    let leader = &members[0];
+    wait_until_led_by(&members, 1).await;
+    leader.raft.wait_all_applied().await.expect("a quorum");
+    let removed = leader.view.members().get(REMOVED).cloned();
+    let removal = leader.raft.propose(command(REMOVAL)).await;
+    removal.expect("committed").expect("removed");
+    let replacer = leader.raft.replacer();
+    assert!(
+        !replacer
+            .replace(leader.term(), &removed.expect("a member"), 9)
+            .await
+    );
+    let table = leader.view.members();
+    assert_eq!((table.len(), table.is_removed(9)), (2, true));
 }

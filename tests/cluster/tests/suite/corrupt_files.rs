@@ -3,7 +3,7 @@
 //! A start serves the right data, or stops with advice and deletes nothing. `snapshot save` gives all data or fails. With
 //! `--salvage` it gives keys, and names what is lost. Neither changes the directory.
 
-mod damage;
+pub(crate) mod damage;
 mod sample;
 
 use std::collections::BTreeMap;

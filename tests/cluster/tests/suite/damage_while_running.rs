@@ -32,7 +32,7 @@ async fn start(engine: Engine, members: usize) -> Result<Cluster> {
     Cluster::start(&Spec::new(Target::MetaStore(engine), members).with_flags(flags)).await
 }
 
-fn files_in(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files_in(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         match entry?.path() {
@@ -62,7 +62,7 @@ fn locate(member: &Member, extension: &str) -> Result<(PathBuf, u64)> {
 }
 
 /// Flips one bit of [`VALUE`]. A second call undoes that.
-fn flip(member: &Member, extension: &str) -> Result<()> {
+pub(crate) fn flip(member: &Member, extension: &str) -> Result<()> {
     let (path, offset) = locate(member, extension)?;
     let (file, mut byte) = (File::options().read(true).write(true).open(path)?, [0]);
     file.read_exact_at(&mut byte, offset)?;
@@ -70,13 +70,13 @@ fn flip(member: &Member, extension: &str) -> Result<()> {
 }
 
 /// Writes [`VALUE`] into the second block of a table. A start caches nothing, but reads the first one.
-async fn write_value(member: &Member) -> Result<()> {
+pub(crate) async fn write_value(member: &Member) -> Result<()> {
     write(member.client_url(), "first", &"-".repeat(8192)).await?;
     write(member.client_url(), "key", VALUE).await
 }
 
 /// Restarts a member, and lets RocksDB finish its compactions, which would read the new table.
-async fn settle_table(member: &mut Member) -> Result<()> {
+pub(crate) async fn settle_table(member: &mut Member) -> Result<()> {
     member.stop().await?;
     member.start().await?;
     etcdctl(member, &["defrag"])
@@ -86,7 +86,7 @@ fn marker(member: &Member) -> PathBuf {
     member.data_dir().join("member/state/DAMAGED")
 }
 
-async fn wait_for_metric(member: &Member, name: &str, value: f64) -> Result<()> {
+pub(crate) async fn wait_for_metric(member: &Member, name: &str, value: f64) -> Result<()> {
     let message = format!("{name} of {} is not {value}", member.name());
     eventually(&message, async || {
         Ok(Metrics::scrape(member.client_url()).await?.value(name)? == value)
@@ -162,7 +162,7 @@ async fn compare_value(member: &Member) -> Result<()> {
     Ok(())
 }
 
-fn etcdctl(member: &Member, arguments: &[&str]) -> Result<()> {
+pub(crate) fn etcdctl(member: &Member, arguments: &[&str]) -> Result<()> {
     let mut command = Command::new(reference_binary("etcdctl")?);
     command.args([
         "--dial-timeout=60s",

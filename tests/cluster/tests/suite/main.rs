@@ -33,6 +33,7 @@ mod offline;
 mod one_way;
 mod privileged;
 mod quota_recovery;
+mod repair;
 mod resources;
 mod revision_bump;
 mod runbooks;

@@ -3,6 +3,7 @@
 
 mod hanging_sync;
 mod lost_data;
+pub(super) mod repair;
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 use crate::address::{Address, CLIENTS};
 use crate::clients::probe;
 use crate::cluster::Cluster;
-use crate::member::Member;
+use crate::member::{Features, Member};
 use crate::simulation::{Plan, Summary, check_equal_data};
 use crate::trace;
 
@@ -53,6 +54,8 @@ enum Kind {
     RolledBack,
     /// Such a member elects a lagging one before the intact ones return.
     TwoHistories,
+    /// Members repair themselves while the usual clients work. One crashes after so many changes of directories.
+    Repair,
 }
 
 impl Kind {
@@ -98,6 +101,10 @@ impl Condition {
         })
     }
 
+    pub(super) fn repair_steps(&self) -> Option<u64> {
+        (self.kind == Kind::Repair).then_some(self.value.into())
+    }
+
     fn begin(self, cluster: &mut Cluster) {
         let time = Duration::from_millis(self.value.into());
         match self.kind {
@@ -131,7 +138,7 @@ impl Condition {
 
 /// Runs a cluster under the conditions of a plan. Then it loses its leader, and must serve in the same way with the next one.
 pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
-    let mut cluster = Cluster::start(plan.seed, plan.members, false)?;
+    let mut cluster = Cluster::start(plan.seed, plan.members, Features::default())?;
     for condition in plan.conditions {
         condition.begin(&mut cluster);
     }

@@ -43,7 +43,7 @@ impl Member {
 
     async fn append(&self, request: Request) {
         let log_id = log_id(1, self.log.length());
-        let payload = EntryPayload::Normal(Proposal::without_client(command(request)));
+        let payload = EntryPayload::Normal(Proposal::without_client([command(request)]));
         let entries = vec![Entry { log_id, payload }];
         self.log.append_and_wait(entries).await.unwrap();
     }

@@ -10,7 +10,7 @@ const SECTOR: usize = 512;
 
 /// Damage of a part is in the middle of the used bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Damage {
+pub(crate) enum Damage {
     Flipped,
     ZeroedSector,
     Zeroed,
@@ -21,7 +21,7 @@ pub(super) enum Damage {
 }
 
 impl Damage {
-    pub(super) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Flipped,
         Self::ZeroedSector,
         Self::Zeroed,
@@ -32,7 +32,7 @@ impl Damage {
     ];
 
     /// Returns whether the file or directory has changed. `older` is its path in an earlier copy.
-    pub(super) fn apply(self, path: &Path, older: &Path) -> Result<bool> {
+    pub(crate) fn apply(self, path: &Path, older: &Path) -> Result<bool> {
         if path.is_dir() {
             match self {
                 Self::Missing => fs::remove_dir_all(path)?,
@@ -73,14 +73,14 @@ fn read_predecessor(path: &Path) -> Result<Option<Vec<u8>>> {
 }
 
 /// Returns the length without the sectors of zeros at the end.
-pub(super) fn used_bytes(content: &[u8]) -> usize {
+pub(crate) fn used_bytes(content: &[u8]) -> usize {
     let last = content
         .chunks(SECTOR)
         .rposition(|sector| ![0; SECTOR].starts_with(sector));
     last.map_or(0, |last| content.len().min((last + 1) * SECTOR))
 }
 
-pub(super) fn replace_directory(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn replace_directory(from: &Path, to: &Path) -> Result<()> {
     if to.exists() {
         fs::remove_dir_all(to)?;
     }

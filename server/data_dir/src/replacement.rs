@@ -1,0 +1,229 @@
+//! Gives a data directory a new, empty member, and keeps the files of the old one.
+//!
+//! ```text
+//! <data-dir>/restoring/repair/member       the new member, until the next start moves it
+//! <data-dir>/damaged/<number>-<Unix time>  the old `member`; an empty directory still counts a recent repair
+//! <wal-dir>/damaged/<number>-<Unix time>   the old log, with --wal-dir
+//! ```
+//!
+//! Guarantees: after a crash the directory has the old member, or the next start completes the new one. Meanwhile it looks like
+//! an interrupted restore, so no version takes it for empty.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use metastore_engine::{replace_file, sync_parent};
+use metastore_raft::{KnownHistory, StateDirectory, free_bytes};
+
+use crate::directory::import_layout::{Layout, SUBDIRECTORY, log_directory};
+use crate::directory::staging::STAGING_DIR;
+use crate::directory::{DAMAGED_DIR, create_member, create_private_dir, lock, names};
+use crate::{Identity, Location};
+
+const STAGED: &str = "repair";
+/// The file beside the new member with the name of its repair, and the inode of the old one.
+const NAME_FILE: &str = "NAME";
+/// The disk space that a new member needs beside its state.
+const RESERVE_BYTES: u64 = 256 << 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Repair {
+    /// Counts the repairs of this directory from 1.
+    pub number: u64,
+    pub unix_time: u64,
+}
+
+impl Repair {
+    fn name(self) -> String {
+        format!("{}-{}", self.number, self.unix_time)
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let (number, time) = name.split_once('-')?;
+        let repair = Self {
+            number: number.parse().ok()?,
+            unix_time: time.parse().ok()?,
+        };
+        (repair.name() == name).then_some(repair)
+    }
+
+    fn directories(self, location: &Location) -> impl Iterator<Item = PathBuf> {
+        let parents = location.log_directory.iter().chain([&location.directory]);
+        parents.map(move |parent| parent.join(DAMAGED_DIR).join(self.name()))
+    }
+
+    pub fn has_files(self, location: &Location) -> bool {
+        self.directories(location)
+            .any(|path| names(&path).is_ok_and(|names| !names.is_empty()))
+    }
+
+    /// Deletes the old files. If the repair `is_recent`, it stays in the list.
+    pub fn delete_files(self, location: &Location, is_recent: bool) -> anyhow::Result<()> {
+        for path in self.directories(location).filter(|path| path.exists()) {
+            fs::remove_dir_all(&path).with_context(|| format!("delete {}", path.display()))?;
+            if is_recent {
+                create_private_dir(&path)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the recorded repairs, the oldest first.
+pub fn list_repairs(location: &Location) -> Vec<Repair> {
+    let names = names(&location.directory.join(DAMAGED_DIR)).unwrap_or_default();
+    let mut repairs: Vec<_> = names
+        .iter()
+        .filter_map(|name| Repair::parse(name))
+        .collect();
+    repairs.sort();
+    repairs
+}
+
+/// Returns a value that changes when `member` is replaced or mounted; none if it does not exist.
+pub fn member_inode(location: &Location) -> Option<(u64, u64)> {
+    let metadata = fs::metadata(location.directory.join("member")).ok()?;
+    Some((metadata.dev(), metadata.ino()))
+}
+
+/// Returns whether the directory has neither a member's identity nor files of etcd.
+pub fn is_blank(location: &Location) -> bool {
+    let layout = Layout::of(&location.directory);
+    !Identity::exists(&location.directory)
+        && !layout.member.join("snap").exists()
+        && matches!(layout.find(), Ok(None))
+}
+
+/// Reads what is left of a member that does not run. Changes nothing.
+pub fn inspect(location: &Location) -> (Option<Identity>, KnownHistory) {
+    let layout = Layout::of(&location.directory);
+    let directory = layout.find().ok().flatten().unwrap_or(&location.directory);
+    let member = directory.join("member");
+    let log = location
+        .log_directory
+        .as_deref()
+        .and_then(|log| log_directory(log).ok());
+    let log = log.unwrap_or_else(|| member.join("log"));
+    let history = StateDirectory::read_history(&member.join("state"), &log, location.engine);
+    (Identity::load(directory).ok().flatten(), history)
+}
+
+/// Returns an error if the old member cannot be moved, or a state of this size does not fit beside it.
+pub fn check(location: &Location, state_bytes: u64) -> anyhow::Result<()> {
+    let directory = &location.directory;
+    let log = location.log_directory.iter().map(|log| (log, 0));
+    for (path, bytes) in log.chain([(directory, state_bytes)]) {
+        let existing = path
+            .ancestors()
+            .find(|path| path.exists())
+            .unwrap_or(Path::new("."));
+        let needed = bytes.saturating_add(RESERVE_BYTES);
+        ensure!(
+            free_bytes(existing)? >= needed,
+            "{} needs {} MiB of disk space beside the old files",
+            path.display(),
+            needed >> 20
+        );
+        create_private_dir(&path.join(DAMAGED_DIR))?;
+    }
+    if let Ok(member) = directory.join("member").symlink_metadata() {
+        let is_movable = !member.is_symlink() && member.dev() == directory.metadata()?.dev();
+        ensure!(
+            is_movable,
+            "{}/member is a link or a mount",
+            directory.display()
+        );
+    }
+    ensure!(
+        !directory.join(STAGING_DIR).exists(),
+        "a restore has begun in {}",
+        directory.display()
+    );
+    Ok(())
+}
+
+/// Creates the new member beside the old one, whose threads may still use its paths.
+pub fn stage(location: &Location, identity: &Identity, unix_time: u64) -> anyhow::Result<()> {
+    let number = list_repairs(location).last().map_or(0, |last| last.number) + 1;
+    let building = clear_scratch(location)?;
+    let staged = building.join(STAGED);
+    create_member(&staged.join("member"), location.engine)?;
+    identity.save(&staged)?;
+    let (file, name) = (staged.join(NAME_FILE), Repair { number, unix_time }.name());
+    let inode = member_inode(location).map_or(0, |(_, inode)| inode);
+    replace_file(
+        &file,
+        &file.with_extension("new"),
+        format!("{name} {inode}").as_bytes(),
+    )?;
+    rename(&building, &location.directory.join(STAGING_DIR))
+}
+
+/// Puts a staged member in the place of the old one, before the directory is opened. Returns where the old files are; none if
+/// no member is staged.
+pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
+    let staged = location.directory.join(STAGING_DIR).join(STAGED);
+    if !Identity::exists(&staged) {
+        return discard(location).map(|()| None);
+    }
+    let _staged = lock(&staged.join("member"))?;
+    let text = fs::read_to_string(staged.join(NAME_FILE))?;
+    let (name, old_inode) = text.split_once(' ').unwrap_or_default();
+    if member_inode(location).is_some_and(|(_, inode)| inode.to_string() != old_inode) {
+        return discard(location).map(|()| None);
+    }
+    let repair = Repair::parse(name).context("the name of the repair is corrupt")?;
+    let name = Path::new(DAMAGED_DIR).join(repair.name());
+    let (member, aside) = (
+        location.directory.join("member"),
+        location.directory.join(&name),
+    );
+    create_private_dir(&aside)?;
+    if member.exists() {
+        let _stopped = lock(&member)?;
+        rename(&member, &aside.join("member"))?;
+    }
+    if let Some(log) = &location.log_directory {
+        for file in names(log)? {
+            // The directory may also contain the data directory, or backups.
+            if log.join(&file).is_file() || file == SUBDIRECTORY || file.ends_with(".wal") {
+                create_private_dir(&log.join(&name))?;
+                rename(&log.join(&file), &log.join(&name).join(&file))?;
+            }
+        }
+    }
+    rename(&staged.join("member"), &member)?;
+    discard(location)?;
+    clear_scratch(location)?;
+    Ok(Some(aside))
+}
+
+/// Withdraws a staged member, so that it never replaces files that have been used or restored since.
+pub fn discard(location: &Location) -> anyhow::Result<()> {
+    let staging = location.directory.join(STAGING_DIR);
+    if staging.join(STAGED).exists() && member_inode(location).is_some() {
+        // A deletion could be interrupted.
+        rename(&staging, &clear_scratch(location)?)?;
+    }
+    Ok(())
+}
+
+/// Returns a free path, whose content no start reads.
+fn clear_scratch(location: &Location) -> anyhow::Result<PathBuf> {
+    let parent = location.directory.join(DAMAGED_DIR);
+    create_private_dir(&parent)?;
+    let path = parent.join(STAGING_DIR);
+    if path.exists() {
+        fs::remove_dir_all(&path)?;
+    }
+    Ok(path)
+}
+
+fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let moved = fs::rename(from, to)
+        .and_then(|()| sync_parent(to))
+        .and_then(|()| sync_parent(from));
+    moved.with_context(|| format!("move {} to {}", from.display(), to.display()))
+}

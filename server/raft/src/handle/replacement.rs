@@ -1,0 +1,161 @@
+//! What the repair of a member needs from raft: the condition of the others, and one entry that replaces a member.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use metastore_proto::commandpb::command::Request;
+use metastore_proto::commandpb::{MemberAdd, MemberRemove};
+use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
+use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, Member};
+use metastore_proto::peerpb::HistoryReport;
+use metastore_proto::requests::command;
+
+use super::RaftHandle;
+use crate::damage::Severity;
+use crate::proposal::append::append;
+use crate::read::read_index::wait_all_applied;
+use crate::replica::Replica;
+use crate::replica::progress::PeerView;
+use crate::rpc::prober::PeerProber;
+use crate::types::Proposal;
+
+pub struct Replacer {
+    replica: Arc<Replica>,
+    prober: Arc<PeerProber>,
+}
+
+/// The group as this member has just seen it. The sets include this member.
+#[derive(Debug, Clone, Default)]
+pub struct Survey {
+    /// Set if a quorum has confirmed this member as the leader.
+    pub leader_term: Option<u64>,
+    pub voters: BTreeSet<u64>,
+    /// The members that respond with the history of this one, and keep up with the log as far as it can tell.
+    pub current: BTreeSet<u64>,
+    /// The members that respond with that history, and whose files need no replacement.
+    pub intact: BTreeSet<u64>,
+    /// Whether the vote of a removed member may still count.
+    pub has_removed_voter: bool,
+}
+
+impl RaftHandle {
+    pub fn replacer(&self) -> Replacer {
+        Replacer {
+            replica: self.replica.clone(),
+            prober: self.prober.clone(),
+        }
+    }
+}
+
+impl Replacer {
+    /// Returns whether another member is connected, and had intact files at its last response.
+    pub fn seems_intact(&self, id: u64) -> bool {
+        self.replica.is_reachable(id) && self.prober.was_intact(id)
+    }
+
+    pub fn history(&self) -> HistoryReport {
+        self.replica.history.recorder.report()
+    }
+
+    /// Returns whether this member has stopped because its history is not that of its cluster.
+    pub fn has_other_history(&self) -> bool {
+        self.replica.history.has_failed()
+    }
+
+    /// Records for later starts that no client has changed that other history, so that a repair may drop it.
+    pub fn record_without_writes(&self) -> std::io::Result<()> {
+        self.replica.history.record_without_writes()
+    }
+
+    /// Calls all other members. A leader has applied all committed entries afterwards.
+    pub async fn survey(&self) -> Survey {
+        let (replica, local) = (&*self.replica, self.replica.shared.member_id);
+        let leadership = replica.shared.leadership();
+        let others = replica.other_members();
+        let responses = join_all(others.iter().map(|id| replica.call_hello(*id))).await;
+        let leads = leadership.leader == local
+            && wait_all_applied(replica).await.is_ok()
+            && replica.shared.leadership() == leadership;
+        let mut survey = Survey {
+            leader_term: leads.then_some(leadership.term),
+            voters: replica.membership().voter_ids().collect(),
+            has_removed_voter: replica
+                .shared
+                .members()
+                .removed()
+                .any(|id| replica.may_vote(id)),
+            ..Survey::default()
+        };
+        let mut add = |id, is_current: bool, damage: u32| {
+            survey.current.extend(is_current.then_some(id));
+            survey
+                .intact
+                .extend((damage < Severity::Corrupt as u32).then_some(id));
+        };
+        add(
+            local,
+            !replica.disk_space.is_full(),
+            replica.shared.damage.severity() as u32,
+        );
+        for (id, response) in others.into_iter().zip(responses) {
+            if let Some(hello) = response {
+                add(
+                    id,
+                    hello.has_room && (!leads || replica.has_caught_up(id)),
+                    hello.damage,
+                );
+            }
+        }
+        survey
+    }
+
+    /// Gives the peer URLs of a member to a new id, if this member still leads in `term`. Returns whether that is applied.
+    pub async fn replace(&self, term: u64, old: &Member, new_id: u64) -> bool {
+        let proposal = Proposal::without_client(replacement(old, new_id).map(command));
+        let appended = append(&self.replica.raft, proposal, term);
+        let _ = tokio::time::timeout(self.replica.timeouts.request_timeout, appended).await;
+        self.replica.shared.members().get(new_id).is_some()
+    }
+
+    /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request reaches it. A sole voter is
+    /// judged by its history, because an administrator may have restored it.
+    pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
+        if self.replica.is_sole_voter() {
+            history.members.push(self.replica.shared.member_id);
+            // The check itself stops the member.
+            let _ = self.replica.check_report(sender, None, history);
+        } else {
+            self.replica.shared.set_removed();
+        }
+    }
+}
+
+/// Returns commands that all released members know, and that add `new_id` only if `old` is still a member. If it is, the first
+/// two fail, because its URLs are taken. Otherwise they use up the new id, and the second addition fails.
+fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
+    let add = || {
+        Request::MemberAdd(MemberAdd {
+            member_id: new_id,
+            peer_urls: old.peer_urls.clone(),
+            is_learner: old.is_learner,
+            learners_max: u32::MAX,
+        })
+    };
+    let remove = |member_id| Request::MemberRemove(MemberRemove { member_id });
+    let disarm = |alarm: AlarmType| {
+        Request::Alarm(AlarmRequest {
+            action: AlarmAction::Deactivate.into(),
+            member_id: old.id,
+            alarm: alarm.into(),
+        })
+    };
+    [
+        add(),
+        remove(new_id),
+        remove(old.id),
+        add(),
+        disarm(AlarmType::Nospace),
+        disarm(AlarmType::Corrupt),
+    ]
+}

@@ -1,0 +1,30 @@
+//! The ids of repaired members. They end with a checksum, by which any leader tells an interrupted repair from a member that an
+//! administrator has added and is about to start.
+
+const CHECKSUM_BITS: u32 = 24;
+
+pub(crate) fn generate() -> u64 {
+    with_checksum(rand::random())
+}
+
+pub(crate) fn is_of_repair(id: u64) -> bool {
+    id == with_checksum(id)
+}
+
+fn with_checksum(id: u64) -> u64 {
+    let random = id >> CHECKSUM_BITS;
+    let checksum = crc32c::crc32c(&random.to_be_bytes()) >> (u32::BITS - CHECKSUM_BITS);
+    random << CHECKSUM_BITS | u64::from(checksum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_generated_ids_are_those_of_a_repair() {
+        let of_etcd = 0x8e9e_05c5_2164_694d;
+        assert!(is_of_repair(with_checksum(of_etcd)));
+        assert!(!is_of_repair(of_etcd) && !is_of_repair(0));
+    }
+}

@@ -1,0 +1,36 @@
+//! `--auto-repair`: a member whose files are damaged, rolled back or gone returns under a new id
+//! (docs/decisions/0084-a-member-repairs-itself.md).
+//!
+//! The other members call it with offers (`offers`, which `obstacle` decides for), and it answers them (`service`, which `consent`
+//! decides for). [`Repairer`] runs both around a member.
+//!
+//! Guarantees: no id votes with files that it did not begin with, and old files are moved only after a quorum without them has
+//! taken their vote away.
+
+mod cause;
+mod cleanup;
+mod consent;
+mod id;
+mod obstacle;
+mod offers;
+mod repairer;
+mod service;
+
+pub use cause::Cause;
+pub use repairer::{Options, Outcome, Repairer};
+
+use std::time::{Duration, SystemTime};
+
+/// The time in which repairs are counted for their limits.
+const LIMIT_PERIOD: Duration = Duration::from_secs(24 * 3600);
+
+fn unix_time() -> u64 {
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_secs()
+}
+
+fn is_recent(repair: &metastore_data_dir::replacement::Repair) -> bool {
+    unix_time().abs_diff(repair.unix_time) < LIMIT_PERIOD.as_secs()
+}

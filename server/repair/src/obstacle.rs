@@ -1,0 +1,191 @@
+//! Decides whether this member may replace another one now. Does no I/O.
+
+use metastore_proto::etcdserverpb::Member;
+use metastore_raft::Survey;
+
+/// Maximum number of replacements of one member by one leader in a day. It holds even if the member's disk forgets its own
+/// count, and leaves room for interrupted repairs.
+const MAX_REPLACEMENTS: usize = 6;
+
+/// The receiver of an offer logs the text.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error("another process is this member, and its files are intact")]
+    Intact,
+    #[error("a repair needs at least three voters")]
+    TooFewVoters,
+    #[error("the others are no quorum without this member; waiting for {0}")]
+    NoQuorum(String),
+    #[error("waiting for a leader that has --auto-repair and intact files; the leader is {0}")]
+    NotLeader(String),
+    #[error(
+        "authentication is enabled, so a repair needs peer URLs with https and --peer-trusted-ca-file"
+    )]
+    NoCertificates,
+    #[error("waiting until a removed member has lost its vote")]
+    Removal,
+    #[error("waiting until {0} has joined")]
+    Joining(String),
+    #[error("this member was replaced {MAX_REPLACEMENTS} times within a day; check its disk")]
+    TooOften,
+}
+
+pub(crate) struct Situation<'a> {
+    pub(crate) local: u64,
+    pub(crate) leader: u64,
+    pub(crate) members: &'a [Member],
+    pub(crate) survey: &'a Survey,
+    /// The new id of a member that this one has just replaced, and that may not respond yet.
+    pub(crate) restarting: Option<u64>,
+    pub(crate) is_auth_enabled: bool,
+    pub(crate) has_peer_certificates: bool,
+}
+
+pub(crate) fn has_started(member: &Member) -> bool {
+    !member.client_urls.is_empty()
+}
+
+impl Situation<'_> {
+    /// Returns the term in which `target` may be replaced, after its `replacements` of the last day.
+    pub(crate) fn check(&self, target: &Member, replacements: usize) -> Result<u64, Obstacle> {
+        let survey = self.survey;
+        if survey.intact.contains(&target.id) {
+            return Err(Obstacle::Intact);
+        }
+        self.check_quorum(target.id)?;
+        let term = survey
+            .leader_term
+            .filter(|_| survey.intact.contains(&self.local));
+        let term = term.ok_or_else(|| Obstacle::NotLeader(self.name(self.leader)))?;
+        let is_verified = self.has_peer_certificates
+            && target
+                .peer_urls
+                .iter()
+                .all(|url| url.starts_with("https://"));
+        let is_joining = |member: &&Member| {
+            let is_coming =
+                survey.intact.contains(&member.id) || self.restarting == Some(member.id);
+            is_coming && member.id != target.id && !has_started(member)
+        };
+        if self.is_auth_enabled && !is_verified {
+            Err(Obstacle::NoCertificates)
+        } else if survey.has_removed_voter {
+            Err(Obstacle::Removal)
+        } else if let Some(member) = self.members.iter().find(is_joining) {
+            Err(Obstacle::Joining(self.name(member.id)))
+        } else if replacements >= MAX_REPLACEMENTS {
+            Err(Obstacle::TooOften)
+        } else {
+            Ok(term)
+        }
+    }
+
+    /// A quorum of all voters that lacks the target shares another member with each quorum that has included it.
+    fn check_quorum(&self, target: u64) -> Result<(), Obstacle> {
+        let Survey {
+            voters, current, ..
+        } = self.survey;
+        let others = voters.iter().copied().filter(|id| *id != target);
+        let (present, missing): (Vec<_>, Vec<_>) = others.partition(|id| current.contains(id));
+        let quorum = voters.len() / 2 + 1;
+        if present.len() + missing.len() < quorum {
+            Err(Obstacle::TooFewVoters)
+        } else if present.len() < quorum {
+            let names: Vec<_> = missing.into_iter().map(|id| self.name(id)).collect();
+            Err(Obstacle::NoQuorum(names.join(", ")))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn name(&self, id: u64) -> String {
+        match self.members.iter().find(|member| member.id == id) {
+            Some(member) if member.name.is_empty() => member.peer_urls.join(","),
+            Some(member) => member.name.clone(),
+            None => "unknown".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Member 1 leads and wants to replace member 2. Each letter is a voter: intact, damaged, lagging, joining, or `-` for down.
+    fn check(
+        voters: &str,
+        replacements: usize,
+        change: fn(&mut Survey, &mut bool),
+    ) -> Result<u64, Obstacle> {
+        let ids = |letters: &str| {
+            (1..)
+                .zip(voters.chars())
+                .filter(|(_, letter)| letters.contains(*letter))
+                .map(|(id, _)| id)
+                .collect()
+        };
+        let mut survey = Survey {
+            leader_term: Some(7),
+            voters: ids("idlj-"),
+            current: ids("idj"),
+            intact: ids("ilj"),
+            has_removed_voter: false,
+        };
+        let member = |(id, letter)| Member {
+            id,
+            name: format!("m{id}"),
+            peer_urls: vec![format!("http://m{id}:2380")],
+            client_urls: Vec::from_iter((letter != 'j').then(String::new)),
+            is_learner: false,
+        };
+        let members: Vec<_> = (1..).zip(voters.chars()).map(member).collect();
+        let mut is_auth_enabled = false;
+        change(&mut survey, &mut is_auth_enabled);
+        let situation = Situation {
+            local: 1,
+            leader: 1,
+            members: &members,
+            survey: &survey,
+            restarting: None,
+            is_auth_enabled,
+            has_peer_certificates: true,
+        };
+        situation.check(&members[1], replacements)
+    }
+
+    #[test]
+    fn the_others_must_be_a_quorum_with_an_intact_leader() {
+        let no_quorum = |names: &str| Err(Obstacle::NoQuorum(names.to_owned()));
+        for (voters, expected) in [
+            ("i-i", Ok(7)),
+            ("idd", Ok(7)),
+            ("i-ii-", Ok(7)),
+            ("iii", Err(Obstacle::Intact)),
+            ("id", Err(Obstacle::TooFewVoters)),
+            ("id-", no_quorum("m3")),
+            ("idl", no_quorum("m3")),
+            ("idi-", no_quorum("m4")),
+            ("idi--", no_quorum("m4, m5")),
+            ("ddi", Err(Obstacle::NotLeader("m1".to_owned()))),
+            ("i-iij", Err(Obstacle::Joining("m5".to_owned()))),
+        ] {
+            assert_eq!(check(voters, 0, |_, _| {}), expected, "{voters}");
+        }
+    }
+
+    #[test]
+    fn other_changes_authentication_and_repetition_are_obstacles() {
+        assert_eq!(
+            check("i-i", 0, |survey, _| survey.has_removed_voter = true),
+            Err(Obstacle::Removal)
+        );
+        assert_eq!(
+            check("i-i", 0, |_, auth| *auth = true),
+            Err(Obstacle::NoCertificates)
+        );
+        assert_eq!(
+            check("i-i", MAX_REPLACEMENTS, |_, _| {}),
+            Err(Obstacle::TooOften)
+        );
+    }
+}

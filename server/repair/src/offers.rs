@@ -1,0 +1,141 @@
+//! Calls the members that may need a repair. The leader replaces one that consents; the others only tell it what it waits for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use metastore_node::{Node, Severity};
+use metastore_proto::etcdserverpb::Member;
+use metastore_proto::peerpb::OfferRequest;
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
+
+use crate::obstacle::{Situation, has_started};
+use crate::{LIMIT_PERIOD, id};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A replaced member that has not responded within this time no longer delays other repairs.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct Replacement {
+    peer_urls: Vec<String>,
+    new_id: u64,
+    time: Instant,
+}
+
+struct Sender {
+    node: Node,
+    has_peer_certificates: bool,
+    /// Those that this member has made. Locked from a survey until its replacement.
+    replacements: Mutex<Vec<Replacement>>,
+}
+
+/// Runs until the node stops. Sends nothing while all members are intact.
+pub(crate) async fn run(node: Node, has_peer_certificates: bool) {
+    let sender = Arc::new(Sender {
+        node: node.clone(),
+        has_peer_certificates,
+        replacements: Mutex::default(),
+    });
+    let mut calls = BTreeMap::<u64, JoinHandle<_>>::new();
+    while !node.is_stopped() {
+        calls.retain(|_, call| !call.is_finished());
+        for member in node
+            .view()
+            .members()
+            .iter()
+            .filter(|member| sender.is_suspect(member))
+        {
+            let call = || tokio::spawn(sender.clone().call(member.clone()));
+            calls.entry(member.id).or_insert_with(call);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Sender {
+    fn is_suspect(&self, member: &Member) -> bool {
+        member.id != self.node.header(0).member_id
+            && (has_started(member) || id::is_of_repair(member.id))
+            && !self.node.replacer().seems_intact(member.id)
+            // The list of a halted member is outdated.
+            && self.node.damage().is_none_or(|damage| damage.severity < Severity::Halted)
+    }
+
+    /// Returns an offer that only describes the cluster.
+    fn describe(&self, receiver: u64) -> OfferRequest {
+        let node = &self.node;
+        let (header, members, engine) =
+            (node.header(0), node.view().members(), node.store().engine());
+        OfferRequest {
+            cluster_id: header.cluster_id,
+            sender: header.member_id,
+            receiver,
+            members: members.iter().cloned().collect(),
+            removed: members.removed().collect(),
+            history: Some(node.replacer().history()),
+            state_bytes: engine.disk_bytes().min(node.store().logical_bytes()),
+            engine: engine.kind().name().to_owned(),
+            ..OfferRequest::default()
+        }
+    }
+
+    async fn call(self: Arc<Self>, member: Member) -> Option<()> {
+        let (node, replacer) = (&self.node, self.node.replacer());
+        // Most suspects are down, and need no survey. An emptied founder must hear of its cluster at once.
+        node.peer_query()
+            .offer_repair(&member, self.describe(member.id))
+            .await?;
+        let mut replacements = self.replacements.lock().await;
+        replacements.retain(|earlier| earlier.time.elapsed() < LIMIT_PERIOD);
+        let earlier = replacements
+            .iter()
+            .filter(|earlier| earlier.peer_urls == member.peer_urls)
+            .count();
+        let members = node.view().members();
+        let is_unchanged =
+            || node.view().members() == members && members.get(member.id) == Some(&member);
+        let survey = replacer.survey().await;
+        let mut offer = self.describe(member.id);
+        if !is_unchanged() {
+            return None;
+        }
+        let situation = Situation {
+            local: offer.sender,
+            leader: node.header(0).leader_id,
+            members: &offer.members,
+            survey: &survey,
+            restarting: replacements
+                .last()
+                .filter(|last| last.time.elapsed() < RESTART_TIMEOUT)
+                .map(|last| last.new_id),
+            is_auth_enabled: node.view().is_auth_enabled(),
+            has_peer_certificates: self.has_peer_certificates,
+        };
+        let term = situation.check(&member, earlier);
+        offer.obstacle = term
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        offer.is_settled = survey.leader_term.is_some() && !survey.has_removed_voter;
+        let new_id = node.peer_query().offer_repair(&member, offer).await?.new_id;
+        if id::is_of_repair(new_id)
+            && is_unchanged()
+            && replacer.replace(term.ok()?, &member, new_id).await
+        {
+            tracing::warn!(
+                peer_urls = ?member.peer_urls,
+                old_id = format_args!("{:x}", member.id),
+                new_id = format_args!("{new_id:x}"),
+                "replaced a member that repairs itself"
+            );
+            replacements.push(Replacement {
+                peer_urls: member.peer_urls,
+                new_id,
+                time: Instant::now(),
+            });
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,247 @@
+//! Runs a member, and waits for offers instead of ending if it needs a repair.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::http::StatusCode;
+use metastore_data_dir::{Location, replacement};
+use metastore_node::Node;
+use metastore_proto::peerpb::repair_server::{RepairServer, SERVICE_NAME};
+use tokio::time::sleep;
+
+use crate::cause::Cause;
+use crate::consent::{MAX_REPAIRS, OldMember, too_often};
+use crate::service::{Phase, Service, describe};
+use crate::{cleanup, id, offers, unix_time};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long an empty member waits for a former cluster before it founds one.
+const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
+/// A cluster that still lists the peer URLs calls within this time.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct Options {
+    /// As the flags name it, even if it contains an import.
+    pub location: Location,
+    pub peer_urls: Vec<String>,
+    /// Whether the member founds a cluster if it has no data.
+    pub is_founder: bool,
+    /// Whether the member verifies the certificates of all its peers.
+    pub has_peer_certificates: bool,
+}
+
+pub enum Outcome<T> {
+    /// The result of the member, or of its peer port.
+    Ended(T),
+    /// The data directory has other files. A new process must open them, because threads of this one may use the old paths.
+    Restart,
+}
+
+pub struct Repairer {
+    service: Arc<Service>,
+    is_founder: bool,
+    has_peer_certificates: bool,
+    has_new_files: bool,
+}
+
+impl Repairer {
+    /// Puts the files in place that the previous process has prepared, if any.
+    pub fn open(options: Options) -> anyhow::Result<Self> {
+        let old_files = replacement::finish(&options.location)?;
+        if let Some(path) = &old_files {
+            tracing::warn!(path = %path.display(), "moved the old files of this member; it joins with a new id");
+        }
+        Ok(Self {
+            service: Arc::new(Service::new(options.location, options.peer_urls)),
+            is_founder: options.is_founder,
+            has_peer_certificates: options.has_peer_certificates,
+            has_new_files: old_files.is_some(),
+        })
+    }
+
+    /// To be called when the member has started its node. Returns further routes for its peer port.
+    pub fn attach(&self, node: &Node) -> Router {
+        *self.service.phase.lock() = Phase::Running(node.clone());
+        tokio::spawn(offers::run(node.clone(), self.has_peer_certificates));
+        let cleanup = cleanup::run(node.clone(), self.service.clone(), self.has_new_files);
+        tokio::spawn(async move {
+            if let Err(error) = cleanup.await {
+                tracing::warn!(
+                    error = format_args!("{error:#}"),
+                    "failed to delete the files of earlier repairs"
+                );
+            }
+        });
+        self.routes()
+    }
+
+    fn routes(&self) -> Router {
+        let server = RepairServer::from_arc(self.service.clone());
+        Router::new().route_service(&format!("/{SERVICE_NAME}/Offer"), server)
+    }
+
+    /// Runs `member`, which must have stopped its node and closed its ports when it ends. While no node runs, `serve` has the
+    /// peer port; it returns only if the process must end.
+    pub async fn run<T, F: Future<Output = T>>(
+        &self,
+        member: impl Future<Output = T>,
+        cause_of: impl Fn(&T) -> Option<Cause>,
+        serve: impl Fn(Router) -> F,
+    ) -> anyhow::Result<Outcome<T>> {
+        let identity = tokio::select! {
+            biased;
+            identity = self.service.wait_replaced() => identity,
+            outcome = self.supervise(member, cause_of, &serve) => return outcome,
+            never = self.serve_without_files(&serve) => match never {},
+        };
+        let new_id = format!("{:x}", identity.member_id);
+        let stage = move |location: &Location| replacement::stage(location, &identity, unix_time());
+        self.service.with_directory(stage).await??;
+        tracing::warn!(
+            new_id,
+            "the leader has replaced this member; restarting with new files"
+        );
+        Ok(Outcome::Restart)
+    }
+
+    async fn supervise<T, F: Future<Output = T>>(
+        &self,
+        member: impl Future<Output = T>,
+        cause_of: impl Fn(&T) -> Option<Cause>,
+        serve: &impl Fn(Router) -> F,
+    ) -> anyhow::Result<Outcome<T>> {
+        let service = &self.service;
+        let is_new = |waited| waited > FOUNDER_TIMEOUT && !service.was_called.load(Relaxed);
+        if self.is_founder
+            && replacement::is_blank(&service.location)
+            && let Some(outcome) = self.wait(OldMember::default(), is_new, serve).await?
+        {
+            return Ok(outcome);
+        }
+        let ended = member.await;
+        let mut cause = cause_of(&ended);
+        let mut old = OldMember::default();
+        match service.node() {
+            Some(node) if is_unused_founder(&node) => {
+                node.replacer().record_without_writes()?;
+                cause = Some(Cause::Files);
+            }
+            Some(node) => {
+                old = describe(&node);
+                service
+                    .is_expected
+                    .fetch_or(has_successor(&node, &service.peer_urls), Relaxed);
+            }
+            None => {}
+        }
+        let Some(cause) = cause else {
+            return Ok(Outcome::Ended(ended));
+        };
+        if service.count_recent_repairs().await? >= MAX_REPAIRS {
+            service.log_refusal(&too_often());
+            return Ok(Outcome::Ended(ended));
+        }
+        let is_over = |waited| {
+            cause == Cause::Rejected && waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed)
+        };
+        Ok(self
+            .wait(old, is_over, serve)
+            .await?
+            .unwrap_or(Outcome::Ended(ended)))
+    }
+
+    /// Takes the peer port of a node whose files are gone. Its process may have the last copy, so no error ends it.
+    async fn serve_without_files<T, F: Future<Output = T>>(
+        &self,
+        serve: &impl Fn(Router) -> F,
+    ) -> Infallible {
+        let needs_port = |node: &Node| node.is_serving_without_files() && !node.is_last_copy();
+        let old = loop {
+            sleep(2 * POLL_INTERVAL).await;
+            if let Some(node) = self.service.node().filter(needs_port) {
+                break describe(&node);
+            }
+        };
+        loop {
+            if !matches!(
+                self.wait(old.clone(), |_| false, serve).await,
+                Ok(Some(Outcome::Restart))
+            ) {
+                sleep(OFFER_TIMEOUT).await;
+                self.service
+                    .log_wait("the peer port cannot be opened; are its certificates gone?");
+            }
+        }
+    }
+
+    /// Answers offers until other files appear. Returns none when the time that it has waited `is_over`.
+    async fn wait<T, F: Future<Output = T>>(
+        &self,
+        old: OldMember,
+        is_over: impl Fn(Duration) -> bool,
+        serve: &impl Fn(Router) -> F,
+    ) -> anyhow::Result<Option<Outcome<T>>> {
+        let service = &self.service;
+        *service.phase.lock() = Phase::Unknown;
+        let inode = replacement::member_inode(&service.location);
+        let old = self.inspect(old).await?;
+        *service.phase.lock() = Phase::Stopped(old, inode);
+        // Followers replace a leader sooner if its port refuses their connections.
+        sleep(POLL_INTERVAL).await;
+        let since = Instant::now();
+        let watch = async {
+            while !is_over(since.elapsed()) {
+                if replacement::member_inode(&service.location) != inode {
+                    tracing::info!("the data directory has other files now");
+                    return Some(Outcome::Restart);
+                }
+                if since.elapsed() > OFFER_TIMEOUT && service.is_silent() {
+                    service.log_wait("no other member calls: they are down, lack --auto-repair, or do not list this member");
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+            None
+        };
+        let routes = self
+            .routes()
+            .fallback(async || StatusCode::SERVICE_UNAVAILABLE);
+        let outcome = tokio::select! {
+            biased;
+            ended = serve(routes) => Some(Outcome::Ended(ended)),
+            outcome = watch => outcome,
+        };
+        *service.phase.lock() = Phase::Unknown;
+        Ok(outcome)
+    }
+
+    /// Adds what the files still tell.
+    async fn inspect(&self, mut old: OldMember) -> anyhow::Result<OldMember> {
+        let (identity, history) = self.service.with_directory(replacement::inspect).await?;
+        old.ids = identity
+            .map(|identity| (identity.cluster_id, identity.member_id))
+            .or(old.ids);
+        old.histories.push(history);
+        Ok(old)
+    }
+}
+
+/// Returns whether a stopped member had founded its cluster a second time, and no client has changed it.
+fn is_unused_founder(node: &Node) -> bool {
+    let view = node.view();
+    node.replacer().has_other_history()
+        && view.members().len() == 1
+        && node.store().revision() == 1
+        && view.lease_count() == 0
+        && view.auth().users().count() + view.auth().roles().count() == 0
+}
+
+/// Returns whether a member has applied its own replacement.
+fn has_successor(node: &Node, peer_urls: &[String]) -> bool {
+    let (own_id, members) = (node.header(0).member_id, node.view().members());
+    members.iter().any(|member| {
+        member.id != own_id && id::is_of_repair(member.id) && member.peer_urls == peer_urls
+    })
+}

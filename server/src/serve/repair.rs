@@ -1,0 +1,89 @@
+//! Runs a member with `--auto-repair`.
+
+use std::time::Duration;
+
+use axum::Router;
+use futures::FutureExt;
+use futures::future::join_all;
+use metastore_repair::{Cause, Options, Outcome, Repairer};
+use metastore_transport::listen::{self, BoundListener};
+use metastore_transport::url::{self, Url};
+
+use super::{ExitReason, corruption, peer_port, run_member, server_tls, with_causes};
+use crate::config::{ClusterState, Config};
+use crate::file_budget::FileBudget;
+use crate::init_daemon;
+use crate::signal::Signals;
+
+/// The tasks of a stopped node close its ports a little later.
+const BIND_ATTEMPTS: usize = 50;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(20);
+
+pub(super) async fn run(
+    config: Config,
+    files: FileBudget,
+    signals: &Signals,
+) -> anyhow::Result<ExitReason> {
+    let options = Options {
+        location: config.data.location.clone(),
+        peer_urls: url::to_strings(&config.advertise.peer),
+        is_founder: matches!(config.cluster.state, ClusterState::New),
+        has_peer_certificates: config.peer_tls.trusted_ca_file.is_some()
+            && config.listen.peer.iter().all(Url::is_secure),
+    };
+    let repairer = Repairer::open(options).map_err(with_causes)?;
+    let member = run_member(config.clone(), files.clone(), signals, Some(&repairer));
+    let cause_of = |ended: &anyhow::Result<ExitReason>| match ended {
+        Ok(ExitReason::Removed) => Some(Cause::Rejected),
+        Ok(_) => None,
+        Err(error) => corruption::repair_cause(error).inspect(|cause| {
+            corruption::log_repair(error, *cause, &config.data.location.directory)
+        }),
+    };
+    let serve = |router| serve_peers(&config, &files, signals, router);
+    match repairer
+        .run(Box::pin(member), cause_of, serve)
+        .await
+        .map_err(with_causes)?
+    {
+        Outcome::Ended(ended) => ended,
+        Outcome::Restart => Ok(signals
+            .received()
+            .now_or_never()
+            .map_or(ExitReason::Restart, ExitReason::Signal)),
+    }
+}
+
+/// Serves the peer ports without a node, until a signal arrives.
+async fn serve_peers(
+    config: &Config,
+    files: &FileBudget,
+    signals: &Signals,
+    router: Router,
+) -> anyhow::Result<ExitReason> {
+    let ports = bind(config).await?;
+    let fixtures = config.data.location.directory.join("fixtures/peer");
+    let tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &fixtures)?;
+    let serve = |port| peer_port::serve(port, tls.clone(), router.clone(), files.peers.clone());
+    let mut serving = join_all(ports.iter().map(serve));
+    loop {
+        init_daemon::notify_still_starting();
+        tokio::select! {
+            _ = &mut serving, if !ports.is_empty() => anyhow::bail!("the ports have closed"),
+            signal = signals.received() => return Ok(ExitReason::Signal(signal)),
+            () = tokio::time::sleep(NOTIFY_INTERVAL) => {}
+        }
+    }
+}
+
+async fn bind(config: &Config) -> Result<Vec<BoundListener>, listen::Error> {
+    let bind = || listen::bind_all(&config.listen.peer, config.listen.reuse_port);
+    for _ in 1..BIND_ATTEMPTS {
+        if let Ok(ports) = bind() {
+            return Ok(ports);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    bind()
+}
