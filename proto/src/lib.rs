@@ -27,6 +27,9 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 /// Length of the prefix of each gRPC message: whether it is compressed, and its length.
 pub const PREFIX_BYTES: usize = 5;
 
+/// The metadata with which a proxy tells a member to refuse the call while authentication is disabled.
+pub const REQUIRE_AUTH_KEY: &str = "x-metastore-require-auth";
+
 /// A stored key and its events.
 pub mod mvccpb {
     include!(concat!(env!("OUT_DIR"), "/mvccpb.rs"));

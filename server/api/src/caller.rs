@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
+use metastore_grpc::Code;
 use metastore_node::Node;
 use metastore_proto::commandpb::Caller;
 use metastore_state_machine::{self as state_machine, StateView};
@@ -25,6 +26,8 @@ pub(crate) struct Credentials {
     pub(crate) token: Option<HeaderValue>,
     /// The common name of the connection's verified client certificate.
     pub(crate) common_name: Option<Arc<str>>,
+    /// Whether only authentication protects the port of the client, so that the call is refused without it.
+    pub(crate) requires_auth: bool,
     pub(crate) connection: Arc<ConnectionState>,
 }
 
@@ -51,6 +54,32 @@ pub(crate) struct Authorizer {
 }
 
 impl Authorizer {
+    /// Rejects a call that requires authentication while that is disabled.
+    pub(crate) fn check_auth_enabled(&self, credentials: &Credentials) -> Result<(), RpcError> {
+        if credentials.requires_auth && !self.node.view().is_auth_enabled() {
+            // Not etcd's `authentication is not enabled`, after which clients continue without a token.
+            let text = "metastore: this port refuses clients while authentication is disabled";
+            return Err(RpcError::new(Code::FailedPrecondition, text));
+        }
+        Ok(())
+    }
+
+    /// Resolves when [`Self::check_auth_enabled`] fails.
+    pub(crate) async fn wait_auth_disabled(&self, credentials: &Credentials) -> RpcError {
+        if !credentials.requires_auth {
+            return std::future::pending().await;
+        }
+        let mut changes = self.node.simple_tokens().subscribe_auth_changes();
+        loop {
+            if let Err(rpc_error) = self.check_auth_enabled(credentials) {
+                return rpc_error;
+            }
+            if changes.changed().await.is_err() {
+                return error::STOPPED;
+            }
+        }
+    }
+
     /// Returns the user for a command, or None if authentication is disabled or there are no credentials.
     pub(crate) async fn caller(
         &self,

@@ -186,6 +186,7 @@ impl Interceptor {
             credentials: Credentials {
                 token: metadata.token.cloned(),
                 common_name: client.filter(|_| !metadata.from_gateway).cloned(),
+                requires_auth: metadata.requires_auth,
                 connection: connection.clone(),
             },
             encoding: metadata.encoding,
@@ -235,6 +236,7 @@ impl Interceptor {
         slow_log: &mut SlowRequestGuard<'_>,
     ) -> LargeReply {
         let message = message.await?;
+        self.authorizer.check_auth_enabled(credentials)?;
         slow_log.set_request(&message);
         let counters = self.metrics.method(method);
         counters.received(message.len());
@@ -265,6 +267,7 @@ impl Interceptor {
         let result = tokio::select! {
             biased;
             () = self.stopping.cancelled(), if is_endless => Err(error::STOPPED),
+            rpc_error = self.authorizer.wait_auth_disabled(&call_metadata.credentials) => Err(rpc_error),
             rpc_error = self.wait_unavailable(method, call_metadata.requires_leader) => Err(rpc_error),
             () = wait_timeout(call_metadata.timeout, request_metrics.since()) => Err(error::CONTEXT_DEADLINE_EXCEEDED),
             result = stream => result,

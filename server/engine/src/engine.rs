@@ -105,6 +105,16 @@ pub struct ReclaimProgress {
     pub total: u64,
 }
 
+/// The rows in the files of `Record`, including deleted ones whose space is not reclaimed yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoredRecords {
+    pub rows: u64,
+    /// Size of their values before compression.
+    pub value_bytes: u64,
+    /// Size of the files of all keyspaces.
+    pub file_bytes: u64,
+}
+
 /// An ordered key-value engine. Every call may block on disk I/O, so asynchronous tasks must not call it directly.
 pub trait Engine: ReadRows + Send + Sync + 'static {
     /// Applies `batch` atomically. Readers see the changes when it returns; they are durable after the next
@@ -168,6 +178,11 @@ pub trait Engine: ReadRows + Send + Sync + 'static {
 
     /// Returns the total size of the engine's files.
     fn disk_bytes(&self) -> u64;
+
+    /// Returns approximately what the files contain; `None` if that is unknown, or if each flush drops all deleted rows.
+    fn stored_records(&self) -> Option<StoredRecords> {
+        None
+    }
 
     /// Returns the bytes of memory that the engine uses.
     fn memory_bytes(&self) -> u64;

@@ -22,6 +22,7 @@ pub use batch::{Batch, Operation, Operations};
 pub use directory::{parent_directory, replace_file, sync_parent};
 pub use engine::{
     Engine, EngineSnapshot, Kind, Options, ReadRows, ReclaimProgress, RowVisitor, SalvagedRows,
+    StoredRecords,
 };
 pub use error::Error;
 pub use keyspace::Keyspace;

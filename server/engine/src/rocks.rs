@@ -31,7 +31,7 @@ use crate::batch::Operation;
 use crate::directory::{self, Directory};
 use crate::{
     Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, Options, ReadRows, ReclaimProgress,
-    RowVisitor,
+    RowVisitor, StoredRecords,
 };
 use parts::Parts;
 use read::{RocksReader, RocksSnapshot};
@@ -54,6 +54,8 @@ pub(crate) struct RocksEngine {
     waited_nanos: AtomicU64,
     merger: SstMerger,
     parts: Parts,
+    /// The last result of [`Engine::stored_records`].
+    stored_records: Mutex<StoredRecords>,
     is_abandoned: AtomicBool,
 }
 
@@ -106,6 +108,7 @@ impl RocksEngine {
             waited_nanos: AtomicU64::new(0),
             merger,
             parts: Parts::default(),
+            stored_records: Mutex::default(),
             is_abandoned: AtomicBool::new(false),
         })
     }
@@ -346,6 +349,16 @@ impl Engine for RocksEngine {
     fn disk_bytes(&self) -> u64 {
         directory::file_bytes(self.database.directory.path())
             + directory::file_bytes(self.db().path())
+    }
+
+    fn stored_records(&self) -> Option<StoredRecords> {
+        let file_bytes = self.sum(properties::LIVE_SST_FILES_SIZE);
+        let mut last = self.stored_records.lock();
+        // RocksDB reads from each file that is not open, so a large database must be measured rarely.
+        if file_bytes.abs_diff(last.file_bytes) > file_bytes / 100 {
+            *last = reclaim::measure_records(self.db(), file_bytes)?;
+        }
+        Some(*last)
     }
 
     fn memory_bytes(&self) -> u64 {

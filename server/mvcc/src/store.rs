@@ -18,6 +18,7 @@ use crate::read::count::count_from_index;
 use crate::revision_pins::{CompactionWaiter, Pin};
 use crate::shared::StoreInner;
 use crate::shared::open_snapshots::Retention;
+use crate::size::reclaimable_bytes;
 use crate::system_rows::scan_prefix;
 use crate::{
     Error, Event, EventLimits, Events, HashKv, Health, IndexSize, PrevKv, Query, RangeCursor,
@@ -355,6 +356,7 @@ impl Collect for Store {
         let shared = self.slot.load_full();
         shared.metrics.collect_metrics(scrape);
         let (engine, persister) = (&shared.engine, shared.persister.counts());
+        let stored = engine.stored_records().unwrap_or_default();
         let size = self.logical_bytes();
         let cached_bytes = shared.index.read().cached_bytes();
         report! { scrape,
@@ -375,6 +377,7 @@ impl Collect for Store {
             Counter "metastore_store_engine_reads_total" = shared.engine_reads.load(Ordering::Relaxed), "Values that were read from the storage engine.";
 
             Gauge "metastore_engine_disk_bytes" = engine.disk_bytes(), "Bytes of the storage engine's files.";
+            Gauge "metastore_engine_reclaimable_bytes" = reclaimable_bytes(stored, size), "Estimated bytes of the storage engine's files that a defragmentation frees.";
             Gauge "metastore_engine_memory_bytes" = engine.memory_bytes(), "Bytes of memory that the storage engine holds.";
             Counter "metastore_engine_write_stalls_total" = engine.stalls(), "How often the storage engine slowed or stopped writes because it fell behind.";
             Counter "metastore_engine_write_stall_seconds_total" = engine.stall_time(), "Seconds for which the storage engine slowed or stopped writes because it fell behind.";

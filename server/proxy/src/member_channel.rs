@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use metastore_proto::REQUIRE_AUTH_KEY;
 use metastore_transport::stream::Stream;
 use metastore_transport::tls::PeerClientTls;
 use metastore_transport::url::{self, Url};
@@ -45,6 +46,8 @@ pub struct MemberAccess {
     pub keepalive_timeout: Duration,
     /// Whether pings are sent while no request is in progress.
     pub pings_while_idle: bool,
+    /// Whether members must refuse all calls while authentication is disabled. etcd and earlier versions ignore this.
+    pub requires_auth: bool,
 }
 
 /// A channel to the members. A clone is another handle.
@@ -118,6 +121,10 @@ impl MemberChannel {
     }
 
     async fn send(self, mut request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+        if self.members.access.requires_auth {
+            let value = http::HeaderValue::from_static("true");
+            request.headers_mut().insert(REQUIRE_AUTH_KEY, value);
+        }
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let (member, stream) = self.reserve_stream(deadline).await?;

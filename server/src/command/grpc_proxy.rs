@@ -169,6 +169,7 @@ async fn options(start: &Start) -> anyhow::Result<Options> {
                 .positive()
                 .unwrap_or(DEFAULT_PING_TIMEOUT),
             pings_while_idle: start.permit_without_stream,
+            requires_auth: start.require_auth,
         },
         sync_interval: start.endpoints_auto_sync_interval.positive(),
         namespace: start.namespace.clone(),

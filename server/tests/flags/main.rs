@@ -4,7 +4,9 @@
 mod auth;
 mod cluster;
 mod disk;
+mod password_port;
 mod profiles;
+mod reclaimable;
 mod requests;
 mod secrets;
 mod tls;

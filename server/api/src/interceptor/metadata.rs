@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
 use metastore_grpc::{Encoding, parse_timeout};
+use metastore_proto::REQUIRE_AUTH_KEY;
 
 use crate::error::{self, RpcError};
 
@@ -14,6 +15,8 @@ pub(crate) struct Metadata<'a> {
     pub(crate) timeout: Option<Duration>,
     /// `hasleader: true`: reject requests and cancel streams while there is no leader.
     pub(crate) requires_leader: bool,
+    /// [`REQUIRE_AUTH_KEY`]: the same while authentication is disabled.
+    pub(crate) requires_auth: bool,
     /// `client-api-version`: the version of the client, `unknown` if missing.
     pub(crate) client_version: &'a str,
     /// `token`, or else `authorization`: identifies the user (`server/auth/store.go` AuthInfoFromCtx).
@@ -31,6 +34,7 @@ impl<'a> Metadata<'a> {
         let mut metadata = Self {
             timeout: None,
             requires_leader: false,
+            requires_auth: false,
             client_version: "unknown",
             token: None,
             encoding: Encoding::Identity,
@@ -43,6 +47,7 @@ impl<'a> Metadata<'a> {
                 "grpc-timeout" => metadata.timeout = Some(parse_timeout(value.as_bytes())?),
                 "grpc-encoding" => metadata.encoding = Encoding::parse(value)?,
                 "hasleader" => metadata.requires_leader = value == "true",
+                REQUIRE_AUTH_KEY => metadata.requires_auth = true,
                 "client-api-version" => metadata.client_version = text(value)?,
                 "token" => metadata.token = metadata.token.or(Some(value)),
                 "grpcgateway-accept" => metadata.from_gateway = true,

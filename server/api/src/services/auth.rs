@@ -351,6 +351,7 @@ impl AuthService {
         let anonymous = Credentials {
             token: None,
             common_name: None,
+            requires_auth: false,
             connection: credentials.connection.clone(),
         };
         let applied = self.proposer.propose(&anonymous, request, 0).await?;

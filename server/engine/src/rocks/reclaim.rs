@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile, properties};
 
 use super::{column_family, column_family_name, storage_error};
-use crate::{Error, Keyspace, ReclaimProgress};
+use crate::{Error, Keyspace, ReclaimProgress, StoredRecords};
 
 /// Total size of the SST files in one key range.
 const RANGE_BYTES: usize = 64 << 20;
@@ -61,6 +61,23 @@ pub(super) fn reclaim(
         }
     }
     Ok(())
+}
+
+/// Reads the sums of the files' properties: `# entries=7; # deletions=2; raw value size=512; …`.
+pub(super) fn measure_records(db: &DB, file_bytes: u64) -> Option<StoredRecords> {
+    let family = column_family(db, Keyspace::Record);
+    let text = db
+        .property_value_cf(family, properties::AGGREGATED_TABLE_PROPERTIES)
+        .ok()??;
+    let number = |name: &str| -> Option<u64> {
+        let value = text.split("; ").find_map(|part| part.strip_prefix(name));
+        value?.parse().ok()
+    };
+    Some(StoredRecords {
+        rows: number("# entries=")?.saturating_sub(number("# deletions=")?),
+        value_bytes: number("raw value size=")?,
+        file_bytes,
+    })
 }
 
 /// Returns whether there are so many tombstones that their rows should be deleted now. RocksDB alone would wait too

@@ -59,6 +59,9 @@ pub(in crate::command) struct Start {
     /// Prefix that is added to all keys.
     #[arg(long, default_value = "")]
     pub(super) namespace: String,
+    /// Refuse clients while authentication is disabled. Only for the operator's password port, whose member has the same version.
+    #[arg(long, env = "METASTORE_PROXY_REQUIRE_AUTH", hide = true)]
+    pub(super) require_auth: bool,
     /// Serve profiles of the process under /debug/pprof/.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     pub(super) enable_pprof: bool,
