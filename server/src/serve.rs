@@ -38,6 +38,7 @@ use crate::signal::{self, Signal, Signals};
 use client_ports::{BoundPorts, client_urls, serve_clients, tokens};
 pub use corruption::EXIT_DATA_CORRUPT;
 use node_options::node_options;
+pub(crate) use switch::try_forwarding;
 
 /// The message of a removed member (etcd: `applyEntries` in `server/etcdserver/server.go`).
 const MEMBER_REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
@@ -161,7 +162,10 @@ async fn run_member(
         Some(directory) => etcd_import::start(directory).map_err(with_causes)?,
         None => switch::check_founder(&config, &dialer, &peers, peer_tls.as_ref(), &files).await?,
     }
-    let node = start_node(&config, &data, dialer, &files).await?;
+    let node = match start_node(&config, &data, dialer.clone(), &files).await {
+        Ok(node) => node,
+        Err(error) => return Err(switch::reject_join_of_etcd(&config, &dialer, data, error).await),
+    };
     let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), repairer, &files);
     let (name, stop) = (config.name.clone(), CancellationToken::new());
     let (served_node, served_stop) = (node.clone(), stop.clone());

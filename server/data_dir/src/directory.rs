@@ -16,6 +16,7 @@ pub(crate) mod import_layout;
 mod log_path;
 mod marker;
 pub(crate) mod staging;
+mod unused;
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;

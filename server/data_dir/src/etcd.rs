@@ -175,6 +175,7 @@ impl EtcdDirectory {
                 self.layout.member.display()
             );
         }
+        DataDirectory::remove_if_unused(&self.layout.data_dir)?;
         let removed = waiting::remove_discarded(&self.layout).and(self.layout.remove_leftovers());
         removed.context("delete what an earlier import has left")?;
         // `start` reports an error.

@@ -40,6 +40,14 @@ pub struct RaftLog {
     entries: Vec<RaftEntry>,
 }
 
+fn missing_ids(directory: &Path) -> Error {
+    Error::Corrupt {
+        path: directory.to_owned(),
+        offset: 0,
+        reason: "the ids of the cluster and the member are missing".to_owned(),
+    }
+}
+
 impl RaftLog {
     /// Reads the entries from `index` on, and all changes of the members. A database that includes the log up to this
     /// index exists.
@@ -60,11 +68,7 @@ impl RaftLog {
             (offset, is_torn) = (reader.offset(), reader.is_torn());
         }
         let segment = segments.last().map(|segment| segment.name.clone());
-        let metadata = content.metadata.ok_or_else(|| Error::Corrupt {
-            path: directory.to_owned(),
-            offset: 0,
-            reason: "the ids of the cluster and the member are missing".to_owned(),
-        })?;
+        let metadata = content.metadata.ok_or_else(|| missing_ids(directory))?;
         Ok(Self {
             cluster_id: metadata.cluster_id,
             member_id: metadata.member_id,
@@ -79,6 +83,25 @@ impl RaftLog {
             configurations: content.configurations,
             entries: content.entries,
         })
+    }
+
+    /// Reads only the ids of the cluster and the member, with which each segment begins. etcd may be running.
+    ///
+    /// # Errors
+    /// The log is missing or corrupt.
+    pub fn read_ids(directory: &Path) -> Result<(u64, u64), Error> {
+        let segments = select_segments(directory, u64::MAX)?;
+        let last = segments.last().ok_or_else(|| missing_ids(directory))?;
+        let mut reader = SegmentReader::open(last.path(directory), true)?;
+        let (mut content, mut crc) = (LogContent::default(), 0);
+        while let Some(record) = reader.next_record(&mut crc)? {
+            let result = content.add(&record, u64::MAX, &mut crc);
+            result.map_err(|reason| reader.corrupt(reason))?;
+            if let Some(metadata) = content.metadata {
+                return Ok((metadata.cluster_id, metadata.member_id));
+            }
+        }
+        Err(missing_ids(directory))
     }
 
     /// Returns the position of the newest snapshot. As in etcd, snapshots after the committed index do not count.

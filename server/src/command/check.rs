@@ -32,7 +32,8 @@ const KEY_TTL_SECONDS: i64 = 60;
 pub(super) struct Arguments {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The data directory of an etcd, which may be running. Checks its version, its flags and the disk space, and changes nothing.
+    /// The data directory of an etcd, which may be running. Checks its version, its flags and the disk space, tries to
+    /// reach the other members as the switched one will, and changes nothing.
     #[arg(long, conflicts_with = "from")]
     data_dir: Option<PathBuf>,
     /// The flags of that etcd. By default, those of the process that runs on the directory.

@@ -5,6 +5,7 @@ mod port;
 mod profile_pages;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::{fs, io};
 
 use anyhow::Context;
@@ -63,7 +64,7 @@ fn serve(start: &Start) -> anyhow::Result<()> {
             "http"
         };
         let url = Url::parse(&format!("{scheme}://{}", start.listen_addr))?;
-        let tls = listener_tls(start, &url)?;
+        let tls = listener_tls(start, &url)?.map(Arc::new);
         let listeners = listen::bind_all(&[url], false)?;
         let page_listeners = match start.metrics_addr.as_str() {
             "" => Vec::new(),
@@ -73,7 +74,7 @@ fn serve(start: &Start) -> anyhow::Result<()> {
         let stop = CancellationToken::new();
         let limit = proxy_clients(limit);
         let port = |listener: BoundListener, router| Port {
-            tls: tls.clone().filter(|_| listener.accepts_tls()),
+            tls: tls.clone(),
             listener,
             router,
             limit: limit.clone(),

@@ -2,7 +2,6 @@
 
 mod usage;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,24 +11,20 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use metastore_node::Node;
 use metastore_switch::Member;
+use metastore_transport::accept::Acceptor;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::http2::{FlowControl, ListenerSettings};
 use metastore_transport::listen::BoundListener;
-use metastore_transport::stream::{Stream, starts_with_tls};
-use metastore_transport::tls::ServerTls;
+use metastore_transport::tls::{EndpointKind, ServerTls};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::JoinSet;
 
 use usage::Usage;
 
-/// Timeout for the headers of a later request over HTTP/1.1, as in etcd.
-const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
 const HTTP2_SETTINGS: ListenerSettings = ListenerSettings {
     flow_control: FlowControl::PEER_REQUESTS,
     max_concurrent_streams: 200,
@@ -83,30 +78,25 @@ fn version_response(node: &Node) -> Response {
 
 /// Serves one listener until the future is dropped, which closes its connections.
 pub(super) async fn serve(
-    port: &BoundListener,
+    listener: &BoundListener,
     tls: Option<Arc<ServerTls>>,
     router: Router,
     limit: Arc<ConnectionLimit>,
 ) {
-    let tls = tls.filter(|_| port.accepts_tls());
-    let is_shared = port.accepts_tls() && port.accepts_plaintext();
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = limit.accept(|context| port.poll_accept(context)).await;
-        let remote = accepted.get_ref().1;
-        let stream = accepted.map(|(stream, _)| stream);
-        let (tls, router, usage) = (tls.clone(), router.clone(), Arc::new(Usage::default()));
-        let served_connection = serve_until_closed(limit.clone(), usage.clone(), async move {
-            let is_plaintext = match stream.get_ref() {
-                Stream::Tcp(stream) if is_shared => !starts_with_tls(stream).await.unwrap_or(false),
-                _ => false,
-            };
-            let tls = tls.filter(|_| !is_plaintext);
-            connection(stream, remote, tls, router, usage).await;
-        });
-        while connections.try_join_next().is_some() {}
-        connections.spawn(served_connection);
-    }
+    let acceptor = Acceptor {
+        listener,
+        tls,
+        limit,
+    };
+    let serving = acceptor.serve(|connection| {
+        let (router, usage) = (router.clone(), Arc::new(Usage::default()));
+        serve_until_closed(acceptor.limit.clone(), usage.clone(), async move {
+            if let Ok(stream) = connection.handshake(EndpointKind::Peer).await {
+                serve_http(stream, router, usage).await;
+            }
+        })
+    });
+    serving.await;
 }
 
 /// Serves a connection until it ends or has to be closed.
@@ -123,26 +113,6 @@ async fn serve_until_closed(
     }
 }
 
-async fn connection<S>(
-    stream: S,
-    remote: SocketAddr,
-    tls: Option<Arc<ServerTls>>,
-    router: Router,
-    usage: Arc<Usage>,
-) where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    match tls {
-        // The TLS code has already logged the rejection.
-        Some(tls) => {
-            if let Ok(stream) = tls.accept_peer(stream, remote).await {
-                serve_http(stream, router, usage).await;
-            }
-        }
-        None => serve_http(stream, router, usage).await,
-    }
-}
-
 async fn serve_http<S>(stream: S, router: Router, usage: Arc<Usage>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -152,13 +122,8 @@ where
         usage.record(request.headers());
         routes.call(request)
     });
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_READ_TIMEOUT);
-    HTTP2_SETTINGS.apply(&mut builder);
-    let result = builder
+    let result = HTTP2_SETTINGS
+        .server()
         .serve_connection_with_upgrades(TokioIo::new(stream), service)
         .await;
     if let Err(error) = result {
@@ -173,6 +138,7 @@ mod tests {
     use futures::FutureExt;
     use metastore_proto::peerpb::SENDER_KEY;
     use metastore_transport::connection_limit::Limited;
+    use metastore_transport::http2::HEADER_READ_TIMEOUT;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
     use tokio::time::Instant;
 

@@ -8,20 +8,23 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::StatusCode;
 use futures::future::{join, join_all};
-use metastore_data_dir::Identity;
 use metastore_data_dir::etcd::EtcdDirectory;
+use metastore_data_dir::{DataDirectory, Identity};
 use metastore_switch::decision::Outcome;
 use metastore_switch::{
-    ClientPort, Member, Options, PortRole, WaitObserver, WaitRecord, WaitingMember,
-    find_former_cluster,
+    ExpectedCertificate, Member, Options, PortRole, TrialOutcome, WaitObserver, WaitRecord,
+    WaitingMember, find_etcd_cluster, find_former_cluster,
 };
+use metastore_transport::accept::Acceptor;
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::http2::{FlowControl, ListenerSettings};
 use metastore_transport::listen::BoundListener;
 use metastore_transport::tls::{PeerClientTls, ServerTls, TlsOptions};
+use metastore_transport::url::Url;
 
-use super::client_ports::{BoundPorts, connections};
-use super::{ExitReason, node_options, peer_port};
+use super::client_ports::{BoundPorts, client_urls, connections};
+use super::joining::JoinError;
+use super::{ExitReason, identity, node_options, peer_port};
 use crate::config::{ClusterState, Config};
 use crate::file_budget::{FileBudget, proxy_clients};
 use crate::{init_daemon, process};
@@ -125,6 +128,33 @@ pub(super) async fn check_founder(
     Ok(())
 }
 
+/// Returns the error of a failed start. If the member has tried to join etcd, the error says so, and the directory is left to
+/// etcd.
+pub(super) async fn reject_join_of_etcd(
+    config: &Config,
+    dialer: &Dialer,
+    data: DataDirectory,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    let Some(identity::Error::Joining(JoinError::NoResponse)) = error.downcast_ref() else {
+        return error;
+    };
+    let members = config.members_of_new_cluster().unwrap_or_default();
+    let others = members.iter().filter(|(name, _)| **name != config.name);
+    let urls: Vec<_> = others.flat_map(|(_, urls)| urls).map(Url::as_str).collect();
+    let Some(url) = find_etcd_cluster(dialer, &urls).await else {
+        return error;
+    };
+    drop(data);
+    if let Err(error) = DataDirectory::remove_if_unused(&config.data.location.directory) {
+        tracing::warn!(%error, "failed to empty the data directory; a later import does that");
+    }
+    anyhow::anyhow!(
+        "the cluster at {url} runs etcd, which MetaStore cannot join: start this member as etcd and switch it with the \
+         others, or switch a majority of them first"
+    )
+}
+
 async fn serve_and_wait(
     config: &Config,
     record: WaitRecord,
@@ -135,12 +165,13 @@ async fn serve_and_wait(
     tracing::info!(
         "waiting until a majority of the members runs MetaStore; until then this member can return to etcd"
     );
-    let member = WaitingMember::new(record, options(config, ports.client_tls.is_some())?);
+    let options = options(config)?;
+    let client_limit = options.client_limit.clone();
+    let member = WaitingMember::new(record, options);
     let serve_peers = ports.peers.iter().map(|port| {
         let (tls, limit) = (ports.peer_tls.clone(), files.peers.clone());
         peer_port::serve(port, tls, member.peer_routes(), limit)
     });
-    let client_limit = proxy_clients(process::file_limit());
     let client_ports = [
         (&ports.clients.client, PortRole::Clients, &client_limit),
         (&ports.clients.client_http, PortRole::Probes, &client_limit),
@@ -149,12 +180,12 @@ async fn serve_and_wait(
     let mut serve_clients = Vec::new();
     for (listeners, role, limit) in client_ports {
         serve_clients.extend(listeners.iter().map(|listener| {
-            member.serve(ClientPort {
+            let port = Acceptor {
                 listener,
-                role,
                 tls: ports.client_tls.clone(),
                 limit: limit.clone(),
-            })
+            };
+            member.serve(port, role)
         }));
     }
     let mut observer = Observer(directory);
@@ -165,18 +196,46 @@ async fn serve_and_wait(
     }
 }
 
-fn options(config: &Config, has_tls: bool) -> anyhow::Result<Options> {
-    // The allowed names are those of clients, not of the members that this one connects to.
-    let tls = TlsOptions {
-        allowed_cns: Vec::new(),
-        allowed_hostnames: Vec::new(),
+/// Tries what the member would do after an import with this record.
+pub(crate) async fn try_forwarding(
+    config: &Config,
+    record: WaitRecord,
+) -> anyhow::Result<TrialOutcome> {
+    let urls = config.advertise.client.iter().chain(&config.listen.client);
+    let urls = urls.filter(|url| url.is_secure());
+    let hosts: Vec<_> = urls.map(|url| url.host().to_owned()).collect();
+    let unverified = TlsOptions {
+        insecure_skip_verify: true,
         ..config.client_tls.clone()
     };
+    let dialer = client_dialer(config, unverified)?;
+    // No client can verify a generated certificate.
+    let file = config.client_tls.cert_file.clone();
+    let expected = file.map(|file| ExpectedCertificate {
+        file,
+        hosts,
+        dialer,
+    });
+    let member = WaitingMember::new(record, options(config)?);
+    Ok(member.try_forwarding(expected.as_ref()).await?)
+}
+
+fn client_dialer(config: &Config, mut tls: TlsOptions) -> anyhow::Result<Dialer> {
+    // The allowed names are those of clients, not of the members that this one connects to.
+    tls.allowed_cns.clear();
+    tls.allowed_hostnames.clear();
+    let has_tls = client_urls(config).iter().any(Url::is_secure);
     let tls = has_tls.then(|| PeerClientTls::open(&tls)).transpose()?;
+    Ok(Dialer::new(tls, None, ETCD_TIMEOUTS))
+}
+
+fn options(config: &Config) -> anyhow::Result<Options> {
     let connections = connections(config);
     Ok(Options {
         peer_dialer: node_options::dialer(config)?,
-        client_dialer: Dialer::new(tls, None, ETCD_TIMEOUTS),
+        client_dialer: client_dialer(config, config.client_tls.clone())?,
+        client_urls: config.listen.client.clone(),
+        client_limit: proxy_clients(process::file_limit()),
         http2: ListenerSettings {
             flow_control: FlowControl::CLIENT_REQUESTS,
             max_concurrent_streams: connections.max_concurrent_streams,

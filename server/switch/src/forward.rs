@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use futures::{FutureExt, StreamExt};
 use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderName};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version};
 use http_body_util::{BodyExt, BodyStream, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
@@ -51,6 +51,7 @@ const IDENTIFYING_METHODS: [&str; 3] = [
     "/etcdserverpb.Cluster/MemberList",
 ];
 const MAX_IDENTIFYING_RESPONSE_BYTES: usize = 1 << 20;
+const NO_FILES: &str = "too many requests are being forwarded for the limit of open files";
 
 type ForwardError = Box<dyn Error + Send + Sync>;
 
@@ -132,8 +133,11 @@ async fn forward_http(
     transport: Transport,
     mut request: Request<Incoming>,
 ) -> Result<Response<Incoming>, ForwardError> {
-    let permit = member.http_connections.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| "too many requests are being forwarded")?;
+    // With HTTP/1.1 a client has one request at a time, whose connection has been counted with the client's.
+    let reserve = || member.options.client_limit.try_reserve().ok_or(NO_FILES);
+    let slot = (request.version() == Version::HTTP_2)
+        .then(reserve)
+        .transpose()?;
     let stream = member.connect(transport).await?;
     let path = request
         .uri()
@@ -144,7 +148,7 @@ async fn forward_http(
         request.headers_mut().remove(HOST);
         let (mut sender, connection) =
             http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
-        tokio::spawn(connection.map(|_| drop(permit)));
+        tokio::spawn(connection.map(|_| drop(slot)));
         return Ok(sender.send_request(request).await?);
     }
     let path = Uri::from(path.clone());
@@ -153,7 +157,7 @@ async fn forward_http(
         request.headers_mut().insert(HOST, host);
     }
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection.map(|_| drop(permit)));
+    tokio::spawn(connection.map(|_| drop(slot)));
     Ok(sender.send_request(request).await?)
 }
 

@@ -6,20 +6,29 @@ use metastore_transport::http_response::{PLAIN, document, http_error, plain};
 use metastore_transport::query;
 
 use crate::decision::tolerated_faults;
-use crate::state::ClusterView;
+use crate::state::WaitingMember;
 
 const NOT_READY: &str = "the member waits for a majority, and reaches no quorum of etcd";
 
-/// Responds if the endpoint is a local one. The member is alive while it runs, and ready while it can forward to a quorum.
-pub(crate) fn respond(view: &ClusterView, uri: &Uri) -> Option<Response<Body>> {
-    let is_ready = || view.can_forward() && tolerated_faults(&view.peers).is_some();
+/// Responds if the endpoint is a local one. The member is alive while it runs, and ready while it can forward the clients
+/// of all ports to a quorum.
+pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body>> {
+    let view = member.view.borrow();
+    let readiness = || {
+        tolerated_faults(&view.peers).ok_or(NOT_READY)?;
+        let routes = view.check_routes(&member.options.client_urls);
+        routes.map_err(|error| error.to_string())
+    };
+    let is_ready = || readiness().is_ok();
     let mut serializable = query::values(uri.query().unwrap_or_default(), "serializable");
     let is_serializable = serializable.next().is_some_and(|value| value == "true");
     let unavailable = |text: &str| http_error(StatusCode::SERVICE_UNAVAILABLE, text);
     Some(match uri.path().split('/').nth(1)? {
         "livez" => plain("ok\n".to_owned()),
-        "readyz" if is_ready() => plain("ok\n".to_owned()),
-        "readyz" => unavailable(NOT_READY),
+        "readyz" => match readiness() {
+            Ok(()) => plain("ok\n".to_owned()),
+            Err(reason) => unavailable(&reason),
+        },
         "health" if is_serializable || is_ready() => {
             document(PLAIN, r#"{"health":"true","reason":""}"#)
         }

@@ -9,6 +9,7 @@
 //!      └► decision
 //! client_port ─► health
 //!             └► forward ─► upstream ─► the client port of an etcd
+//! trial ─► one round of both, for `metastore check`
 //! ```
 
 mod client_port;
@@ -19,12 +20,15 @@ mod peer_routes;
 mod probe;
 mod record;
 mod state;
+mod trial;
 mod upstream;
 mod wait;
 
-pub use client_port::{ClientPort, PortRole};
+pub use client_port::PortRole;
 pub use peer_routes::started_routes;
-pub use probe::find_former_cluster;
+pub use probe::{find_etcd_cluster, find_former_cluster};
 pub use record::{Member, WaitRecord};
 pub use state::{Options, WaitingMember};
+pub use trial::{ExpectedCertificate, TrialError, TrialOutcome};
+pub use upstream::NoRoute;
 pub use wait::WaitObserver;

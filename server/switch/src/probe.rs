@@ -69,11 +69,23 @@ pub async fn find_former_cluster<'f>(
     join_all(probes).await.into_iter().flatten().next()
 }
 
+/// Returns one of these peer URLs at which etcd or a waiting member answers.
+pub async fn find_etcd_cluster<'u>(dialer: &Dialer, urls: &[&'u str]) -> Option<&'u str> {
+    let probes = urls.iter().map(|&url| async move {
+        let (_, peer) = probe_url(dialer, url).await?;
+        matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(url)
+    });
+    join_all(probes).await.into_iter().flatten().next()
+}
+
 /// Returns the id of the cluster at a URL, and what runs there.
+pub(crate) async fn try_probe_url(dialer: &Dialer, url: &str) -> Result<(u64, Peer), ProbeError> {
+    tokio::time::timeout(PROBE_TIMEOUT, identify(dialer, url)).await?
+}
+
 async fn probe_url(dialer: &Dialer, url: &str) -> Option<(u64, Peer)> {
-    let probed = tokio::time::timeout(PROBE_TIMEOUT, identify(dialer, url)).await;
-    probed
-        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+    try_probe_url(dialer, url)
+        .await
         .inspect_err(|error| tracing::debug!(url, %error, "failed to probe a member"))
         .ok()
 }

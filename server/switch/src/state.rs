@@ -3,21 +3,24 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use metastore_transport::connection_limit::ConnectionLimit;
 use metastore_transport::dial::Dialer;
 use metastore_transport::http2::ListenerSettings;
-use tokio::sync::{Semaphore, watch};
+use metastore_transport::url::Url;
+use tokio::sync::watch;
 
 use crate::decision::Peers;
 use crate::record::WaitRecord;
-
-/// Maximum number of forwarded requests other than gRPC. Each needs a connection to etcd.
-const MAX_HTTP_CONNECTIONS: usize = 256;
 
 pub struct Options {
     /// Connects to peer ports.
     pub peer_dialer: Dialer,
     /// Connects to the client ports of etcd, with the certificate of this member's client port.
     pub client_dialer: Dialer,
+    /// The URLs at which this member listens for clients.
+    pub client_urls: Vec<Url>,
+    /// The limit of those ports, which allows one connection to etcd for each client.
+    pub client_limit: Arc<ConnectionLimit>,
     pub http2: ListenerSettings,
     /// The name of the storage engine.
     pub engine: &'static str,
@@ -29,7 +32,6 @@ pub struct WaitingMember {
     pub(crate) view: watch::Sender<ClusterView>,
     /// The position of the etcd member that gets the next connection.
     pub(crate) next_upstream: AtomicUsize,
-    pub(crate) http_connections: Arc<Semaphore>,
 }
 
 /// What the last round of probes has found.
@@ -64,7 +66,6 @@ impl WaitingMember {
             options,
             view: watch::Sender::new(view),
             next_upstream: AtomicUsize::new(0),
-            http_connections: Arc::new(Semaphore::new(MAX_HTTP_CONNECTIONS)),
         })
     }
 

@@ -39,7 +39,41 @@ pub(crate) enum Transport {
 #[error("there is no connection available")]
 pub(crate) struct NoUpstream;
 
+/// The clients of a port cannot be forwarded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("clients of {port} cannot be forwarded: {reason}")]
+pub struct NoRoute {
+    port: String,
+    reason: &'static str,
+}
+
 impl ClusterView {
+    /// Returns an error unless there is an etcd member for the clients of each port.
+    pub(crate) fn check_routes(&self, ports: &[Url]) -> Result<(), NoRoute> {
+        let has_no_route = |port: &&Url| {
+            let transport = if port.is_secure() {
+                Transport::ClientTls
+            } else {
+                self.transport_for_plaintext()
+            };
+            self.upstreams(transport).is_empty()
+        };
+        let Some(port) = ports.iter().find(has_no_route) else {
+            return Ok(());
+        };
+        let reason = if !self.can_forward() {
+            "no other voter has an address of its own in --advertise-client-urls"
+        } else if port.is_secure() {
+            "the other voters advertise no client URL with TLS"
+        } else if self.access == AnonymousAccess::Denied {
+            "the other voters advertise only URLs with TLS, and authentication is enabled"
+        } else {
+            "the other voters advertise only URLs with TLS, at which this member cannot connect with its certificate and its CAs"
+        };
+        let port = port.to_string();
+        Err(NoRoute { port, reason })
+    }
+
     /// Returns the etcd members with their client URLs for a transport.
     pub(crate) fn upstreams(&self, transport: Transport) -> Vec<(Member, Url)> {
         let is_secure = transport != Transport::Plaintext;

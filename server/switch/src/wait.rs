@@ -3,12 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::decision::{Outcome, Peer, decide, members_of_etcd, tolerated_faults, updated_record};
+use metastore_transport::url::Url;
+use tonic::transport::Channel;
+
+use crate::decision::{
+    Outcome, Peer, Peers, decide, members_of_etcd, tolerated_faults, updated_record,
+};
 use crate::forward::check_anonymous_access;
 use crate::probe::probe_members;
 use crate::record::WaitRecord;
 use crate::state::{AnonymousAccess, ClusterView, WaitingMember};
-use crate::upstream::Transport;
+use crate::upstream::{NoRoute, Transport};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -27,6 +32,7 @@ pub trait WaitObserver {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Summary {
     can_forward: bool,
+    routes: Result<(), NoRoute>,
     tolerated_faults: Option<usize>,
     /// Whether there are ports with TLS whose connections pass unchanged.
     tls_passthrough: bool,
@@ -58,21 +64,8 @@ impl WaitingMember {
             if let Some(outcome) = decide(&record, &peers) {
                 return Ok(outcome);
             }
-            self.view.send_modify(|view| {
-                view.record = record;
-                view.peers = peers;
-            });
-            let checked = match self.access() {
-                AnonymousAccess::Denied => AnonymousAccess::Denied,
-                _ => check_anonymous_access(channel.clone()).await,
-            };
-            self.view.send_modify(|view| {
-                if checked != AnonymousAccess::Unknown {
-                    view.access = checked;
-                }
-                view.accepts_clients |= view.can_forward();
-            });
-            let summary = Summary::of(&self.view.borrow());
+            self.update_view(record, peers, channel.clone()).await;
+            let summary = Summary::of(&self.view.borrow(), &self.options.client_urls);
             if logged.as_ref() != Some(&summary) {
                 summary.log();
                 if summary.can_forward {
@@ -83,13 +76,32 @@ impl WaitingMember {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+
+    /// Publishes a round of probes. `channel` uses the certificate of this member.
+    pub(crate) async fn update_view(&self, record: WaitRecord, peers: Peers, channel: Channel) {
+        self.view.send_modify(|view| {
+            view.record = record;
+            view.peers = peers;
+        });
+        let checked = match self.access() {
+            AnonymousAccess::Denied => AnonymousAccess::Denied,
+            _ => check_anonymous_access(channel).await,
+        };
+        self.view.send_modify(|view| {
+            if checked != AnonymousAccess::Unknown {
+                view.access = checked;
+            }
+            view.accepts_clients |= view.can_forward();
+        });
+    }
 }
 
 impl Summary {
-    fn of(view: &ClusterView) -> Self {
+    fn of(view: &ClusterView, ports: &[Url]) -> Self {
         let has_tls = !view.upstreams(Transport::ClientTls).is_empty();
         let mut summary = Self {
             can_forward: view.can_forward(),
+            routes: view.check_routes(ports),
             tolerated_faults: tolerated_faults(&view.peers),
             tls_passthrough: has_tls && view.access != AnonymousAccess::Allowed,
             etcd: Vec::new(),
@@ -135,5 +147,8 @@ impl Summary {
             tls_passthrough = self.tls_passthrough,
             "{message}"
         );
+        if let (true, Err(error)) = (self.can_forward, &self.routes) {
+            tracing::warn!(%error, "a client port is not served; the member is not ready");
+        }
     }
 }

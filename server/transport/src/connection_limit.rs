@@ -106,11 +106,16 @@ impl ConnectionLimit {
         }
     }
 
+    /// Counts a further connection, unless the limit is reached.
+    pub fn try_reserve(self: &Arc<Self>) -> Option<Slot> {
+        let acquire = |semaphore: &Arc<Semaphore>| semaphore.clone().try_acquire_owned().ok();
+        let permit = acquire(&self.free).or_else(|| acquire(&self.spare))?;
+        Some(self.slot(permit))
+    }
+
     async fn reserve(self: &Arc<Self>) -> Slot {
-        for semaphore in [&self.free, &self.spare] {
-            if let Ok(permit) = semaphore.clone().try_acquire_owned() {
-                return self.slot(permit);
-            }
+        if let Some(slot) = self.try_reserve() {
+            return slot;
         }
         if self.last_wait.lock().replace(Instant::now()).is_none() {
             tracing::warn!(
@@ -144,7 +149,7 @@ fn is_lasting(error: &io::Error) -> bool {
 }
 
 /// One connection's share of the limit; released when dropped.
-struct Slot {
+pub struct Slot {
     permit: Option<OwnedSemaphorePermit>,
     limit: Arc<ConnectionLimit>,
 }

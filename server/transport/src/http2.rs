@@ -8,9 +8,12 @@ use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use http::{Request, Version};
-use hyper_util::rt::TokioTimer;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto;
 use tonic::transport::Endpoint;
+
+/// Timeout for the headers of a request over HTTP/1.1, as in etcd.
+pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Maximum size of the headers of a request or a response. Tokens can be long.
 const MAX_HEADER_LIST_BYTES: u32 = 256 << 10;
@@ -70,6 +73,17 @@ pub struct ListenerSettings {
 }
 
 impl ListenerSettings {
+    /// Returns a server of HTTP/1.1 and HTTP/2 for a connection of the listener.
+    pub fn server(&self) -> auto::Builder<TokioExecutor> {
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_READ_TIMEOUT);
+        self.apply(&mut builder);
+        builder
+    }
+
     /// Configures HTTP/2 for a connection of the listener.
     pub fn apply<E>(&self, builder: &mut auto::Builder<E>) {
         builder

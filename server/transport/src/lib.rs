@@ -4,6 +4,7 @@
 //! Guarantees that URLs, certificates and addresses are accepted or rejected as in etcd, with its messages. Does not
 //! depend on flags, nor on what is sent over a connection.
 
+pub mod accept;
 pub mod authority_filter;
 pub mod clean_path;
 pub mod connection_limit;

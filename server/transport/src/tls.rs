@@ -29,6 +29,8 @@ mod verify;
 
 pub use client::PeerClientTls;
 pub use error::{Error, handshake_text, with_handshake_text};
+pub use hostname::verify_same_hosts;
 pub use names::common_name;
 pub use options::{TlsOptions, Version};
-pub use server::ServerTls;
+pub(crate) use server::HANDSHAKE_TIMEOUT;
+pub use server::{EndpointKind, ServerTls};

@@ -191,7 +191,6 @@ fn wait_record(
     identity: &Identity,
     log: &ContinuedLog,
 ) -> Option<WaitRecord> {
-    let voters = cluster.members.iter().filter(|member| !member.is_learner);
     let mut commands = log
         .entries
         .iter()
@@ -203,15 +202,27 @@ fn wait_record(
         )
     };
     let record = WaitRecord {
-        cluster_id: identity.cluster_id,
-        member_id: identity.member_id,
-        applied_index: cluster.consistent_index,
-        voters: voters.map(|member| member.id).collect(),
         has_pending_change: commands.any(changes_voters),
-        members: cluster.members.iter().map(Into::into).collect(),
-        has_seen_etcd: false,
+        ..record_of_database(cluster, identity.cluster_id, identity.member_id)
     };
     (record.voters != BTreeSet::from([record.member_id])).then_some(record)
+}
+
+/// Returns that record as far as the database determines it.
+pub(super) fn record_of_database(
+    cluster: &EtcdCluster,
+    cluster_id: u64,
+    member_id: u64,
+) -> WaitRecord {
+    let voters = cluster.members.iter().filter(|member| !member.is_learner);
+    WaitRecord {
+        cluster_id,
+        member_id,
+        applied_index: cluster.consistent_index,
+        voters: voters.map(|member| member.id).collect(),
+        members: cluster.members.iter().map(Into::into).collect(),
+        ..WaitRecord::default()
+    }
 }
 
 /// Opens a database of etcd, and reads what it contains about the cluster.

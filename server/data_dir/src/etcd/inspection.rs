@@ -6,10 +6,12 @@ use std::path::Path;
 use std::{fs, iter};
 
 use anyhow::Context;
+use metastore_etcd_wal::RaftLog;
 use metastore_raft::free_bytes;
+use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
-use super::import::{check_cluster, check_files, open_database};
+use super::import::{check_cluster, check_files, open_database, record_of_database};
 use super::state::State;
 use super::stores::Stores;
 use crate::directory::import_layout::Layout;
@@ -23,7 +25,8 @@ const RESERVE_BYTES: u64 = 256 << 20;
 pub struct EtcdInspection {
     /// The version that all members support, as `major.minor.patch`.
     pub cluster_version: Option<String>,
-    pub voters: usize,
+    /// What the member would know at the start of its wait.
+    pub record: WaitRecord,
     pub database_bytes: u64,
     pub free_bytes: u64,
 }
@@ -45,9 +48,9 @@ impl EtcdInspection {
         let mut attempts = iter::repeat_with(read).take(READ_ATTEMPTS - 1);
         let (database, cluster) = attempts.find(Result::is_ok).unwrap_or_else(read)?;
         check_cluster(&cluster, &files)?;
-        let voters = cluster.members.iter().filter(|member| !member.is_learner);
+        let (cluster_id, member_id) = RaftLog::read_ids(&files.wal)?;
         Ok(Self {
-            voters: voters.count(),
+            record: record_of_database(&cluster, cluster_id, member_id),
             cluster_version: cluster.cluster_version,
             database_bytes: database.bytes(),
             free_bytes: free_bytes(&layout.member).context("free space")?,
@@ -56,7 +59,7 @@ impl EtcdInspection {
 
     /// Returns the disk space for the import, and for the snapshot that replaces it if the member has to wait for others.
     pub fn needed_bytes(&self) -> u64 {
-        let copies = if self.voters > 1 { 2 } else { 1 };
+        let copies = if self.record.voters.len() > 1 { 2 } else { 1 };
         self.database_bytes.saturating_mul(copies) + RESERVE_BYTES
     }
 

@@ -28,7 +28,9 @@ impl Stores {
     /// Without `wal_dir`, etcd's log is expected where the import has last had its own.
     pub(super) fn read(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<Self> {
         let layout = Layout::of(data_dir);
-        let is_native = DataDirectory::exists(data_dir);
+        let has_database = EtcdFiles::of(&layout, None).database().exists();
+        let is_superseded = has_database && DataDirectory::is_unused(data_dir);
+        let is_native = DataDirectory::exists(data_dir) && !is_superseded;
         let import = if is_native { None } else { layout.find()? };
         let recorded = import.and_then(recorded_wal_dir);
         let files = EtcdFiles::of(&layout, wal_dir.or(recorded.as_deref()));

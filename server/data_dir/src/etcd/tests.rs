@@ -283,3 +283,18 @@ fn other_directories_are_ignored() {
     drop(DataDirectory::open(&location).expect("a data directory"));
     assert!(EtcdDirectory::open(&location).expect("opened").is_none());
 }
+
+#[test]
+fn files_of_a_failed_join_do_not_prevent_an_import() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = etcd(&root);
+    fs::remove_dir_all(&location.directory).expect("deleted");
+    drop(DataDirectory::open(&location).expect("opened"));
+    etcd(&root);
+    let record = EtcdInspection::of(&location.directory, None)
+        .expect("importable")
+        .record;
+    assert_eq!((record.cluster_id, record.member_id), (CLUSTER, MEMBER));
+    start(&location);
+    assert!(!DataDirectory::exists(&location.directory));
+}

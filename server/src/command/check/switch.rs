@@ -5,12 +5,14 @@ use std::{env, fs, io};
 
 use anyhow::{Context, anyhow, ensure};
 use metastore_data_dir::etcd::EtcdInspection;
+use metastore_switch::{TrialOutcome, WaitRecord};
 use metastore_transport::tls::ServerTls;
 
 use crate::command::print::size;
 use crate::command::write_line;
 use crate::config::{self, Config};
 use crate::flag::command_line;
+use crate::serve::try_forwarding;
 
 /// How etcd is started.
 struct Invocation {
@@ -25,18 +27,22 @@ pub(super) fn check(data_dir: &Path, flags: &[String]) -> anyhow::Result<()> {
     let data_dir = std::path::absolute(data_dir)?;
     let config = find_invocation(&data_dir, flags)
         .and_then(|invocation| Ok((load_config(&invocation)?, invocation.source)));
-    let location = config.as_ref().map(|(config, _)| &config.data.location);
-    let wal_dir = location
-        .ok()
-        .and_then(|location| location.log_directory.clone());
-    let flags = config.map(|(_, source)| format!("MetaStore accepts {source}"));
+    let (config, flags) = match config {
+        Ok((config, source)) => (Some(config), Ok(format!("MetaStore accepts {source}"))),
+        Err(error) => (None, Err(error)),
+    };
+    let location = config.as_ref().map(|config| &config.data.location);
+    let wal_dir = location.and_then(|location| location.log_directory.as_deref());
     let mut results = vec![("flags", flags)];
-    match EtcdInspection::of(&data_dir, wal_dir.as_deref()) {
-        Ok(etcd) => results.extend([
-            ("version", Ok(describe_version(&etcd))),
-            ("disk space", check_disk_space(&etcd)),
-            ("members", Ok(describe_voters(etcd.voters))),
-        ]),
+    match EtcdInspection::of(&data_dir, wal_dir) {
+        Ok(etcd) => {
+            results.extend([
+                ("version", Ok(describe_version(&etcd))),
+                ("disk space", check_disk_space(&etcd)),
+                ("members", Ok(describe_voters(etcd.record.voters.len()))),
+            ]);
+            results.extend(config.map(|config| ("clients", check_clients(&config, etcd.record))));
+        }
         Err(error) => results.push(("version", Err(error))),
     }
     for (name, result) in &results {
@@ -115,6 +121,26 @@ fn check_disk_space(etcd: &EtcdInspection) -> anyhow::Result<String> {
     Ok(text)
 }
 
+fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let outcome = runtime.block_on(try_forwarding(config, record));
+    let advise =
+        |error| anyhow!("{error:#}. Correct that, or stop all members and switch them together");
+    let text = match outcome.map_err(advise)? {
+        TrialOutcome::Starts => "the member will serve them itself, as part of a majority",
+        TrialOutcome::Forwards => "the member can forward them to etcd",
+        TrialOutcome::PassesTls => {
+            "the member can forward them to etcd; with TLS they will see the certificate of another member"
+        }
+        TrialOutcome::ClusterStopped => {
+            "all members are stopped; a majority that is switched will serve them"
+        }
+    };
+    Ok(text.to_owned())
+}
+
 fn describe_voters(voters: usize) -> String {
     let majority = voters / 2 + 1;
     match voters {
@@ -136,7 +162,10 @@ mod tests {
         let has_space = |voters, free_gib: u64| {
             let etcd = EtcdInspection {
                 cluster_version: None,
-                voters,
+                record: WaitRecord {
+                    voters: (0..voters).collect(),
+                    ..WaitRecord::default()
+                },
                 database_bytes: 2 << 30,
                 free_bytes: free_gib << 30,
             };

@@ -205,8 +205,6 @@ impl Start {
             min_version: Version::named(&self.tls_min_version),
             max_version: Version::named(&self.tls_max_version),
             cipher_suites: self.listen_cipher_suites.clone(),
-            // Clients, unlike members, need not connect from the host in their certificate.
-            skip_client_san_verification: true,
             ..TlsOptions::default()
         }
     }

@@ -131,7 +131,9 @@ async fn accept(
     remote: &str,
 ) -> io::Result<ProtocolVersion> {
     let remote = format!("{remote}:1").parse().expect("an address");
-    let mut stream = server.accept_peer(socket, remote).await?;
+    let mut stream = server
+        .accept(super::EndpointKind::Peer, socket, remote)
+        .await?;
     stream.read_u8().await?;
     stream.write_all(b"y").await?;
     stream.shutdown().await?;

@@ -26,7 +26,14 @@ use crate::reload::ReloadedFiles;
 use crate::url::Url;
 
 /// Timeout for a handshake, as in etcd (`tlsHandshakeTimeout`).
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether clients or other members connect to a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndpointKind {
+    Client,
+    Peer,
+}
 
 /// TLS of a listener. A clone is another handle.
 #[derive(Clone)]
@@ -72,12 +79,17 @@ impl ServerTls {
         Arc::clone(&self.config.current())
     }
 
-    /// Accepts a connection of another member: performs the handshake and checks that the names in its certificate
-    /// match its address. Logs a rejection as etcd does.
+    /// Performs the handshake, and checks that the names in the certificate of a peer match its address.
+    /// Logs a rejection as etcd does.
     ///
     /// # Errors
     /// The connection must not be used.
-    pub async fn accept_peer<S>(&self, socket: S, remote: SocketAddr) -> io::Result<TlsStream<S>>
+    pub(crate) async fn accept<S>(
+        &self,
+        kind: EndpointKind,
+        socket: S,
+        remote: SocketAddr,
+    ) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -92,17 +104,17 @@ impl ServerTls {
         let stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
-                log_rejection(remote, "", &handshake_text(&error), &[]);
+                log_rejection(kind, remote, "", &handshake_text(&error), &[]);
                 return Err(error);
             }
         };
         let (_, connection) = stream.get_ref();
         let leaf = connection.peer_certificates().and_then(<[_]>::first);
-        if let Some(leaf) = leaf.filter(|_| self.check_san)
+        if let Some(leaf) = leaf.filter(|_| self.check_san && kind == EndpointKind::Peer)
             && let Err(mismatch) = san::check(leaf, remote.ip(), &self.host_matcher).await
         {
             let name = connection.server_name().unwrap_or_default();
-            log_rejection(remote, name, &mismatch.reason, &mismatch.names);
+            log_rejection(kind, remote, name, &mismatch.reason, &mismatch.names);
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
                 mismatch.reason,
@@ -112,11 +124,21 @@ impl ServerTls {
     }
 }
 
-fn log_rejection(remote: SocketAddr, server_name: &str, error: &str, names: &[String]) {
+fn log_rejection(
+    kind: EndpointKind,
+    remote: SocketAddr,
+    server_name: &str,
+    error: &str,
+    names: &[String],
+) {
+    let message = match kind {
+        EndpointKind::Client => "rejected connection on client endpoint",
+        EndpointKind::Peer => "rejected connection on peer endpoint",
+    };
     if error == "unexpected eof" || error == "tls handshake eof" {
-        tracing::debug!(remote_addr = %remote, error, "rejected connection on peer endpoint");
+        tracing::debug!(remote_addr = %remote, error, "{message}");
     } else {
-        tracing::warn!(remote_addr = %remote, server_name, names = ?names, error, "rejected connection on peer endpoint");
+        tracing::warn!(remote_addr = %remote, server_name, names = ?names, error, "{message}");
     }
 }
 

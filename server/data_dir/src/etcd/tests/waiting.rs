@@ -98,7 +98,7 @@ fn an_inspection_accepts_a_member_until_it_has_started() {
     let location = waiting(&root, false);
     let inspect = || EtcdInspection::of(&location.directory, None);
     let etcd = inspect().expect("inspected");
-    assert_eq!(etcd.voters, 3);
+    assert_eq!(etcd.record.voters.len(), 3);
     assert!(etcd.needed_bytes() > 2 * etcd.database_bytes);
     start(&location);
     let error = inspect().expect_err("rejected");

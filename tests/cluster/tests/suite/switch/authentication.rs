@@ -14,14 +14,16 @@ use metastore_proto::etcdserverpb::{
 };
 use tonic::{Code, Request};
 
-use super::{WAIT, add_metrics_port, switch_and_forward, switch_and_start, wait_for_probe};
+use super::{
+    WAIT, add_metrics_port, switch_and_forward, switch_and_start, wait_for_log, wait_for_probe,
+};
 
 /// A user and a role, which can use the keys with this prefix.
 const ALICE: &str = "alice";
 const SECRET: &str = "secret";
 
 /// Starts etcd with TLS and with users, but does not enable authentication.
-async fn start_with_users() -> Result<Cluster> {
+pub(super) async fn start_with_users() -> Result<Cluster> {
     let spec = Spec::new(Target::Etcd, 3).with_flags([STABLE_LEADER]);
     let cluster = Cluster::start(&spec.with_client_tls().with_peer_tls()).await?;
     let mut auth = cluster.clients(1).await?.auth;
@@ -60,7 +62,7 @@ async fn connect(cluster: &Cluster, index: usize, user: &str) -> Result<Clients>
 }
 
 /// Enables authentication, and waits until the second and the third member have applied that.
-async fn enable_authentication(cluster: &Cluster) -> Result<()> {
+pub(super) async fn enable_authentication(cluster: &Cluster) -> Result<()> {
     let mut second = connect(cluster, 1, "root").await?;
     let mut third = connect(cluster, 2, "root").await?;
     second.auth.auth_enable(AuthEnableRequest {}).await?;
@@ -79,6 +81,14 @@ async fn presented_name(cluster: &Cluster) -> Result<String> {
 async fn wait_for_own_certificate(cluster: &Cluster) -> Result<()> {
     let is_own = async || Ok(presented_name(cluster).await? == "m1");
     metastore_harness::eventually("clients see the certificate of another member", is_own).await
+}
+
+async fn expect_logged_rejection(cluster: &mut Cluster) -> Result<()> {
+    let ca = cluster.ca().context("no CA")?;
+    let expired = ca.issue_expired("expired", &[])?;
+    // In TLS 1.3 the client finishes its handshake before the server rejects it.
+    let _connection = connect_tls(cluster.members()[0].client_url(), ca, Some(&expired)).await;
+    wait_for_log(cluster.member(0), "certificate has expired").await
 }
 
 /// Sends requests that only `root` may send, also with empty tokens. None must succeed.
@@ -135,6 +145,7 @@ async fn authentication_can_be_enabled_while_a_member_waits() -> Result<()> {
     let mut cluster = start_with_users().await?;
     switch_and_forward(cluster.member(0)).await?;
     wait_for_own_certificate(&cluster).await?;
+    expect_logged_rejection(&mut cluster).await?;
     let mut alice = connect(&cluster, 0, ALICE).await?;
     retry(WAIT, async || Ok(alice.kv.put(put(SECRET, "")).await?)).await?;
     // The pause keeps the member from learning of the change long before it receives the next request.

@@ -4,10 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::write;
-use metastore_harness::{Cluster, Spec, Target};
+use metastore_harness::{Cluster, Port, Spec, Target, retry};
 
+use super::authentication::{enable_authentication, start_with_users};
+use super::{WAIT, start_etcd_cluster, switch_and_forward, wait_for_log, wait_for_probe};
 use crate::offline::run;
 
 /// Returns a directory and all that is below it, with the lengths and the times of the last changes.
@@ -23,12 +25,12 @@ fn list(path: &Path) -> Result<Vec<(PathBuf, u64, SystemTime)>> {
     Ok(entries)
 }
 
-/// Runs the command, which must exit with `code` and print a line with each of these beginnings.
+/// Runs the command, which must exit with `code` and print each of these texts.
 fn check(data_dir: &Path, flags: &[&str], code: i32, expected: &[&str]) -> Result<()> {
     let data_dir = data_dir.display().to_string();
     let output = run(&[&["check", "--data-dir", &data_dir], flags].concat())?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let is_printed = |start: &&str| text.lines().any(|line| line.starts_with(start));
+    let is_printed = |part: &&str| text.contains(part);
     ensure!(
         output.status.code() == Some(code) && expected.iter().all(is_printed),
         "{output:?}"
@@ -60,4 +62,81 @@ async fn it_reports_version_flags_and_disk_space_and_changes_nothing() -> Result
     ensure!(after == before, "{after:#?} instead of {before:#?}");
     member.resume()?;
     write(member.client_url(), "key", "value").await
+}
+
+/// Waits until the check of a member, with its flags and then `further` ones, has this result.
+pub(super) async fn expect_result(
+    cluster: &mut Cluster,
+    index: usize,
+    further: &[&str],
+    code: i32,
+    text: &str,
+) -> Result<()> {
+    let member = cluster.member(index);
+    let own = member.flags_mut().clone();
+    let mut flags = vec!["--"];
+    flags.extend(own.iter().filter_map(|flag| flag.to_str()));
+    flags.extend(further);
+    retry(WAIT, async || {
+        check(member.data_dir(), &flags, code, &[text])
+    })
+    .await
+}
+
+#[tokio::test]
+async fn it_follows_the_state_of_the_other_members() -> Result<()> {
+    let mut cluster = start_etcd_cluster().await?;
+    for index in [0, 1] {
+        expect_result(&mut cluster, index, &[], 0, "can forward them").await?;
+    }
+    cluster.member(2).kill()?;
+    expect_result(&mut cluster, 0, &[], 1, "would have no quorum").await?;
+    switch_and_forward(cluster.member(0)).await?;
+    expect_result(&mut cluster, 1, &[], 0, "will serve them itself").await?;
+    for index in [0, 1] {
+        cluster.member(index).kill()?;
+    }
+    expect_result(&mut cluster, 1, &[], 0, "all members are stopped").await
+}
+
+#[tokio::test]
+async fn it_fails_if_members_advertise_no_address_of_their_own() -> Result<()> {
+    let port = Port::reserve()?;
+    let flag = format!("--advertise-client-urls=http://0.0.0.0:{}", port.number());
+    let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 3).with_flags([flag])).await?;
+    expect_result(&mut cluster, 0, &[], 1, "an address of its own").await
+}
+
+#[tokio::test]
+async fn it_fails_if_tls_or_authentication_would_exclude_clients() -> Result<()> {
+    let mut cluster = start_with_users().await?;
+    let ca = cluster.ca().context("no CA")?;
+    let own = ca
+        .issue("own", &["127.0.0.1", "own.test"])?
+        .server_flags(ca);
+    let mut own_name: Vec<_> = own.iter().filter_map(|flag| flag.to_str()).collect();
+    own_name.push("--advertise-client-urls=https://own.test:2379");
+    let port = Port::reserve()?;
+    let url = cluster.members()[0].client_url();
+    let local_port = format!("--listen-client-urls={url},{}", port.url());
+    for flags in [&own_name[..], &[&local_port]] {
+        expect_result(&mut cluster, 0, flags, 0, "forward them to etcd\n").await?;
+    }
+    let without_ca = [
+        &own_name[..],
+        &["--trusted-ca-file=", "--client-cert-auth=false"],
+    ]
+    .concat();
+    expect_result(&mut cluster, 0, &without_ca, 1, "--trusted-ca-file").await?;
+
+    enable_authentication(&cluster).await?;
+    expect_result(&mut cluster, 0, &[], 0, "certificate of another member").await?;
+    expect_result(&mut cluster, 0, &own_name, 1, "own.test").await?;
+    let reason = "only URLs with TLS, and authentication is enabled";
+    expect_result(&mut cluster, 0, &[&local_port], 1, reason).await?;
+    let member = cluster.member(0);
+    member.add_flag(local_port);
+    switch_and_forward(member).await?;
+    wait_for_log(member, reason).await?;
+    wait_for_probe(&port.url(), "/readyz", 503).await
 }

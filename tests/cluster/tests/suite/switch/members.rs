@@ -2,12 +2,16 @@
 
 use anyhow::{Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry, write};
+use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::finish_and_verify;
 use metastore_harness::{Cluster, Spec, Target};
 use metastore_proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 
-use super::{STARTED, WAIT, has_logged, switch_and_forward, switch_and_start, wait_for_log};
+use super::check::expect_result;
+use super::{
+    METASTORE, STARTED, WAIT, has_logged, switch_and_forward, switch_and_start, wait_for_log,
+};
 use crate::members::ChangingCluster;
 
 /// Starts three members under load, of which the first waits.
@@ -79,4 +83,20 @@ async fn a_replacement_completes_the_majority_although_the_first_import_lacks_it
     remove(&mut changing, 2).await?;
     write(&changing.url(3), "key", "replaced").await?;
     finish(changing, load, &[3, 1]).await
+}
+
+#[tokio::test]
+async fn a_learner_is_told_to_join_as_etcd_and_then_passes_the_check() -> Result<()> {
+    let mut changing = ChangingCluster::new(Cluster::start(&Spec::new(Target::Etcd, 1)).await?, 1);
+    let index = changing.cluster.prepare_member()?;
+    changing.add(index, true).await?;
+    let learner = changing.cluster.member(index);
+    learner.set_target(METASTORE);
+    let reason = "runs etcd, which MetaStore cannot join";
+    metastore_harness::retry(WAIT, async || expect_failed_start(learner, 1, reason).await).await?;
+    ensure!(learner.data_dir().join("member").read_dir()?.count() == 0);
+    learner.set_target(Target::Etcd);
+    learner.launch()?;
+    wait_for_log(learner, "ready to serve client requests").await?;
+    expect_result(&mut changing.cluster, index, &[], 0, "can forward them").await
 }

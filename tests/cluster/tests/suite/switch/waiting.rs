@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_harness::requests::{RangeExt, get};
-use metastore_harness::{Clients, Member, Metrics, first_lines, post};
+use metastore_harness::{Clients, Member, Metrics, begin_post, first_lines, post};
 use metastore_proto::etcdserverpb::{AlarmRequest, DefragmentRequest, MemberListRequest};
 
 use super::{
@@ -28,8 +28,13 @@ async fn member_ids(mut clients: Clients) -> Result<[u64; 3]> {
     Ok(headers.map(|header| header.unwrap_or_default().member_id))
 }
 
-/// Puts a key through the JSON gateway, and receives its event there.
+/// Puts a key through the JSON gateway beside many watches, and receives its event there.
 async fn use_gateway(url: &str) -> Result<()> {
+    let mut idle_watches = Vec::new();
+    for _ in 0..260 {
+        let watch = begin_post(url, "/v3/watch", r#"{"create_request":{"key":"aWRsZQ=="}}"#);
+        idle_watches.push(tokio::time::timeout(WAIT, watch).await??);
+    }
     retry("a put", WAIT, async || {
         let response = post(url, "/v3/kv/put", &[], r#"{"key":"anNvbg=="}"#).await?;
         ensure!(response.status == 200, "{response:?}");

@@ -1,0 +1,42 @@
+//! The files of a member that has failed before it had an identity, for example because it could not join.
+//!
+//! They hold no data, so they must not keep a later etcd in the same directory from being imported.
+
+use std::fs;
+use std::path::Path;
+
+use super::log_path::has_segment;
+use super::marker::{MARKER, has_later_files, read_marker};
+use super::{DataDirectory, Error, LOCK, failure, lock};
+
+impl DataDirectory {
+    /// Returns whether a directory has a marker file, but has never had an identity, a log or a state.
+    pub(crate) fn is_unused(directory: &Path) -> bool {
+        let member = directory.join("member");
+        matches!(read_marker(&member), Ok(Some(marker)) if !marker.has_had_log())
+            && !has_later_files(&member)
+            && matches!(has_segment(&member.join("log")), Ok(false))
+    }
+
+    /// Deletes the files of a member that has never had an identity, a log or a state.
+    ///
+    /// # Errors
+    /// The directory is open, or cannot be changed.
+    pub fn remove_if_unused(directory: &Path) -> Result<(), Error> {
+        if !Self::is_unused(directory) {
+            return Ok(());
+        }
+        let member = directory.join("member");
+        let _lock = lock(&member)?;
+        // A start rejects these directories without the marker file, so that comes last.
+        for path in ["log", "state"].map(|name| member.join(name)) {
+            if path.exists() {
+                fs::remove_dir(&path).map_err(failure("remove", &path))?;
+            }
+        }
+        for path in [MARKER, LOCK].map(|name| member.join(name)) {
+            fs::remove_file(&path).map_err(failure("remove", &path))?;
+        }
+        Ok(())
+    }
+}

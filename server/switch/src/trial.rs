@@ -1,0 +1,155 @@
+//! Tries, beside the running etcd of a member, what that member would do during its wait. Sends only reads.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use metastore_transport::dial::Dialer;
+use metastore_transport::tls::verify_same_hosts;
+use metastore_transport::url::Url;
+
+use crate::decision::{has_majority, members_of_etcd, tolerated_faults, updated_record};
+use crate::forward::check_anonymous_access;
+use crate::probe::{probe_members, try_probe_url};
+use crate::record::Member;
+use crate::state::{AnonymousAccess, WaitingMember};
+use crate::upstream::{NoRoute, Transport};
+
+/// What clients expect of the certificate at this member's ports.
+pub struct ExpectedCertificate {
+    /// The certificate that they get now.
+    pub file: PathBuf,
+    pub hosts: Vec<String>,
+    /// Accepts any certificate, because only the clients may have its CA.
+    pub dialer: Dialer,
+}
+
+/// What the member would do after its import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrialOutcome {
+    Starts,
+    Forwards,
+    /// It would forward, and connections with TLS would pass unchanged.
+    PassesTls,
+    /// No member runs, so nothing can be tried.
+    ClusterStopped,
+}
+
+/// Why the member would not serve its clients during the wait.
+#[derive(Debug, thiserror::Error)]
+pub enum TrialError {
+    #[error("etcd would have no quorum without this member: {url} does not answer: {reason}")]
+    NoQuorum { url: String, reason: String },
+    #[error(transparent)]
+    NoRoute(#[from] NoRoute),
+    #[error("no other member answers at a client URL that it advertises: {0:?}")]
+    NoResponse(Vec<String>),
+    #[error("clients with TLS would be passed to {url}, because {cause}, and would fail: {error}")]
+    Passthrough {
+        url: String,
+        cause: String,
+        error: io::Error,
+    },
+}
+
+impl WaitingMember {
+    /// Runs one round of the wait, and follows the route of each client port.
+    ///
+    /// # Errors
+    /// The clients of a port would not be served.
+    pub async fn try_forwarding(
+        self: &Arc<Self>,
+        expected: Option<&ExpectedCertificate>,
+    ) -> Result<TrialOutcome, TrialError> {
+        let dialer = &self.options.peer_dialer;
+        let peers = probe_members(dialer, &self.record()).await;
+        let record = updated_record(&self.record(), &peers);
+        if has_majority(&record, &peers) {
+            return Ok(TrialOutcome::Starts);
+        }
+        if peers.is_empty() && are_stopped(dialer, &record.members).await {
+            return Ok(TrialOutcome::ClusterStopped);
+        }
+        let members = match members_of_etcd(&peers) {
+            [] => &record.members,
+            current => current,
+        };
+        let is_missing = |member: &&Member| {
+            !member.is_learner && member.id != record.member_id && !peers.contains_key(&member.id)
+        };
+        if let (None, Some(missing)) = (tolerated_faults(&peers), members.iter().find(is_missing)) {
+            let url = missing.peer_urls.first().cloned().unwrap_or_default();
+            let reason = match try_probe_url(dialer, &url).await {
+                Ok(_) => "it is slow, or belongs to another cluster".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            return Err(TrialError::NoQuorum { url, reason });
+        }
+        self.update_view(record, peers, self.channel(Transport::OwnTls))
+            .await;
+        self.try_ports(expected).await
+    }
+
+    async fn try_ports(
+        self: &Arc<Self>,
+        expected: Option<&ExpectedCertificate>,
+    ) -> Result<TrialOutcome, TrialError> {
+        let ports = &self.options.client_urls;
+        self.view.borrow().check_routes(ports)?;
+        if !ports.iter().all(Url::is_secure) {
+            let transport = self.view.borrow().transport_for_plaintext();
+            if check_anonymous_access(self.channel(transport)).await == AnonymousAccess::Unknown {
+                return Err(TrialError::NoResponse(self.upstream_urls(transport)));
+            }
+        }
+        if !ports.iter().any(Url::is_secure) || self.access() == AnonymousAccess::Allowed {
+            return Ok(TrialOutcome::Forwards);
+        }
+        let urls = self.upstream_urls(Transport::ClientTls);
+        if self.connect(Transport::ClientTls).await.is_err() {
+            return Err(TrialError::NoResponse(urls));
+        }
+        for url in urls {
+            if let Some(expected) = expected
+                && let Err(error) = expected.verify_at(&url).await
+            {
+                let cause = self.explain_passthrough(&url).await;
+                return Err(TrialError::Passthrough { url, cause, error });
+            }
+        }
+        Ok(TrialOutcome::PassesTls)
+    }
+
+    fn upstream_urls(&self, transport: Transport) -> Vec<String> {
+        let upstreams = self.view.borrow().upstreams(transport);
+        upstreams.iter().map(|(_, url)| url.to_string()).collect()
+    }
+
+    async fn explain_passthrough(&self, url: &str) -> String {
+        if self.access() == AnonymousAccess::Denied {
+            return "authentication is enabled".to_owned();
+        }
+        match self.options.client_dialer.connect(url).await {
+            Ok(_) => "it does not accept this member's certificate from a client".to_owned(),
+            Err(error) => format!(
+                "this member cannot connect to it with the CAs of --trusted-ca-file or of the system ({error})"
+            ),
+        }
+    }
+}
+
+impl ExpectedCertificate {
+    async fn verify_at(&self, url: &str) -> io::Result<()> {
+        verify_same_hosts(&self.dialer.connect(url).await?, &self.file, &self.hosts)
+    }
+}
+
+async fn are_stopped(dialer: &Dialer, members: &[Member]) -> bool {
+    for url in members.iter().flat_map(|member| &member.peer_urls) {
+        let connected = dialer.connect(url).await;
+        if !connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+            return false;
+        }
+    }
+    true
+}

@@ -1,0 +1,103 @@
+//! Accepts the connections of a listener, for the peer port, the gRPC proxy and a member that waits for its switch.
+//!
+//! Guarantees: each connection counts towards a limit, its handshake has a timeout, and a rejected certificate is logged.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+
+use crate::connection_limit::{ConnectionLimit, Limited};
+use crate::listen::BoundListener;
+use crate::stream::{Stream, starts_with_tls};
+use crate::tls::{EndpointKind, HANDSHAKE_TIMEOUT, ServerTls};
+
+/// A connection after its handshake, if it has one.
+pub type ServerStream = Either<Limited<Stream>, Box<TlsStream<Limited<Stream>>>>;
+
+pub struct Acceptor<'l> {
+    pub listener: &'l BoundListener,
+    /// Used only if a URL of the listener has TLS.
+    pub tls: Option<Arc<ServerTls>>,
+    pub limit: Arc<ConnectionLimit>,
+}
+
+impl Acceptor<'_> {
+    /// Waits for the next connection. May be dropped at any time.
+    pub async fn accept(&self) -> Connection {
+        let listener = self.listener;
+        let accepted = self.limit.accept(|context| listener.poll_accept(context));
+        let accepted = accepted.await;
+        Connection {
+            remote: accepted.get_ref().1,
+            stream: accepted.map(|(stream, _)| stream),
+            tls: self.tls.clone().filter(|_| listener.accepts_tls()),
+            needs_detection: listener.accepts_tls() && listener.accepts_plaintext(),
+        }
+    }
+
+    /// Serves each connection in a task, until the future is dropped, which closes them.
+    pub async fn serve<F>(&self, serve_connection: impl Fn(Connection) -> F) -> Infallible
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut tasks = JoinSet::new();
+        loop {
+            let connection = self.accept().await;
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(serve_connection(connection));
+        }
+    }
+}
+
+/// A connection from which nothing has been read.
+pub struct Connection {
+    stream: Limited<Stream>,
+    remote: SocketAddr,
+    tls: Option<Arc<ServerTls>>,
+    /// Whether the first byte has yet to show if the client uses TLS.
+    needs_detection: bool,
+}
+
+impl Connection {
+    pub fn remote(&self) -> SocketAddr {
+        self.remote
+    }
+
+    /// Returns whether the connection begins with a TLS handshake.
+    ///
+    /// # Errors
+    /// The port also accepts plaintext, and the client sends nothing.
+    pub async fn detect_tls(&mut self) -> io::Result<bool> {
+        if let Stream::Tcp(tcp) = self.stream.get_ref()
+            && self.needs_detection
+            && !timeout(HANDSHAKE_TIMEOUT, starts_with_tls(tcp)).await??
+        {
+            self.tls = None;
+        }
+        self.needs_detection = false;
+        Ok(self.tls.is_some())
+    }
+
+    /// Performs the TLS handshake, if there is one.
+    ///
+    /// # Errors
+    /// The connection is broken, or was rejected, which has been logged.
+    pub async fn handshake(mut self, kind: EndpointKind) -> io::Result<ServerStream> {
+        self.detect_tls().await?;
+        Ok(match self.tls {
+            Some(tls) => Either::Right(Box::new(tls.accept(kind, self.stream, self.remote).await?)),
+            None => Either::Left(self.stream),
+        })
+    }
+
+    /// Returns the bytes as the client sends them, for a handshake with another server.
+    pub fn into_raw(self) -> Limited<Stream> {
+        self.stream
+    }
+}
