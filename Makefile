@@ -177,6 +177,10 @@ simulate:
 apiserver:
 	@tests/apiserver/run.sh
 
+## kubeadm: switch three nodes of the real kubeadm to MetaStore, upgrade them, and return to etcd; needs root
+kubeadm:
+	@tests/kubeadm/run.sh
+
 ## e2e-full: like e2e, with all cases
 e2e-full:
 	@tests/kubernetes/run.sh

@@ -16,6 +16,8 @@ trap 'rm -rf "$scratch"' EXIT
 extract_commands "${member_pages[@]}" "${operator_pages[@]}"
 # None of its commands can run here.
 compare_commands installation
+# tests/kubeadm runs those for kubeadm.
+compare_commands control-planes
 
 command -v ip >/dev/null || install_packages "a network for the commands of the pages" iproute2
 if [ -z "${METASTORE_BIN:-}" ]; then

@@ -16,9 +16,9 @@ mkdir -p "$scratch/files/bin" "$scratch/files/tmp"
 chmod 1777 "$scratch/files/tmp"
 for binary in "$@"; do
   install -m 755 "$binary" "$scratch/files/bin/"
-  # A static binary has no libraries, which ldd reports as an error.
+  # A static binary or a script has no libraries, which ldd reports as an error.
   # A position-independent binary without libraries still needs the loader, which ldd omits.
-  { ldd "$binary" || true; readelf --program-headers "$binary"; } 2>/dev/null |
+  { ldd "$binary" || true; readelf --program-headers "$binary" || true; } 2>/dev/null |
     sed -n -e 's,^[^/]*\(/[^ ]*\) (.*,\1,p' -e 's,.*program interpreter: \(.*\)]$,\1,p' | while read -r library; do
     install -D -m 755 "$library" "$scratch/files$library"
   done

@@ -1,0 +1,152 @@
+#!/usr/bin/env bash
+# Switches three control-plane nodes of the real kubeadm to MetaStore and back, with the commands of docs/en/control-planes.md.
+# Needs root.
+#   tests/kubeadm/run.sh                       runs all steps, and deletes the machines
+#   tests/kubeadm/run.sh STEP...               runs these steps, and keeps the machines until the step `delete`
+#   tests/kubeadm/run.sh on NAME COMMAND...    runs a command on cp1, cp2, cp3 or worker
+#   KUBEADM_FROM, KUBEADM_TO   Kubernetes before and after the upgrade: a version in conda-forge, or a directory with kubeadm,
+#                              kubelet, kube-apiserver, kube-controller-manager and kube-scheduler
+#   METASTORE_BIN              the metastore binary; built if unset
+set -euo pipefail
+. "$(dirname "$0")/control-plane.sh"
+. "$root/tests/kubeadm/workload.sh"
+STEPS=(build create undo_first switch upgrade rejoin return_to_etcd rollback)
+PAGE="$root/docs/en/control-planes.md"
+
+main() {
+  [ "$(id -u)" -eq 0 ] || die "the machines need root: they are namespaces and cgroups"
+  if [ "${1:-}" = on ]; then "$@"; return; fi
+  for step; do [[ " ${STEPS[*]} delete " == *" $step "* ]] || die "unknown step $step; available: ${STEPS[*]} delete"; done
+  if [ $# -eq 0 ]; then
+    ! with worker is_up || die "the machines are in use; if no test runs, delete them with \`$0 delete\`"
+    trap delete_machines EXIT
+    set -- "${STEPS[@]}"
+  fi
+  for step; do
+    say "$step"
+    started="$EPOCHSECONDS"
+    "step_$step"
+  done
+}
+
+step_build() { pack_metastore "${METASTORE_BIN:-$(make --silent --directory="$root" build)}"; }
+
+step_create() {
+  create_machines
+  install_release "${KUBEADM_FROM:-1.33.4}"
+  pack_etcd
+  create_control_plane "$ETCD_IMAGE"
+  start_workload
+  verify etcd
+}
+
+step_undo_first() {
+  manual prepare cp1
+  manual switch cp1
+  expect_store metastore cp1
+  wait_for_writes
+  manual undo cp1
+  verify etcd
+}
+
+step_switch() {
+  manual prepare cp1 cp2 cp3
+  manual switch cp1 cp2 cp3
+  manual configure cp1
+  verify metastore
+}
+
+step_upgrade() {
+  install_release "${KUBEADM_TO:-1.34.3}"
+  upgrade_nodes
+  verify metastore
+}
+
+step_rejoin() {
+  on cp3 kubeadm reset --force
+  expect_voters 2
+  eventually "the Node to be deleted" kubectl delete node cp3 --ignore-not-found
+  join_node cp3
+  verify metastore
+}
+
+step_return_to_etcd() {
+  local name
+  manual stop cp1 cp2 cp3
+  manual save cp1
+  for name in cp2 cp3; do cp "$(home_of cp1)"/{final.db,members} "$(home_of "$name")"; done
+  manual restore cp1 cp2 cp3
+  manual "etcd-image start" cp1 cp2 cp3
+  manual "etcd-image configure" cp1
+  verify etcd
+}
+
+# The route that the manual warns of, and its ways out.
+step_rollback() {
+  manual prepare cp1 cp2 cp3
+  manual "configure switch" cp1
+  expect_store metastore cp1
+  balance disable cp1 cp2
+  upgrade_configuration 90s >"$(home_of cp2)/upgrade.yaml"
+  on cp2 sh -c "kubeadm upgrade node --config=upgrade.yaml >'$STATE/log/cp2/rollback.log' 2>&1 & echo \$! >kubeadm.pid"
+  eventually "etcd to stop at the fence" grep -rq 'both member and proxy directories exist' "$STATE/log/cp2/pods"
+  on cp2 kill "$(cat "$(home_of cp2)/kubeadm.pid")"
+  balance enable cp1 cp2
+  manual switch cp2
+  expect_store metastore cp1 cp2
+  wait_for_writes
+
+  replace_member_by_backup cp2
+  manual switch cp3
+  manual remove cp2
+  expect_voters 2
+  join_node cp2
+  verify metastore
+}
+
+step_delete() { delete_machines; }
+
+# Does what the rollback of kubeadm 1.35.12, 1.36.8 and 1.37.3 does, with the backup that kubeadm has made.
+replace_member_by_backup() {
+  manual undo "$1"
+  eventually "the member to stop" on "$1" sh -c '! pgrep -x etcd'
+  # shellcheck disable=SC2016 # the machine's shell expands it
+  on "$1" sh -ec 'rm -r /var/lib/etcd/member
+    cp -r "$(find /etc/kubernetes/tmp/kubeadm-backup-etcd-* -name member -prune | sort | tail -n 1)" /var/lib/etcd/'
+}
+
+# manual "BLOCK..." NAME...: runs the code blocks that follow the comments `<!-- kubeadm: BLOCK -->`, on one machine after another.
+manual() {
+  local block commands script="" name
+  for block in variables $1; do
+    commands="$(sed -n "/<!-- kubeadm: $block -->/,/\`\`\`\$/p" "$PAGE" | sed '1,2d;$d')"
+    [ -n "$commands" ] || die "$PAGE has no block $block"
+    script+="$commands"$'\n'
+  done
+  for name in "${@:2}"; do
+    say "$name: $1"
+    on "$name" timeout 600 bash -euc "$script" || die "the manual's commands ($1) have failed on $name; logs are in $STATE/log"
+  done
+}
+
+expect_store() {
+  local name
+  for name in "${@:2}"; do eventually "$name to serve with $1" is_serving "$name" "$1"; done
+}
+
+has_voters() { [ "$(etcdctl cp1 member list | cut -d, -f2,6 | uniq -c | xargs)" = "$1 started, false" ]; }
+expect_voters() { eventually "$1 voters" has_voters "$1"; }
+
+# verify STORE: checks that all nodes serve with this store, that kubeadm would keep it, and that the workload has lost nothing.
+verify() {
+  local image="${1^^}_IMAGE"
+  expect_store "$1" "${CONTROL_PLANES[@]}"
+  expect_voters 3
+  verify_pods
+  verify_writes
+  kubectl get configmap kubeadm-config --namespace=kube-system --output=jsonpath='{.data.ClusterConfiguration}' >"$(home_of cp1)/stored.yaml"
+  on cp1 kubeadm config images list --config=stored.yaml | grep -xF "${!image}" || die "kubeadm is not configured for ${!image}"
+  echo "soak: $step, kubeadm $(installed_version), $((EPOCHSECONDS - started)) s: $(describe_writes "$started")"
+}
+
+main "$@"; exit
