@@ -226,8 +226,8 @@ async fn observe_template(
 ) {
     cluster.has_enabled_auth = password_port::has_enabled_auth(cluster, set, pods, quorum).await;
     let current = set.map(|set| stateful_set_state(set).template);
-    cluster.has_fixed_init_resources =
-        rollout::has_fixed_init_resources(cluster, current.as_deref(), &record.rollout);
+    cluster.template_revision =
+        rollout::template_revision(cluster, current.as_deref(), &record.rollout);
 }
 
 /// Returns the state of the objects that every pass maintains, and adds conflicts to `observed`.

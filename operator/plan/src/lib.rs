@@ -47,7 +47,7 @@ pub use observed::{
     InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState, Member,
     MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
     PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState,
-    Task, TaskKind, TaskPriority, TlsRollout, VolumeContent, VolumeIdentity,
+    Task, TaskKind, TaskPriority, TemplateRevision, TlsRollout, VolumeContent, VolumeIdentity,
 };
 pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;

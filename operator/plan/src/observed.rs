@@ -76,6 +76,17 @@ pub struct ObservedCluster {
     pub actual_domain: Option<String>,
 }
 
+/// Revision of the code that creates the pod template from a spec. Add one when that code creates another template for an
+/// unchanged spec. Then clusters keep their template, even if the version of the operator remains the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TemplateRevision {
+    /// The init containers have fixed resources.
+    FixedInitResources = 1,
+    /// The password port also serves while authentication is disabled.
+    OpenPasswordPort,
+    Current,
+}
+
 /// The user's MetaStoreCluster.
 #[derive(Clone, Debug)]
 pub struct ClusterObject {
@@ -89,9 +100,8 @@ pub struct ClusterObject {
     pub default_image: String,
     /// Whether Kubernetes assigns the IDs of user and group to the pods, as OpenShift does. Otherwise they have fixed ones.
     pub has_assigned_ids: bool,
-    /// Whether the init containers keep the fixed resources that earlier operators gave them
-    /// (`rollout::has_fixed_init_resources`).
-    pub has_fixed_init_resources: bool,
+    /// See `rollout::template_revision`.
+    pub template_revision: TemplateRevision,
     /// Whether the members require passwords. It is observed only if the spec requests `tls.client.passwordPort`.
     pub has_enabled_auth: bool,
     /// Value of the annotation `user_annotations::APPROVE_ROLLOUT`.

@@ -12,11 +12,10 @@ use crate::object_conflict::{MAX_MESSAGE_CHARS, refused_pods};
 use crate::observed::{is_stable_member, starts_with_new_certificates};
 use crate::rollout::approval::approval;
 use crate::rollout::restart::needs_restart;
-use crate::{ClusterObject, ObservedCluster, Ordinal, Pod, StatefulSetState, Step, VolumeContent};
-
-/// Revision of the code that creates the pod template from a spec. Increase it when that code creates another template for
-/// an unchanged spec. Then clusters keep their template, even if the version of the operator remains the same.
-const TEMPLATE_REVISION: u32 = 2;
+use crate::{
+    ClusterObject, ObservedCluster, Ordinal, Pod, StatefulSetState, Step, TemplateRevision,
+    VolumeContent,
+};
 
 /// Returns the pods that were created from another template than the StatefulSet has now, or before a request to restart them.
 pub(crate) fn outdated_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &Pod)> {
@@ -137,21 +136,34 @@ pub fn retained_status(rollout: &RolloutStatus, desired: &str) -> RolloutStatus 
     }
 }
 
-/// Returns whether an earlier operator has created the template for the current spec, with fixed resources for the init containers.
+/// Returns an earlier revision if an operator has created the template for the current spec with it.
 /// Such a cluster keeps that template until its spec requests another one. A deferred change would not wait that long: it is applied as
 /// soon as any member fails, and after a change that was taken back. `current` is the hash of the StatefulSet's template.
-pub fn has_fixed_init_resources(
+pub fn template_revision(
     cluster: &ClusterObject,
     current: Option<&str>,
     rollout: &RolloutStatus,
-) -> bool {
-    let former = template_hash(&ClusterObject {
-        has_fixed_init_resources: true,
-        ..cluster.clone()
-    });
-    let failed = rollout.failed.as_ref().map(|failed| &failed.template);
-    let recorded = [rollout.template.as_ref(), failed];
-    current == Some(&former) || recorded.contains(&Some(&former))
+) -> TemplateRevision {
+    let failed = rollout
+        .failed
+        .as_ref()
+        .map(|failed| failed.template.as_str());
+    let known = [current, rollout.template.as_deref(), failed];
+    let is_known = |revision: &TemplateRevision| {
+        let former = template_hash(&ClusterObject {
+            template_revision: *revision,
+            ..cluster.clone()
+        });
+        known.contains(&Some(&former))
+    };
+    let earlier = [
+        TemplateRevision::FixedInitResources,
+        TemplateRevision::OpenPasswordPort,
+    ];
+    earlier
+        .into_iter()
+        .find(is_known)
+        .unwrap_or(TemplateRevision::Current)
 }
 
 /// Defers a template change that has no other cause than a new operator version. Otherwise an upgrade of the operator
@@ -163,7 +175,7 @@ pub fn defer_operator_change(
     same_spec: bool,
 ) -> ObservedCluster {
     let image = &observed.cluster.default_image;
-    let operator = format!("{version}+{TEMPLATE_REVISION} {image}");
+    let operator = format!("{version}+{} {image}", TemplateRevision::Current as u32);
     // The phases of a change to another issuer rely on their templates. Only these have that of the previous phase. They last until the
     // user approves the next one.
     let awaits_clients = [

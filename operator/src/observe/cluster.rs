@@ -7,7 +7,8 @@ use metastore_crd::{ConditionType, MetaStoreCluster};
 use metastore_plan::build::INCARNATION_ANNOTATION;
 use metastore_plan::user_annotations::{APPROVE_ISSUER, APPROVE_ROLLOUT, FINISH_MIGRATION};
 use metastore_plan::{
-    ClusterObject, IssuerChange, Ordinal, RecordedState, TlsRollout, VolumeIdentity,
+    ClusterObject, IssuerChange, Ordinal, RecordedState, TemplateRevision, TlsRollout,
+    VolumeIdentity,
 };
 
 /// Returns the cluster's object in the form that the plan needs.
@@ -26,7 +27,7 @@ pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> Cluster
         generation: object.metadata.generation.unwrap_or_default(),
         default_image: default_image.to_owned(),
         has_assigned_ids: false,
-        has_fixed_init_resources: false,
+        template_revision: TemplateRevision::Current,
         has_enabled_auth: false,
         rollout_approval: APPROVE_ROLLOUT.value(object.annotations()).cloned(),
         switch_over: is_switch_over_requested(object),

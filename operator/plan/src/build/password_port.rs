@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::pod::{image, port, pre_stop_delay, resources};
 use super::security_context::restricted_security_context;
-use crate::ClusterObject;
+use crate::{ClusterObject, TemplateRevision};
 
 /// Label of pods that have the port.
 pub const PASSWORD_PORT_LABEL: &str = "metastore.io/password-port";
@@ -50,7 +50,7 @@ pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
         let value = cluster.spec.extra_args.get(member_flag);
         arguments.extend(value.map(|value| format!("--{flag}={value}")));
     }
-    json!({
+    let mut container = json!({
         "name": PROXY_CONTAINER,
         "image": image(cluster),
         "command": ["metastore", "grpc-proxy", "start"],
@@ -62,5 +62,10 @@ pub(super) fn proxy_container(cluster: &ClusterObject) -> Value {
         "resources": resources(cluster),
         "securityContext": restricted_security_context(),
         "volumeMounts": [{ "name": "server", "mountPath": "/etc/metastore/server", "readOnly": true }],
-    })
+    });
+    if cluster.template_revision > TemplateRevision::OpenPasswordPort {
+        // An image that does not know a variable ignores it, but would not start with such a flag.
+        container["env"] = json!([{ "name": "METASTORE_PROXY_REQUIRE_AUTH", "value": "true" }]);
+    }
+    container
 }

@@ -18,7 +18,7 @@ use super::{
     labels, peer_url, selector, template_hash, token_secret, url,
 };
 use crate::names::{MEMBER_CONTAINER, VOLUME_CONTAINER, ZONE_LABEL, peer_service, secrets};
-use crate::{ObservedCluster, Ordinal, PeerScheme};
+use crate::{ObservedCluster, Ordinal, PeerScheme, TemplateRevision};
 
 /// Annotation with the ID of the empty volume on which the pod may start a member.
 pub const ASSIGNED_VOLUME_ANNOTATION: &str = "metastore.io/volume";
@@ -199,7 +199,7 @@ pub(super) fn resources(cluster: &ClusterObject) -> Value {
 /// An init container has the member's resources, so that every quota and LimitRange that admits the member admits it, too. That costs
 /// nothing: Kubernetes counts the larger of both, not their sum.
 fn init_resources(cluster: &ClusterObject) -> Value {
-    if cluster.has_fixed_init_resources {
+    if cluster.template_revision == TemplateRevision::FixedInitResources {
         json!({ "requests": { "cpu": "10m", "memory": "16Mi" }, "limits": { "memory": "32Mi" } })
     } else {
         resources(cluster)

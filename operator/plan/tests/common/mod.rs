@@ -5,7 +5,7 @@ use std::env;
 
 use metastore_plan::{
     BackupFile, ClusterObject, IssuerChange, MaintenanceState, ObservedCluster, RecordedState,
-    Task, TlsRollout,
+    Task, TemplateRevision, TlsRollout,
 };
 
 pub(crate) fn cluster(spec: &str) -> ClusterObject {
@@ -17,7 +17,7 @@ pub(crate) fn cluster(spec: &str) -> ClusterObject {
         generation: 1,
         default_image: "registry.example/metastore".into(),
         has_assigned_ids: false,
-        has_fixed_init_resources: false,
+        template_revision: TemplateRevision::Current,
         has_enabled_auth: false,
         rollout_approval: None,
         switch_over: false,

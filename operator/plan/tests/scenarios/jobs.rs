@@ -11,8 +11,8 @@ use metastore_plan::build::backup_jobs::{
     with_member_resources,
 };
 use metastore_plan::{
-    BackupJob, ClusterObject, JobAction, JobInputs, ObservedCluster, Reason, Step, plan,
-    reason_details,
+    BackupJob, ClusterObject, JobAction, JobInputs, ObservedCluster, Reason, Step,
+    TemplateRevision, plan, reason_details,
 };
 use serde_json::{Value, json};
 
@@ -359,7 +359,7 @@ fn all_containers_of_all_jobs_follow_the_resources_of_the_spec() {
     let amounts = json!({ "cpu": "2", "memory": "4Gi" });
     let resources = json!({ "requests": amounts, "limits": amounts });
     let mut cluster = cluster(&format!("{{version: 1.0.0, resources: {resources}}}"));
-    cluster.has_fixed_init_resources = true;
+    cluster.template_revision = TemplateRevision::FixedInitResources;
     let containers = |job: &Value| {
         let lists = ["initContainers", "containers"]
             .map(|list| job["spec"]["template"]["spec"][list].clone());

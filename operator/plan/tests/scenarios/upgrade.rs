@@ -3,11 +3,12 @@
 use expect_test::expect;
 use metastore_crd::{FailedTemplate, RolloutStatus};
 use metastore_plan::build::template_hash;
-use metastore_plan::rollout::{defer_operator_change, has_fixed_init_resources};
-use metastore_plan::{ClusterObject, TlsRollout};
+use metastore_plan::rollout::{defer_operator_change, template_revision};
+use metastore_plan::{ClusterObject, TemplateRevision, TlsRollout};
 
 use crate::common::cluster;
 use crate::fixtures::STABLE;
+use crate::pod_template::template;
 use crate::text::observed;
 
 /// Typical clusters. Between them they have every part of a template that a spec can add.
@@ -50,7 +51,7 @@ const SPECS: [(&str, &str); 10] = [
 /// Returns the hash of a cluster that the released operator has created.
 fn released_hash(cluster: ClusterObject) -> String {
     template_hash(&ClusterObject {
-        has_fixed_init_resources: true,
+        template_revision: TemplateRevision::FixedInitResources,
         ..cluster
     })
 }
@@ -115,7 +116,7 @@ fn template_hashes_of_new_clusters_equal_those_of_0d5b666() {
 fn init_containers_keep_their_resources_until_the_spec_requests_another_template() {
     let desired = |spec: &str, current: Option<&str>, rollout: &RolloutStatus| {
         let mut cluster = cluster(&format!("{{version: 1.0.0, {spec}}}"));
-        cluster.has_fixed_init_resources = has_fixed_init_resources(&cluster, current, rollout);
+        cluster.template_revision = template_revision(&cluster, current, rollout);
         template_hash(&cluster)
     };
     let none = RolloutStatus::default();
@@ -185,4 +186,22 @@ fn clusters_of_the_released_operator_keep_their_template_until_their_spec_change
     let desired = template_hash(&changed);
     let next = next_pass(changed, false, Some(next.record.rollout));
     assert_eq!(next.template, desired);
+}
+
+#[test]
+fn the_password_port_requires_authentication_from_the_next_change_on() {
+    let mut cluster =
+        cluster("{version: 1.0.0, auth: {enabled: true}, tls: {client: {passwordPort: true}}}");
+    cluster.has_enabled_auth = true;
+    cluster.template_revision = TemplateRevision::OpenPasswordPort;
+    let released = template_hash(&cluster);
+    expect![""].assert_eq(&released);
+    let mut variable = |version: &str| {
+        cluster.spec.version = version.into();
+        cluster.template_revision =
+            template_revision(&cluster, Some(&released), &RolloutStatus::default());
+        template(&cluster)["spec"]["containers"][1]["env"][0]["name"].clone()
+    };
+    assert!(variable("1.0.0").is_null());
+    assert_eq!(variable("1.0.1"), "METASTORE_PROXY_REQUIRE_AUTH");
 }

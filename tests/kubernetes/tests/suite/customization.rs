@@ -60,6 +60,7 @@ fn a_customized_cluster_serves_passwords_and_survives_a_forbidden_patch() -> Res
         .as_ref()
         .is_err_and(|error| error.to_string().contains("user name is empty"));
     ensure!(is_rejected, "without a password: {anonymous:?}");
+    expect_refusal_without_authentication(&cluster, &root)?;
     claim("custom-backups")?;
     cluster.back_up("custom", &json!({ "claim": { "name": "custom-backups" } }))?;
 
@@ -74,6 +75,20 @@ fn a_customized_cluster_serves_passwords_and_survives_a_forbidden_patch() -> Res
     cluster.wait_until_settled(1, TIMEOUT)?;
     ensure!(cluster.pods()? == pods, "the member has restarted");
     Ok(())
+}
+
+fn expect_refusal_without_authentication(cluster: &Cluster, root: &str) -> Result<()> {
+    // Otherwise the operator would enable it again.
+    cluster.change(&json!({ "paused": true }))?;
+    cluster.etcdctl_without_certificate(30077, &[root, "auth", "disable"])?;
+    let anonymous = cluster.etcdctl_without_certificate(30077, &["get", "a"]);
+    let text = format!("{anonymous:?}");
+    ensure!(text.contains("while authentication is disabled"), "{text}");
+    cluster.change(&json!({ "paused": false }))?;
+    wait_until("a read with a password", TIMEOUT, || {
+        let value = cluster.etcdctl_without_certificate(30077, &[root, "get", "a"]);
+        Ok(value.ok().map(drop))
+    })
 }
 
 /// Sets or removes a label in the spec, and waits until the existing objects and the template of future claims follow.
