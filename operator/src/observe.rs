@@ -17,8 +17,8 @@ mod issuer_change;
 mod jobs;
 mod kinds;
 mod kubelet;
-mod logs;
 mod maintenance;
+mod member_metrics;
 mod members;
 mod migration;
 mod named_clusters;
@@ -279,7 +279,7 @@ async fn remaining_logs(
     let Some(ordinals) = without_quorum else {
         return Ok((BTreeMap::new(), 0));
     };
-    let logs = logs::last_log_ids(cluster, ordinals).await;
+    let logs = member_metrics::last_log_ids(cluster, ordinals).await;
     Ok((
         logs,
         workload::min_available(reader, object, cluster).await?,

@@ -389,7 +389,7 @@ pub struct Defragment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub schedule: Option<String>,
-    /// Reclaimable share of a member's data, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
+    /// Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
     /// at most once a day; never if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 95))]

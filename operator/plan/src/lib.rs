@@ -43,7 +43,7 @@ pub mod writes;
 pub use input::{PlanInput, Rejections};
 pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
-    ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, ExpiredCertificates, Health,
+    ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, DiskUsage, ExpiredCertificates, Health,
     InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState, Member,
     MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
     PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState,

@@ -16,6 +16,7 @@ use metastore_proto::metastorepb::GroupUsage;
 use metastore_proto::printable_key;
 
 use super::cluster::ordinal;
+use super::member_metrics::disk_usage;
 use crate::members::MemberClient;
 
 /// Clients choose the prefixes of groups, and the size of a condition is limited.
@@ -49,6 +50,7 @@ pub(crate) async fn observe_maintenance(
     } else {
         Vec::new()
     };
+    let disk_usage = disk_usage(cluster, statuses.keys().copied().collect()).await;
     let recorded = object.status.clone().unwrap_or_default();
     let last_defragmented = recorded.members.iter().filter_map(|member| {
         let time = member.last_defragment_time.as_ref()?;
@@ -64,6 +66,7 @@ pub(crate) async fn observe_maintenance(
             .iter()
             .map(|(ordinal, status)| (*ordinal, database_size(status)))
             .collect(),
+        disk_usage,
         required_memory: statuses
             .iter()
             .filter_map(|(ordinal, status)| Some((*ordinal, required_memory(status)?)))
@@ -177,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_history_is_reclaimable_in_all_versions() {
+    fn the_history_is_not_in_use_in_any_version() {
         for (db_size_in_use, history_size) in [(900, 600), (300, 0)] {
             let size = database_size(&StatusResponse {
                 db_size: 900,

@@ -5,6 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use metastore_proto::etcdserverpb::PutRequest;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
@@ -43,10 +45,13 @@ impl Cluster {
         let endpoint = self.endpoint_for_large_requests()?;
         let runtime = runtime()?;
         let mut client = runtime.block_on(async { KvClient::new(endpoint.connect_lazy()) });
+        // A value that cannot be compressed takes its size on the disk, too.
+        let mut value = vec![0_u8; MIB];
+        StdRng::seed_from_u64(0).fill(&mut value[..]);
         for number in numbers {
             let put = PutRequest {
                 key: format!("large/{number}").into(),
-                value: vec![0; MIB].into(),
+                value: value.clone().into(),
                 ..PutRequest::default()
             };
             retry_after_elections(|| Ok(runtime.block_on(client.put(put.clone()))?))?;

@@ -16,6 +16,8 @@ pub struct MaintenanceState {
     pub revision: i64,
     /// Database sizes of the reachable members.
     pub database_sizes: BTreeMap<Ordinal, DatabaseSize>,
+    /// It is requested only for `defragment.reclaimablePercent`. Members of earlier versions do not report it.
+    pub disk_usage: BTreeMap<Ordinal, DiskUsage>,
     /// Memory in bytes that each reachable member needs for its current data and clients. Members of earlier versions do not
     /// report it.
     pub required_memory: BTreeMap<Ordinal, u64>,
@@ -39,6 +41,14 @@ pub struct RevisionAt {
     pub revision: i64,
     /// Unix time.
     pub at: i64,
+}
+
+/// Size of the files of a member's storage engine, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskUsage {
+    pub total: u64,
+    /// The part that a defragmentation frees, as the member estimates it.
+    pub reclaimable: u64,
 }
 
 /// Database size of a member, in bytes.

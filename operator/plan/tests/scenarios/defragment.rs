@@ -1,7 +1,7 @@
 //! Automatic defragmentation.
 
 use expect_test::{Expect, expect};
-use metastore_plan::{ObservedCluster, cron};
+use metastore_plan::{DiskUsage, ObservedCluster, cron};
 
 use crate::checks::check_observed;
 use crate::fixtures::{STABLE, size};
@@ -60,11 +60,16 @@ fn followers_come_first_and_the_leader_last() {
 
 #[test]
 fn a_large_reclaimable_share_is_defragmented_once_a_day() {
-    let check = |total: i64, in_use: i64, last: Option<i64>, expected: Expect| {
+    let check = |total: u64, in_use: u64, last: Option<i64>, expected: Expect| {
         let filled = stable(|observed| {
             observed.cluster.spec.defragment.reclaimable_percent = Some(50);
-            let size = size(total * MIB, in_use * MIB, None);
-            observed.maintenance.database_sizes = [(2, size)].into();
+            // No defragmentation frees this history.
+            observed.maintenance.database_sizes = [(1, size(100 * MIB, MIB, None))].into();
+            let usage = DiskUsage {
+                total: total << 20,
+                reclaimable: (total - in_use) << 20,
+            };
+            observed.maintenance.disk_usage = [(2, usage)].into();
             observed.maintenance.defragmented = last.map(|last| (2, last)).into_iter().collect();
         });
         check_observed(&filled, expected);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, find, get, wait_until};
+use metastore_kubernetes_tests::{Cluster, find, get, plugin, wait_until};
 use serde_json::{Value, json};
 
 use crate::TIMEOUT;
@@ -51,9 +51,12 @@ fn members_with_reclaimable_space_are_defragmented_the_leader_last() -> Result<(
         json!({ "defragment": { "reclaimablePercent": 50 } }),
     )?;
     cluster.wait_until_settled(3, TIMEOUT)?;
-    ensure!(defragmented(&cluster)?.is_none(), "without a reason");
+    cluster.overwrite(24)?;
+    cluster.change(&json!({ "defragment": { "reclaimablePercent": 40 } }))?;
+    cluster.wait_until_settled(3, TIMEOUT)?;
+    ensure!(defragmented(&cluster)?.is_none(), "because of history");
     let writer = cluster.write()?;
-    cluster.overwrite(12)?;
+    plugin(&["compact", cluster.name(), "--keep=0"])?;
     let times = wait_until("every member defragmented", TIMEOUT, || {
         defragmented(&cluster)
     })?;

@@ -1,5 +1,4 @@
-//! Reads the members' last log entries from their metrics. etcd's API only reports the committed index, and a member
-//! without a quorum may have more entries that were acknowledged.
+//! Reads from the members' metrics what etcd's API does not report.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use metastore_plan::build::metrics_url;
-use metastore_plan::{ClusterObject, LastLogId, Ordinal};
+use metastore_plan::{ClusterObject, DiskUsage, LastLogId, Ordinal};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -19,11 +18,31 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of the response. That of a member is a tenth of it.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
-/// Returns the last log entries of these members, as far as they report them.
+/// Returns the last log entries of these members, as far as they report them. A member without a quorum may have
+/// acknowledged entries after its committed index.
 pub(super) async fn last_log_ids(
     cluster: &ClusterObject,
     members: Vec<Ordinal>,
 ) -> BTreeMap<Ordinal, LastLogId> {
+    scrape(cluster, members, parse_last_log_id).await
+}
+
+/// Returns the disk usage of these members, if the spec needs it and as far as they report it.
+pub(super) async fn disk_usage(
+    cluster: &ClusterObject,
+    members: Vec<Ordinal>,
+) -> BTreeMap<Ordinal, DiskUsage> {
+    if cluster.spec.defragment.reclaimable_percent.is_none() {
+        return BTreeMap::new();
+    }
+    scrape(cluster, members, parse_disk_usage).await
+}
+
+async fn scrape<T>(
+    cluster: &ClusterObject,
+    members: Vec<Ordinal>,
+    parse: fn(&str) -> Option<T>,
+) -> BTreeMap<Ordinal, T> {
     let mut requests = Vec::new();
     for ordinal in members {
         let url = metrics_url(cluster, &cluster.name_of(ordinal));
@@ -31,7 +50,7 @@ pub(super) async fn last_log_ids(
             let url = address(&url);
             let text = timeout(REQUEST_TIMEOUT, get_metrics(host_and_port(&url)));
             let text = text.await.ok()?.ok()?;
-            Some((ordinal, parse_last_log_id(&text)?))
+            Some((ordinal, parse(&text)?))
         });
     }
     join_all(requests).await.into_iter().flatten().collect()
@@ -50,15 +69,23 @@ async fn get_metrics(address: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
+fn number(text: &str, name: &str) -> Option<u64> {
+    let mut lines = text.lines();
+    let number = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+    Some(number.parse::<f64>().ok()? as u64)
+}
+
 fn parse_last_log_id(text: &str) -> Option<LastLogId> {
-    let number = |name: &str| {
-        let mut lines = text.lines();
-        let number = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
-        Some(number.parse::<f64>().ok()? as u64)
-    };
     Some(LastLogId {
-        term: number("metastore_raft_last_term")?,
-        index: number("metastore_raft_last_index")?,
+        term: number(text, "metastore_raft_last_term")?,
+        index: number(text, "metastore_raft_last_index")?,
+    })
+}
+
+fn parse_disk_usage(text: &str) -> Option<DiskUsage> {
+    Some(DiskUsage {
+        total: number(text, "metastore_engine_disk_bytes")?,
+        reclaimable: number(text, "metastore_engine_reclaimable_bytes")?,
     })
 }
 
@@ -68,6 +95,15 @@ mod tests {
 
     use super::*;
     use crate::stopped_clock::stop_clock;
+
+    #[test]
+    fn members_of_earlier_versions_have_no_disk_usage() {
+        let earlier = "metastore_engine_disk_bytes 900\nmetastore_store_history_bytes 800\n";
+        assert_eq!(parse_disk_usage(earlier), None);
+        let current = format!("{earlier}metastore_engine_reclaimable_bytes 30\n");
+        let usage = parse_disk_usage(&current).unwrap();
+        assert_eq!((usage.total, usage.reclaimable), (900, 30));
+    }
 
     #[tokio::test]
     async fn reads_the_last_log_id_from_metrics() {
