@@ -38,6 +38,8 @@ log: info
 crds:
   # Whether this chart installs and upgrades the CRDs. They remain when the chart is uninstalled.
   create: true
+  # Whether the ValidatingAdmissionPolicies that enforce `deletionProtection` are installed with the CRDs. They remain, too.
+  deletionPolicies: true
 
 monitoring:
   # Whether to create a PodMonitor for the operator, and alerts about it and all its clusters. Needs the Prometheus operator. The alerts

@@ -11,6 +11,7 @@ mod certificates;
 mod cluster;
 mod compact_cache;
 mod conflicts;
+mod deletion_protection;
 mod domain;
 mod extra_metadata;
 mod issuer_change;
@@ -52,7 +53,8 @@ use metastore_plan::object_conflict::blocking_reason;
 use metastore_plan::task::recover_quorum;
 use metastore_plan::writes::ObservedObjects;
 use metastore_plan::{
-    ClusterObject, LastLogId, ObservedCluster, Ordinal, RecordedState, StatefulSetState, rollout,
+    ClusterObject, ConditionUpdate, LastLogId, ObservedCluster, Ordinal, RecordedState,
+    StatefulSetState, rollout,
 };
 use metastore_proto::etcdserverpb::StatusResponse;
 
@@ -113,6 +115,8 @@ pub(crate) struct Observation {
     /// The objects that every pass maintains, as the plan needs them.
     pub(crate) objects: ObservedObjects,
     pub(crate) backups: ScheduleSummary,
+    /// The condition `DeletionProtected`, if the cluster gets it.
+    pub(crate) protection: Option<ConditionUpdate>,
 }
 
 /// Observes everything that belongs to a cluster, which is [`cluster()`] of the object. `tls` has its certificates, and
@@ -191,6 +195,7 @@ pub(crate) async fn observe(
         tasks,
         objects,
         backups,
+        protection: deletion_protection::protection_condition(reader, object).await,
     })
 }
 

@@ -174,9 +174,11 @@ fn all_conditions(
     let generation = input.observed.cluster.generation;
     let cluster_conditions = conditions(input, plan);
     let readiness = Readiness::of_cluster(input, plan, &cluster_conditions);
+    let readiness = readiness.requiring(observation.protection.as_ref());
     let additional = [
         outcome.tls_condition.clone(),
         observation.backups.condition.clone(),
+        observation.protection.clone(),
     ];
     let all = cluster_conditions
         .into_iter()

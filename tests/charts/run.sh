@@ -68,15 +68,20 @@ rejects /fullnameOverride "$cluster" --set fullnameOverride=0rders
 ! render "$operator" --api-versions security.openshift.io/v1 | grep -E '^ +namespace: "?trade' >&2 || fail "objects name their namespace"
 for values in allNamespaces=true 'watchNamespaces={shop}'; do
   render "$operator" --set "$values,monitoring.enabled=true" --skip-tests |
-    awk -v RS='\n---\n' '!/\nkind: (Cluster|Custom)/ && !/\n  namespace: / { print; failed = 1 } END { exit failed }' >&2 ||
+    awk -v RS='\n---\n' '!/\nkind: (Cluster|Custom|Validating)/ && !/\n  namespace: / { print; failed = 1 } END { exit failed }' >&2 ||
     fail "$values: an object lacks its namespace"
+done
+
+# An installation without the permission for admission policies gets none.
+for values in crds.create=false crds.deletionPolicies=false; do
+  ! render "$operator" --set "$values" | grep '^kind: Validating' >&2 || fail "$values: renders an admission policy"
 done
 
 # `helm upgrade --reuse-values` renders a new chart with the default values of the installed one, which lack newer values.
 for chart in "$operator" "$cluster"; do
   older="$scratch/older/$(basename "$chart")"
   mkdir -p "$scratch/older" && cp -r "$chart" "$older"
-  sed -i '/^\(serviceAccount\|podLabels\|podAnnotations\|extraEnv\|nameOverride\|fullnameOverride\):/,/^$/d; /^  digest:/d' "$older/values.yaml"
+  sed -i '/^\(serviceAccount\|podLabels\|podAnnotations\|extraEnv\|nameOverride\|fullnameOverride\):/,/^$/d; /^  \(digest\|deletionPolicies\):/d' "$older/values.yaml"
   ! cmp --silent "$chart/values.yaml" "$older/values.yaml" || fail "$chart has none of the newer values"
   [ "$(render "$older")" = "$(render "$chart")" ] || fail "$chart needs values that an older release does not have"
 done

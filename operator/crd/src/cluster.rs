@@ -155,6 +155,10 @@ pub struct MetaStoreClusterSpec {
     #[serde(default)]
     pub paused: bool,
 
+    /// While true, Kubernetes refuses to delete the cluster and its namespace. The condition `DeletionProtected` confirms it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
+
     /// While true, no member runs. The volumes remain, and the members return with their data.
     #[serde(default)]
     pub hibernated: bool,

@@ -37,6 +37,8 @@ pub enum ConditionType {
     Verified,
     /// The changes since a backup are archived continuously.
     Continuous,
+    /// The API server enforces `deletionProtection`. It exists only while the spec requests that.
+    DeletionProtected,
 }
 
 impl ConditionType {
@@ -57,6 +59,7 @@ impl ConditionType {
             Self::Succeeded => "Succeeded",
             Self::Verified => "Verified",
             Self::Continuous => "Continuous",
+            Self::DeletionProtected => "DeletionProtected",
         }
     }
 

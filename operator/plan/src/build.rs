@@ -108,10 +108,11 @@ pub fn obsolete_objects(cluster: &ClusterObject) -> Vec<Value> {
 
 /// Returns patches, by ordinal, for claims whose owner does not match `storage.retention`: with `Delete`, the cluster
 /// owns its claims, and Kubernetes deletes them with it. Claims with data of another cluster of the same name are
-/// excluded.
+/// excluded. A protected cluster owns none, because no policy can keep it from being deleted with its CRD.
 pub fn claim_owner_patches(observed: &ObservedCluster) -> Vec<(Ordinal, Value)> {
     let cluster = &observed.cluster;
-    let should_own = cluster.spec.storage.retention == VolumeRetention::Delete;
+    let should_own = cluster.spec.storage.retention == VolumeRetention::Delete
+        && !cluster.spec.deletion_protection;
     let owners = if should_own {
         json!([owner(cluster)])
     } else {

@@ -48,6 +48,10 @@ impl IdleCluster {
         let certificates = certificates.map_or(Reason::AsWanted, |condition| condition.reason);
         let is_idle = plan.step == Step::NoOp
             && writes.is_empty()
+            && observation
+                .protection
+                .iter()
+                .all(|condition| condition.status == Some(true))
             && active_task(&observation.tasks).is_none()
             && outcome.plan_input(observation).conflicts().next().is_none()
             && matches!(

@@ -48,6 +48,17 @@ impl Readiness {
         Self::new(progress, reason, reason.sentence())
     }
 
+    /// Returns this readiness, unless it is `Ready` although a further condition is false.
+    #[must_use]
+    pub fn requiring(self, condition: Option<&ConditionUpdate>) -> Self {
+        match condition {
+            Some(unmet) if unmet.status == Some(false) && self.progress == Progress::Ready => {
+                Self::new(Progress::Waiting, unmet.reason, &unmet.message)
+            }
+            _ => self,
+        }
+    }
+
     /// Returns the readiness of an operation from its condition `Succeeded`.
     pub fn of_operation(succeeded: &ConditionUpdate) -> Self {
         let progress = progress_of_operation(succeeded.status);

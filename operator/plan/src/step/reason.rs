@@ -179,6 +179,8 @@ reasons! {
         "A volume has data from before a recovery or of a deleted cluster. Delete its claim to replace it with a new member.";
     CertManagerMissing => "CertManagerMissing",
         "The spec requests cert-manager, which is not installed.";
+    PolicyMissing => "PolicyMissing",
+        "No admission policy is known to enforce `deletionProtection`.";
     NoClientCa => "NoClientAuthority",
         "The cluster has no CA that can sign the certificate of a user.";
     CertificateEnding => "CertificateEnding",

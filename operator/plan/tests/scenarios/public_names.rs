@@ -25,6 +25,7 @@ const CONDITIONS: [ConditionType; 12] = [
     ConditionType::Succeeded,
     ConditionType::Verified,
     ConditionType::Continuous,
+    ConditionType::DeletionProtected,
 ];
 const PHASES: [RotationPhase; 4] = [
     RotationPhase::Stable,

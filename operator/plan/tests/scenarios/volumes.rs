@@ -187,6 +187,16 @@ fn volumes_are_expanded_while_a_template_change_waits() {
 }
 
 #[test]
+fn a_protected_cluster_does_not_own_its_volumes() {
+    let mut observed = observed("replicas 1 bootstrapped; 0 voter leader");
+    observed.cluster.spec.storage.retention = VolumeRetention::Delete;
+    observed.cluster.spec.deletion_protection = true;
+    observed.claims.get_mut(&0).unwrap().is_owned = true;
+    let (_, patch) = &claim_owner_patches(&observed)[0];
+    assert_eq!(patch["metadata"]["ownerReferences"].to_string(), "[]");
+}
+
+#[test]
 fn volumes_are_deleted_with_the_cluster_only_if_the_spec_requests_it() {
     let check = |retention: VolumeRetention, owned: bool, expected: Expect| {
         // The second claim belongs to another cluster.

@@ -1,6 +1,7 @@
 //! Cases that stop the operator or the kubelet for a while, use fixed ports of the node, or measure it. They would
 //! disturb other cases, so `run.sh` runs them last, one after another.
 
+mod deletion_protection;
 mod installation;
 mod kubeadm;
 mod many_clusters;
