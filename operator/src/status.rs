@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Client, ResourceExt as _};
 use metastore_crd::{
-    MemberRole, MemberStatus, MetaStoreCluster, MetaStoreClusterStatus, MigrationStatus, Operation,
-    RolloutStatus,
+    CertificateStatus, MemberRole, MemberStatus, MetaStoreCluster, MetaStoreClusterStatus,
+    MigrationStatus, Operation, RolloutStatus,
 };
 use metastore_plan::build::client_url;
 use metastore_plan::certificates::tls_rollout;
@@ -132,6 +132,7 @@ fn status(
         } else {
             before.certificate_issuer.clone()
         },
+        certificates: certificates(outcome),
         tls_pending: tls_rollout::is_pending(observed),
         rollout: Some(RolloutStatus {
             used_approvals: used_approvals(observed),
@@ -186,6 +187,21 @@ fn all_conditions(
     all.map(|update| condition(before, update, generation, now))
         .chain(readiness_conditions(before, readiness, generation, now))
         .collect()
+}
+
+fn certificates(outcome: &Outcome) -> Vec<CertificateStatus> {
+    let mut validities = outcome.tls.validities();
+    validities.sort_by_key(|validity| validity.not_after);
+    let statuses = validities.into_iter().map(|validity| CertificateStatus {
+        secret: validity.secret,
+        file: validity.file.into(),
+        // A certificate without an expiry has the last second of the year 9999, which is out of range.
+        not_after: Time(
+            Timestamp::from_second(validity.not_after.min(Timestamp::MAX.as_second()))
+                .unwrap_or_default(),
+        ),
+    });
+    statuses.collect()
 }
 
 /// Returns the migration's status: a new revision means that the source received a write.

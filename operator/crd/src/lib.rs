@@ -65,8 +65,8 @@ pub use schedule::{
     BackupRetention, Copies, MetaStoreBackupSchedule, MetaStoreBackupScheduleSpec, ScheduleStatus,
 };
 pub use status::{
-    MemberRole, MemberStatus, MetaStoreClusterStatus, MigrationStatus, Operation, RevisionAtTime,
-    VolumeStatus,
+    CertificateStatus, MemberRole, MemberStatus, MetaStoreClusterStatus, MigrationStatus,
+    Operation, RevisionAtTime, VolumeStatus,
 };
 pub use task::{
     Compact, DefragmentMembers, DetachCopy, MetaStoreTask, MetaStoreTaskSpec, MoveLeader,

@@ -45,6 +45,9 @@ pub struct MetaStoreClusterStatus {
     /// Source of the members' certificates, and the change to another one; absent until the members use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_issuer: Option<IssuerStatus>,
+    /// The certificates of the members and the operator, in the order of their expiry.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<CertificateStatus>,
     /// Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls_pending: bool,
@@ -114,6 +117,18 @@ pub struct VolumeStatus {
     /// Number of initial members, if this is one of them; absent if it joined later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founders: Option<i32>,
+}
+
+/// The expiry of a certificate.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct CertificateStatus {
+    /// The Secret that contains it.
+    pub secret: String,
+    /// `tls.crt`, or `ca.crt` for the certificate of its CA.
+    pub file: String,
+    /// Time when it expires.
+    pub not_after: Time,
 }
 
 /// Progress of a migration.

@@ -2,6 +2,7 @@
 
 use crate::backup::BackupArgs;
 use crate::common_arguments::{ClusterArgs, KubeArgs};
+use crate::status::StatusArgs;
 use crate::task::TaskCommand;
 use crate::top::TopArgs;
 
@@ -9,6 +10,7 @@ const EXAMPLES: &str = "\
 Examples:
   kubectl metastore status                          all clusters of the namespace
   kubectl metastore status orders --namespace shop
+  kubectl metastore status -A -o json
   kubectl metastore top orders                      what fills and loads the store
   kubectl metastore move-leader orders orders-2
   kubectl metastore backup orders                   to the destination of its schedule
@@ -35,11 +37,8 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 pub(crate) enum PluginCommand {
-    /// Show members, alarms and conditions.
-    Status {
-        /// Name of the cluster; all clusters of the namespace if absent.
-        cluster: Option<String>,
-    },
+    /// Show members, certificates, alarms and conditions.
+    Status(StatusArgs),
     /// Show which keys and clients fill and load the store.
     ///
     /// It runs `metastore top` in the pod of a member, so you need the permission for `kubectl exec`.

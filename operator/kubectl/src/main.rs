@@ -9,6 +9,7 @@ mod arguments;
 mod backup;
 mod common_arguments;
 mod destination;
+mod exec;
 mod follow;
 mod kubernetes;
 mod operator;
@@ -46,9 +47,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let kubernetes = KubeClient::connect(&arguments.target).await?;
     operator::warn_if_not_running(&kubernetes).await;
     match &arguments.command {
-        PluginCommand::Status { cluster } => {
-            status::print_status(&kubernetes, cluster.as_deref()).await
-        }
+        PluginCommand::Status(args) => status::print_status(&kubernetes, args).await,
         PluginCommand::Top(args) => top::run_top(&kubernetes, &arguments.target, args).await,
         PluginCommand::Backup(args) => backup::create_backup(&kubernetes, args).await,
         PluginCommand::Approve(cluster_args) => approve::approve(&kubernetes, cluster_args).await,

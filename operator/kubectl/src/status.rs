@@ -4,37 +4,81 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use metastore_crd::{ConditionType, MemberStatus, MetaStoreCluster, Operation};
+use metastore_crd::{CertificateStatus, ConditionType, MemberStatus, MetaStoreCluster, Operation};
 use metastore_plan::Reason;
+use serde_json::{Value, json};
 
 use crate::kubernetes::{KubeClient, api_error_message};
 use crate::operator::warn_if_unobserved;
 use crate::print_line;
 
-/// Prints the status of a cluster, or of all in the namespace.
-pub(crate) async fn print_status(
-    kubernetes: &KubeClient,
-    cluster: Option<&str>,
-) -> anyhow::Result<()> {
-    let clusters = match cluster {
+#[derive(clap::Args)]
+pub(crate) struct StatusArgs {
+    /// Name of the cluster; all clusters of the namespace if absent.
+    cluster: Option<String>,
+    /// Show the clusters of all namespaces.
+    #[arg(short = 'A', long, conflicts_with = "cluster")]
+    all_namespaces: bool,
+    /// Output format. JSON has the name, the namespace and the fields of the status; without a name it is an array.
+    #[arg(short, long, value_name = "FORMAT", value_parser = ["table", "json"], default_value = "table")]
+    output: String,
+}
+
+pub(crate) async fn print_status(kubernetes: &KubeClient, args: &StatusArgs) -> anyhow::Result<()> {
+    let mut clusters = match &args.cluster {
         Some(name) => vec![kubernetes.cluster(name).await?],
-        None => {
-            let all = kubernetes.api::<MetaStoreCluster>();
-            all.list(&ListParams::default())
-                .await
-                .map_err(api_error_message)?
-                .items
-        }
+        None => list_clusters(kubernetes, args.all_namespaces).await?,
     };
-    if clusters.is_empty() {
-        eprintln!("no cluster in the namespace {}", kubernetes.namespace);
+    sort(&mut clusters);
+    clusters.iter().for_each(warn_if_unobserved);
+    if args.output == "json" {
+        let all: Value = clusters.iter().map(to_json).collect();
+        let value = if args.cluster.is_some() {
+            &all[0]
+        } else {
+            &all
+        };
+        return Ok(print_line(&format!("{value:#}"))?);
     }
-    let now = Timestamp::now();
     for cluster in &clusters {
-        warn_if_unobserved(cluster);
-        print_line(&format_cluster(cluster, now))?;
+        print_line(&format_cluster(cluster, Timestamp::now()))?;
     }
     Ok(())
+}
+
+async fn list_clusters(
+    kubernetes: &KubeClient,
+    all_namespaces: bool,
+) -> anyhow::Result<Vec<MetaStoreCluster>> {
+    let (api, scope) = if all_namespaces {
+        (kubernetes.all_namespaces(), "any namespace".to_owned())
+    } else {
+        (
+            kubernetes.api(),
+            format!("the namespace {}", kubernetes.namespace),
+        )
+    };
+    let list = api.list(&ListParams::default()).await;
+    let clusters = list.map_err(api_error_message)?.items;
+    if clusters.is_empty() {
+        eprintln!("no cluster in {scope}");
+    }
+    Ok(clusters)
+}
+
+/// Sorts clusters and their members by name. An ordinal has one digit.
+fn sort(clusters: &mut [MetaStoreCluster]) {
+    clusters.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
+    for status in clusters.iter_mut().flat_map(|cluster| &mut cluster.status) {
+        status.members.sort_by_key(|member| member.name.clone());
+    }
+}
+
+fn to_json(cluster: &MetaStoreCluster) -> Value {
+    let mut value = json!(cluster.status);
+    value["name"] = json!(cluster.name_any());
+    value["namespace"] = json!(cluster.namespace());
+    value
 }
 
 fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> String {
@@ -48,6 +92,7 @@ fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> String {
     let state = progressing.map(|condition| format!("{}: {}", condition.reason, condition.message));
     let summary = [
         ("cluster", Some(cluster.name_any())),
+        ("namespace", cluster.namespace()),
         ("status", state),
         ("ready", status.ready),
         ("version", status.version),
@@ -77,14 +122,39 @@ fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> String {
         "SIZE",
         "BEHIND",
         "DEFRAGMENTED",
+        "NODE",
+        "ZONE",
     ];
     let condition_columns = ["CONDITION", "STATUS", "SINCE", "MESSAGE"];
-    let tables = [
+    let mut tables = vec![
         table(summary),
         table([head(&member_columns)].into_iter().chain(members)),
         table([head(&condition_columns)].into_iter().chain(conditions)),
     ];
+    if !status.certificates.is_empty() {
+        let rows = status
+            .certificates
+            .iter()
+            .map(|certificate| certificate_row(certificate, now));
+        let columns = head(&["SECRET", "CERTIFICATE", "EXPIRES", "LEFT"]);
+        tables.push(table([columns].into_iter().chain(rows)));
+    }
     tables.join("\n")
+}
+
+fn certificate_row(certificate: &CertificateStatus, now: Timestamp) -> Vec<String> {
+    let end = certificate.not_after.0;
+    let left = if end > now {
+        age(Some(&Time(now)), end)
+    } else {
+        "expired".into()
+    };
+    vec![
+        certificate.secret.clone(),
+        certificate.file.clone(),
+        end.to_string(),
+        left,
+    ]
 }
 
 /// Returns the purpose of an operation and its duration.
@@ -115,6 +185,8 @@ fn row(member: &MemberStatus, now: Timestamp) -> Vec<String> {
         or_dash(member.db_size_bytes.map(size)),
         or_dash(member.lag.map(|entries| entries.to_string())),
         age(member.last_defragment_time.as_ref(), now),
+        or_dash(member.node.clone()),
+        or_dash(member.zone.clone()),
     ]
 }
 
@@ -169,7 +241,6 @@ fn table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use serde_json::{Value, json};
 
     use super::*;
     use crate::testing::{cluster, condition};
@@ -182,6 +253,8 @@ mod tests {
             "version": "1.0.0",
             "dbSizeBytes": 25_270_682,
             "lag": 0,
+            "node": "worker-7",
+            "zone": "north",
             "lastDefragmentTime": "2026-12-04T01:00:00Z",
         });
         let operation = json!({
@@ -190,18 +263,23 @@ mod tests {
             "member": "orders-0",
             "startedAt": "2026-12-04T02:59:15Z",
         });
-        let orders = cluster(json!({
+        let mut orders = cluster(json!({
             "ready": "1/2",
             "version": "1.0.0",
             "endpoints": "https://orders.shop.svc:2379",
             "operation": operation,
-            "members": [leader, { "name": "orders-1", "version": "1.0.0" }],
+            "members": [{ "name": "orders-1", "version": "1.0.0" }, leader],
+            "certificates": [
+                { "secret": "orders-peer-tls", "file": "tls.crt", "notAfter": "2026-12-03T00:00:00Z" },
+                { "secret": "orders-peer-tls", "file": "ca.crt", "notAfter": "2027-01-04T03:00:00Z" },
+            ],
             "conditions": [
                 condition("Available", "False", "NoQuorum", "no quorum of members answers"),
                 condition("Progressing", "True", "OutOfMemory", "orders-1 was killed"),
                 condition("Degraded", "True", "NoSpace", "writes are refused"),
             ],
         }));
+        sort(std::slice::from_mut(&mut orders));
         expect![[r#"
             cluster     orders
             status      OutOfMemory: orders-1 was killed
@@ -229,7 +307,8 @@ mod tests {
     #[test]
     fn a_cluster_that_was_never_reconciled_has_a_status() {
         let text = format_cluster(&cluster(Value::Null), Timestamp::UNIX_EPOCH);
-        let start = "cluster     orders\nstatus      -\nready       -\n";
+        let start = "cluster     orders\nnamespace   -\nstatus      -\nready       -\n";
         assert!(text.starts_with(start), "{text}");
+        assert_eq!(to_json(&cluster(Value::Null))["name"], "orders");
     }
 }

@@ -12,6 +12,7 @@ use metastore_plan::names::MEMBER_CONTAINER;
 use tokio::process::Command;
 
 use crate::common_arguments::KubeArgs;
+use crate::exec::{kubectl, probe, run_probes};
 use crate::kubernetes::{KubeClient, api_error_message};
 
 /// Exit code of a command that the user has ended with Ctrl-C.
@@ -66,30 +67,51 @@ pub(crate) async fn run_top(
     let endpoints = cluster.status.and_then(|status| status.endpoints);
     let members = running_members(kubernetes, &endpoints.unwrap_or_default()).await?;
     let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let mut kubectl = Command::new("kubectl");
-    kubectl.args(["--namespace", &kubernetes.namespace]);
-    if let Some(context) = &target.context {
-        kubectl.args(["--context", context]);
-    }
-    if let Some(file) = &target.kubeconfig {
-        kubectl.arg("--kubeconfig").arg(file);
-    }
+    let kubectl = || kubectl(target, &kubernetes.namespace);
+    let members = responding_members(members, kubectl).await?;
+    let mut kubectl = kubectl();
     kubectl.args(exec_arguments(args, &members, is_terminal)?);
     let status = kubectl.status().await.context("failed to start kubectl")?;
     if status.success() || status.code() == Some(INTERRUPTED) {
         return Ok(());
     }
-    let mut needs =
-        "the permission for `kubectl exec`, and members of a version that has this command"
-            .to_owned();
+    let pod = members[0].pod.name_any();
+    let mut message = format!("`metastore top` failed in the pod {pod} with the error above");
     if cluster.spec.auth.enabled {
         let user = match cluster.spec.tls.secrets {
             Some(_) => "with the common name of the members' certificate",
             None => "with the name of the cluster",
         };
-        needs += &format!("; with authentication also a MetaStoreUser {user} and the role root");
+        message += &format!("; if that asks for the role root, give it to a MetaStoreUser {user}");
     }
-    bail!("`metastore top` failed; it needs {needs}")
+    bail!(message)
+}
+
+/// Returns the members in whose pods commands can run, and warns of the others. Each of them would delay every update.
+async fn responding_members(
+    members: Vec<RunningMember>,
+    kubectl: impl Fn() -> Command,
+) -> anyhow::Result<Vec<RunningMember>> {
+    let pods = members.iter().map(|member| member.pod.name_any());
+    let results = run_probes(pods.map(|pod| probe(kubectl(), pod))).await;
+    let (mut responding, mut failures) = (Vec::new(), Vec::new());
+    for (member, result) in members.into_iter().zip(results) {
+        let Err(error) = result else {
+            responding.push(member);
+            continue;
+        };
+        let name = member.pod.name_any();
+        let node = member.pod.spec.and_then(|spec| spec.node_name);
+        let node = node.unwrap_or_default();
+        failures.push(format!("{name} on the node {node}: {error:#}"));
+    }
+    if responding.is_empty() && !failures.is_empty() {
+        bail!("`kubectl exec` reaches no member:\n{}", failures.join("\n"));
+    }
+    for failure in failures {
+        eprintln!("warning: leaving out {failure}");
+    }
+    Ok(responding)
 }
 
 /// Returns those of the members at these URLs, separated by commas, that run.

@@ -1,8 +1,8 @@
 //! `kubectl metastore` shows a cluster, executes requests and reports their results.
 
 use anyhow::{Context as _, Result, ensure};
-use metastore_kubernetes_tests::{Cluster, claim, plugin};
-use serde_json::json;
+use metastore_kubernetes_tests::{Cluster, claim, get, plugin};
+use serde_json::{Value, json};
 
 use crate::TIMEOUT;
 
@@ -28,6 +28,13 @@ fn the_plugin_creates_tasks_and_reports_their_progress() -> Result<()> {
     for line in ["cluster     handled\n", "\nhandled-2 ", "\nAvailable "] {
         expect_output(&["status", name], line)?;
     }
+    let node = get("pod/handled-0")?["spec"]["nodeName"].take();
+    expect_output(&["status", "-A"], node.as_str().context("no node")?)?;
+    expect_output(&["status", name], "\nhandled-server-tls ")?;
+    let status: Value = serde_json::from_str(&plugin(&["status", name, "-o", "json"])?)?;
+    ensure!(status["members"][0]["node"] == node, "{status}");
+    let all: Vec<Value> = serde_json::from_str(&plugin(&["status", "-A", "-o", "json"])?)?;
+    ensure!(all.iter().any(|status| status["name"] == name), "{all:?}");
 
     let writer = cluster.write()?;
     let next = cluster.member(cluster.follower()?);
