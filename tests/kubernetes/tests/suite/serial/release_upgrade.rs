@@ -143,6 +143,15 @@ fn upgrade_and_roll_back(release: &Release, released_api: &str, name: &str) -> R
         },
     }))?;
     expect_version(&cluster, &former)?;
+    // The template of the password port has changed since 0d5b666. 3026a6d lacks the port.
+    let mut spec = json!({ "version": former, "replicas": 1, "auth": { "enabled": true } });
+    if released_api == PRESENT_API {
+        spec["tls"] = json!({ "client": { "passwordPort": true } });
+    }
+    let other = Cluster::applied(&format!("{name}-other"));
+    apply(&Cluster::manifest(released_api, other.name(), &spec)?)?;
+    other.wait_until_settled(1, TIMEOUT)?;
+    let other_runs = other.runs(1)?;
     let members = cluster.members()?;
     let writer = cluster.write()?;
 
@@ -163,6 +172,7 @@ fn upgrade_and_roll_back(release: &Release, released_api: &str, name: &str) -> R
     writer.finish()?;
     let now = cluster.members()?;
     ensure!(now == members, "members were {members:?}, and are {now:?}");
+    ensure!(other.runs(1)? == other_runs, "{name}-other has restarted");
     let schedule = format!("metastorebackupschedule/{name}");
     kubectl(&["delete", &schedule, "--wait=false"]).map(drop)
 }
