@@ -2527,7 +2527,7 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
                       at most once a day; never if absent.
                     format: int32
                     maximum: 95
@@ -2541,6 +2541,10 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              deletionProtection:
+                description: While true, Kubernetes refuses to delete the cluster
+                  and its namespace. The condition `DeletionProtected` confirms it.
+                type: boolean
               engine:
                 default: RocksDB
                 description: Where members store their state. It cannot be changed
@@ -4062,6 +4066,29 @@ spec:
                         type: object
                     type: object
                 type: object
+              certificates:
+                description: The certificates of the members and the operator, in
+                  the order of their expiry.
+                items:
+                  description: The expiry of a certificate.
+                  properties:
+                    file:
+                      description: '`tls.crt`, or `ca.crt` for the certificate of
+                        its CA.'
+                      type: string
+                    notAfter:
+                      description: Time when it expires.
+                      format: date-time
+                      type: string
+                    secret:
+                      description: The Secret that contains it.
+                      type: string
+                  required:
+                  - file
+                  - notAfter
+                  - secret
+                  type: object
+                type: array
               clusterId:
                 description: Cluster ID, 16 hexadecimal digits; absent until the cluster
                   is bootstrapped, and never removed afterwards.
@@ -4991,7 +5018,7 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
                       at most once a day; never if absent.
                     format: int32
                     maximum: 95
@@ -5005,6 +5032,10 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              deletionProtection:
+                description: While true, Kubernetes refuses to delete the cluster
+                  and its namespace. The condition `DeletionProtected` confirms it.
+                type: boolean
               engine:
                 default: RocksDB
                 description: Where members store their state. It cannot be changed
@@ -6526,6 +6557,29 @@ spec:
                         type: object
                     type: object
                 type: object
+              certificates:
+                description: The certificates of the members and the operator, in
+                  the order of their expiry.
+                items:
+                  description: The expiry of a certificate.
+                  properties:
+                    file:
+                      description: '`tls.crt`, or `ca.crt` for the certificate of
+                        its CA.'
+                      type: string
+                    notAfter:
+                      description: Time when it expires.
+                      format: date-time
+                      type: string
+                    secret:
+                      description: The Secret that contains it.
+                      type: string
+                  required:
+                  - file
+                  - notAfter
+                  - secret
+                  type: object
+                type: array
               clusterId:
                 description: Cluster ID, 16 hexadecimal digits; absent until the cluster
                   is bootstrapped, and never removed afterwards.
@@ -8944,3 +8998,106 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
+
+---
+# Source: metastore-operator/templates/protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: default-metastore-operator-cluster-deletion
+  labels:
+    app.kubernetes.io/name: metastore-operator
+    app.kubernetes.io/instance: metastore-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: metastore-operator-0.1.0
+  annotations: { helm.sh/resource-policy: keep }
+spec:
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+      - { apiGroups: [metastore.io], apiVersions: ["*"], resources: [metastoreclusters], operations: [DELETE], scope: "*" }
+      - { apiGroups: [metastore.io], apiVersions: ["*"], resources: [metastoreclusters/status], operations: [UPDATE], scope: "*" }
+  matchConditions:
+    - name: deletion-or-probe
+      expression: >-
+        request.operation == 'DELETE' ||
+        request.dryRun && has(request.options.fieldManager) && request.options.fieldManager == 'probe-cluster-deletion'
+  validations:
+    - expression: "!has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection"
+      messageExpression: >-
+        'the MetaStoreCluster ' + oldObject.metadata.name + ' has deletionProtection: set spec.deletionProtection to false first'
+      reason: Forbidden
+
+---
+# Source: metastore-operator/templates/protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: default-metastore-operator-namespace-deletion
+  labels:
+    app.kubernetes.io/name: metastore-operator
+    app.kubernetes.io/instance: metastore-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: metastore-operator-0.1.0
+  annotations: { helm.sh/resource-policy: keep }
+spec:
+  # Otherwise no namespace could be deleted without the CRD.
+  failurePolicy: Ignore
+  paramKind: { apiVersion: metastore.io/v1alpha1, kind: MetaStoreCluster }
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+      - { apiGroups: [""], apiVersions: [v1], resources: [namespaces], operations: [DELETE], scope: "*" }
+      - { apiGroups: [metastore.io], apiVersions: ["*"], resources: [metastoreclusters/status], operations: [UPDATE], scope: "*" }
+  matchConditions:
+    - name: deletion-or-probe
+      expression: >-
+        request.operation == 'DELETE' ||
+        request.dryRun && has(request.options.fieldManager) && request.options.fieldManager == 'probe-namespace-deletion'
+  validations:
+    - expression: "!has(params.spec.deletionProtection) || !params.spec.deletionProtection"
+      messageExpression: >-
+        'the MetaStoreCluster ' + params.metadata.name + ' has deletionProtection: set spec.deletionProtection to false first'
+      reason: Forbidden
+
+---
+# Source: metastore-operator/templates/protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: default-metastore-operator-cluster-deletion
+  labels:
+    app.kubernetes.io/name: metastore-operator
+    app.kubernetes.io/instance: metastore-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: metastore-operator-0.1.0
+  annotations: { helm.sh/resource-policy: keep }
+spec:
+  policyName: default-metastore-operator-cluster-deletion
+  validationActions: [Deny]
+
+---
+# Source: metastore-operator/templates/protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: default-metastore-operator-namespace-deletion
+  labels:
+    app.kubernetes.io/name: metastore-operator
+    app.kubernetes.io/instance: metastore-operator
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: metastore-operator-0.1.0
+  annotations: { helm.sh/resource-policy: keep }
+spec:
+  policyName: default-metastore-operator-namespace-deletion
+  validationActions: [Deny]
+  # All clusters in the namespace of the request.
+  paramRef: { selector: {}, parameterNotFoundAction: Allow }

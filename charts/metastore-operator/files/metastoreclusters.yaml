@@ -468,7 +468,7 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
                       at most once a day; never if absent.
                     format: int32
                     maximum: 95.0
@@ -482,6 +482,9 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              deletionProtection:
+                description: While true, Kubernetes refuses to delete the cluster and its namespace. The condition `DeletionProtected` confirms it.
+                type: boolean
               engine:
                 default: RocksDB
                 description: Where members store their state. It cannot be changed later.
@@ -1640,6 +1643,27 @@ spec:
                         type: object
                     type: object
                 type: object
+              certificates:
+                description: The certificates of the members and the operator, in the order of their expiry.
+                items:
+                  description: The expiry of a certificate.
+                  properties:
+                    file:
+                      description: '`tls.crt`, or `ca.crt` for the certificate of its CA.'
+                      type: string
+                    notAfter:
+                      description: Time when it expires.
+                      format: date-time
+                      type: string
+                    secret:
+                      description: The Secret that contains it.
+                      type: string
+                  required:
+                  - file
+                  - notAfter
+                  - secret
+                  type: object
+                type: array
               clusterId:
                 description: Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never removed afterwards.
                 type: string
@@ -2464,7 +2488,7 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
                       at most once a day; never if absent.
                     format: int32
                     maximum: 95.0
@@ -2478,6 +2502,9 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              deletionProtection:
+                description: While true, Kubernetes refuses to delete the cluster and its namespace. The condition `DeletionProtected` confirms it.
+                type: boolean
               engine:
                 default: RocksDB
                 description: Where members store their state. It cannot be changed later.
@@ -3636,6 +3663,27 @@ spec:
                         type: object
                     type: object
                 type: object
+              certificates:
+                description: The certificates of the members and the operator, in the order of their expiry.
+                items:
+                  description: The expiry of a certificate.
+                  properties:
+                    file:
+                      description: '`tls.crt`, or `ca.crt` for the certificate of its CA.'
+                      type: string
+                    notAfter:
+                      description: Time when it expires.
+                      format: date-time
+                      type: string
+                    secret:
+                      description: The Secret that contains it.
+                      type: string
+                  required:
+                  - file
+                  - notAfter
+                  - secret
+                  type: object
+                type: array
               clusterId:
                 description: Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never removed afterwards.
                 type: string
