@@ -8,6 +8,7 @@ use k8s_openapi::serde::de::DeserializeOwned;
 use kube::api::PostParams;
 use kube::core::{NamespaceResourceScope, Status};
 use kube::{Api, Client, Resource, ResourceExt as _};
+use metastore_crd::MetaStoreCluster;
 
 /// Returns whether an unchanged request would be rejected again. A missing object, a conflicting write and an exhausted
 /// budget resolve by themselves.
@@ -43,6 +44,22 @@ where
         Err(kube::Error::Api(_)) => Ok(None),
         checked => checked,
     }
+}
+
+/// Sends the unchanged status of a cluster through admission, as this field manager. The dry run stores nothing.
+pub(crate) async fn dry_run_status_update(
+    client: &Client,
+    object: &MetaStoreCluster,
+    manager: String,
+) -> kube::Result<()> {
+    let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
+    let clusters: Api<MetaStoreCluster> = Api::namespaced(client.clone(), &namespace);
+    let parameters = PostParams {
+        dry_run: true,
+        field_manager: Some(manager),
+    };
+    clusters.replace_status(&name, &parameters, object).await?;
+    Ok(())
 }
 
 #[cfg(test)]

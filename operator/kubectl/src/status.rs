@@ -282,6 +282,7 @@ mod tests {
         sort(std::slice::from_mut(&mut orders));
         expect![[r#"
             cluster     orders
+            namespace   -
             status      OutOfMemory: orders-1 was killed
             ready       1/2
             version     1.0.0
@@ -289,14 +290,18 @@ mod tests {
             alarm       NOSPACE
             at work     for 45s: The data has reached the quota, so writes are rejected.
 
-            MEMBER     ROLE          VERSION   SIZE       BEHIND   DEFRAGMENTED
-            orders-0   Leader        1.0.0     24.1 MiB   0        2h
-            orders-1   unreachable   1.0.0     -          -        -
+            MEMBER     ROLE          VERSION   SIZE       BEHIND   DEFRAGMENTED   NODE       ZONE
+            orders-0   Leader        1.0.0     24.1 MiB   0        2h             worker-7   north
+            orders-1   unreachable   1.0.0     -          -        -              -          -
 
             CONDITION     STATUS   SINCE   MESSAGE
             Available     False    3d      no quorum of members answers
             Progressing   True     3d      orders-1 was killed
             Degraded      True     3d      writes are refused
+
+            SECRET            CERTIFICATE   EXPIRES                LEFT
+            orders-peer-tls   tls.crt       2026-12-03T00:00:00Z   expired
+            orders-peer-tls   ca.crt        2027-01-04T03:00:00Z   31d
         "#]]
         .assert_eq(&format_cluster(
             &orders,

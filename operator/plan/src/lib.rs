@@ -43,9 +43,9 @@ pub mod writes;
 pub use input::{PlanInput, Rejections};
 pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
-    ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, DiskUsage, ExpiredCertificates, Health,
-    InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState, Member,
-    MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
+    ConflictCause, ContainerResult, Damage, DataHash, DatabaseSize, DiskUsage, ExpiredCertificates,
+    Health, InPlaceRestore, IsolationPod, IssuerChange, JobInputs, LastLogId, MaintenanceState,
+    Member, MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
     PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState,
     Task, TaskKind, TaskPriority, TemplateRevision, TlsRollout, VolumeContent, VolumeIdentity,
 };

@@ -19,7 +19,9 @@ pub use issuer::{ExpiredCertificates, IssuerChange};
 pub(crate) use issuer::{has_no_serving_member, starts_with_new_certificates};
 pub use job::{BackupJob, ContainerResult, JobInputs};
 pub(crate) use maintenance::is_stable_member;
-pub use maintenance::{Alarm, AlarmKind, DataHash, DatabaseSize, DiskUsage, MaintenanceState, RevisionAt};
+pub use maintenance::{
+    Alarm, AlarmKind, DataHash, DatabaseSize, DiskUsage, MaintenanceState, RevisionAt,
+};
 pub use node::{Node, Nodes};
 pub use pod::{Claim, Damage, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
 pub(crate) use restore::is_data_being_replaced;

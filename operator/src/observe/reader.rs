@@ -5,9 +5,9 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::serde::Serialize;
-use kube::api::{DynamicObject, ListParams, LogParams, ObjectMeta, PostParams};
+use kube::api::{DynamicObject, ListParams, LogParams, ObjectMeta};
 use kube::core::{ApiResource, GroupVersionKind};
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Api, Client};
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::Ordinal;
 use metastore_plan::names::CLUSTER_LABEL;
@@ -186,20 +186,12 @@ impl Reader {
         rejection::creation_rejection(&self.client, object).await
     }
 
-    /// Sends the unchanged status of a cluster through admission, as this field manager. The dry run stores nothing.
     pub(super) async fn dry_run_status_update(
         &self,
         object: &MetaStoreCluster,
         manager: String,
     ) -> kube::Result<()> {
-        let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
-        let clusters: Api<MetaStoreCluster> = Api::namespaced(self.client.clone(), &namespace);
-        let parameters = PostParams {
-            dry_run: true,
-            field_manager: Some(manager),
-        };
-        clusters.replace_status(&name, &parameters, object).await?;
-        Ok(())
+        rejection::dry_run_status_update(&self.client, object, manager).await
     }
 
     /// Returns the events about the object with this UID. They only explain a wait, so an error results in none.

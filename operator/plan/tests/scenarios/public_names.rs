@@ -12,7 +12,7 @@ use metastore_plan::{Reason, Step, build};
 
 use crate::monitoring::rules;
 
-const CONDITIONS: [ConditionType; 12] = [
+const CONDITIONS: [ConditionType; 13] = [
     ConditionType::Available,
     ConditionType::Progressing,
     ConditionType::Degraded,

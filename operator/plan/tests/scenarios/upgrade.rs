@@ -195,7 +195,7 @@ fn the_password_port_requires_authentication_from_the_next_change_on() {
     cluster.has_enabled_auth = true;
     cluster.template_revision = TemplateRevision::OpenPasswordPort;
     let released = template_hash(&cluster);
-    expect![""].assert_eq(&released);
+    expect!["6386094f9e592417"].assert_eq(&released);
     let mut variable = |version: &str| {
         cluster.spec.version = version.into();
         cluster.template_revision =
