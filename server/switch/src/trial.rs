@@ -140,7 +140,8 @@ impl WaitingMember {
 
 impl ExpectedCertificate {
     async fn verify_at(&self, url: &str) -> io::Result<()> {
-        verify_same_hosts(&self.dialer.connect(url).await?, &self.file, &self.hosts)
+        let stream = self.dialer.connect(url).await?;
+        verify_same_hosts(stream.server_certificate(), &self.file, &self.hosts)
     }
 }
 

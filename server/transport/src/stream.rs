@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
@@ -30,6 +31,18 @@ pub enum Stream {
     Unix(UnixStream),
     TcpTls(Box<TlsStream<TcpStream>>),
     UnixTls(Box<TlsStream<UnixStream>>),
+}
+
+impl Stream {
+    /// Returns the certificate that the server has presented, or none without TLS.
+    pub fn server_certificate(&self) -> Option<&CertificateDer<'static>> {
+        let connection = match self {
+            Self::TcpTls(stream) => stream.get_ref().1,
+            Self::UnixTls(stream) => stream.get_ref().1,
+            Self::Tcp(_) | Self::Unix(_) => return None,
+        };
+        connection.peer_certificates()?.first()
+    }
 }
 
 macro_rules! delegate {

@@ -12,19 +12,18 @@ use rustls_pki_types::CertificateDer;
 use super::error::CertificateRejection;
 use super::files;
 use super::san::{self, Names};
-use crate::stream::Stream;
 
-/// Checks that the certificate of a server is valid for each of the hosts for which the one in `file` is.
+/// Checks that the certificate that a server has presented is valid for each of the hosts for which the one in `file` is.
 ///
 /// # Errors
 /// It is not, or a certificate is missing.
-pub fn verify_same_hosts(server: &Stream, file: &Path, hosts: &[String]) -> io::Result<()> {
+pub fn verify_same_hosts(
+    presented: Option<&CertificateDer<'_>>,
+    file: &Path,
+    hosts: &[String],
+) -> io::Result<()> {
     let own = files::certificates(file).map_err(io::Error::other)?;
-    let presented = match server {
-        Stream::TcpTls(stream) => stream.get_ref().1.peer_certificates(),
-        _ => None,
-    };
-    let (Some(own), Some([presented, ..])) = (own.first(), presented) else {
+    let (Some(own), Some(presented)) = (own.first(), presented) else {
         return Err(io::Error::other("there is no certificate"));
     };
     let mut hosts = hosts.iter().filter(|host| verify(own, host).is_ok());
