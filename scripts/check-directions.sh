@@ -47,7 +47,7 @@ forbid metastore-raft metastore-node metastore-api
 forbid metastore-node metastore-api
 forbid metastore-proxy metastore metastore-engine metastore-raft metastore-node metastore-api openraft
 forbid metastore-switch metastore-engine metastore-raft openraft
-forbid metastore-repair metastore metastore-api clap
+for crate in metastore-backup metastore-repair; do forbid "$crate" metastore metastore-api clap; done
 forbid metastore-data-dir metastore metastore-node metastore-api clap
 forbid metastore-concurrency metastore metastore-api metastore-node metastore-proto
 workspace=operator

@@ -5,6 +5,7 @@
 
 mod archive_changes;
 mod auth_override;
+mod backups;
 mod check;
 mod client_discovery;
 mod cluster;

@@ -7,6 +7,7 @@
 
 mod advertise;
 mod auth;
+mod backup;
 mod bootstrap;
 mod build;
 mod check;
@@ -43,6 +44,8 @@ pub use load::{LoadError, load};
 pub struct Config {
     pub name: String,
     pub data: DataStorage,
+    /// If --backup-dir is set.
+    pub backups: Option<metastore_backup::Options>,
     pub raft: RaftSettings,
     pub peer_dial: PeerDial,
     pub listen: Listen,

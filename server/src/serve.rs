@@ -18,6 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_backup::Backups;
 use metastore_blocking::{reserve_threads, start_runtime};
 use metastore_data_dir::{DataDirectory, Identity};
 use metastore_node::{Node, StartError};
@@ -170,7 +171,9 @@ async fn run_member(
     let (name, stop) = (config.name.clone(), CancellationToken::new());
     let (served_node, served_stop) = (node.clone(), stop.clone());
     let serving = tokio::spawn(async move {
-        serve_clients(
+        let start_backups = |options| Backups::start(served_node.clone(), options);
+        let backups = config.backups.clone().map(start_backups).transpose()?;
+        let served = serve_clients(
             &config,
             clients,
             &served_node,
@@ -179,7 +182,11 @@ async fn run_member(
             &files,
             &served_stop,
         )
-        .await
+        .await;
+        if let Some(backups) = backups {
+            backups.stop().await;
+        }
+        served
     });
     supervise(&node, &name, &stop, serving, signals).await
 }
@@ -244,7 +251,7 @@ async fn supervise(
     Ok(reason)
 }
 
-/// Transfers leadership first, while clients can still be notified. Then closes the client ports, and then stops raft.
+/// Transfers leadership first, while clients can still be notified. Then closes the client ports, ends the backups, and stops raft.
 async fn stop_member(
     node: &Node,
     name: &str,

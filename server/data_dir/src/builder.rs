@@ -232,7 +232,7 @@ impl Drop for StagedDataDir {
 }
 
 /// Rejects a non-empty directory. Remains of a killed process are ignored, even if the log's directory is inside, and so
-/// are those of an imported member that was deleted.
+/// are backups and the remains of an imported member that was deleted.
 fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
     let directory = &location.directory;
     let log = location.log_directory.as_deref().map(staged_log_path);
@@ -250,6 +250,7 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
         names.iter().all(|name| {
             ignored.iter().any(|ignored_name| name == *ignored_name)
                 || Layout::of(directory).is_leftover(name.as_ref())
+                || directory::has_backups(&directory.join(name))
                 || log.as_ref().is_some_and(|log| *log == directory.join(name))
         })
     });

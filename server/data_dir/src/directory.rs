@@ -36,6 +36,8 @@ const LOCK: &str = "LOCK";
 pub(crate) const WRITE_TEST_FILE: &str = ".touch";
 /// The directory with the files that repairs have replaced.
 pub(crate) const DAMAGED_DIR: &str = "damaged";
+/// The file by which a directory of `--backup-dir` is recognized, so that it may be beside `member`.
+pub const BACKUPS_MARKER: &str = "METASTORE-BACKUPS";
 const PRIVATE_DIR_MODE: u32 = 0o700;
 
 /// Where a member stores its data.
@@ -357,10 +359,15 @@ pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
     }
 }
 
+pub(crate) fn has_backups(directory: &Path) -> bool {
+    directory.join(BACKUPS_MARKER).exists()
+}
+
 /// As in etcd, unexpected files are logged and otherwise ignored.
 fn warn_unexpected_files(directory: &Path) {
     for name in names(directory).unwrap_or_default() {
-        if name != "member" && name != "fixtures" && name != DAMAGED_DIR {
+        let is_expected = ["member", "fixtures", DAMAGED_DIR].contains(&name.as_str());
+        if !is_expected && !has_backups(&directory.join(&name)) {
             let data_dir = directory.display().to_string();
             tracing::warn!(
                 filename = name,

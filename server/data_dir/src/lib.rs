@@ -7,6 +7,7 @@
 mod builder;
 pub mod change_archive;
 mod checked_json;
+mod copies;
 mod directory;
 pub mod etcd;
 mod file_lock;
@@ -20,6 +21,6 @@ pub mod snapshot;
 mod stopped_member;
 
 pub use builder::build_data_dir;
-pub use directory::{DataDirectory, Error, Location};
+pub use directory::{BACKUPS_MARKER, DataDirectory, Error, Location};
 pub use identity::{Identity, IdentityError};
 pub use stopped_member::{Loss, SavedMember, save_member};

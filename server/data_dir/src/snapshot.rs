@@ -8,11 +8,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metastore_engine::{Engine, sync_parent};
+use anyhow::Context;
+use metastore_engine::{Engine, Kind, sync_parent};
 use metastore_mvcc::{Snapshot, Store};
 use metastore_snapshot::{Export, Imported, RevisionBump, SnapshotFile, bump_revision, import};
 
 use crate::change_archive::{ArchiveReader, RecoveryTarget, Replayed, compact_replayed, replay};
+use crate::copies::Copies;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStage {
@@ -79,6 +81,24 @@ pub fn save(engine: &Arc<dyn Engine>, path: &Path) -> anyhow::Result<()> {
     let result = write_file(store.persisted_snapshot()?, path);
     drop((store, writer));
     result
+}
+
+/// Saves the state that `fill` writes to an empty engine, whose files are beside `path` meanwhile.
+///
+/// # Errors
+/// `fill` has failed, or the file cannot be written; then no files remain.
+pub fn save_built<T>(
+    kind: Kind,
+    path: &Path,
+    fill: impl FnOnce(&Arc<dyn Engine>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let name = || format!("write {}", path.display());
+    check_writable(path).with_context(name)?;
+    let scratch = Copies::create(path)?;
+    let engine = metastore_engine::open(kind, &scratch.empty("state")?, Default::default())?;
+    let result = fill(&engine)?;
+    save(&engine, path).with_context(name)?;
+    Ok(result)
 }
 
 /// Returns an error if [`save`] could not create the file.

@@ -7,7 +7,6 @@
 //! The log is applied to the first of these that works: an intact state, an empty one if the log was never purged, and the
 //! readable rows of the corrupt state.
 
-mod copies;
 mod loss;
 
 use std::ops::ControlFlow;
@@ -22,10 +21,10 @@ use metastore_raft::{AtGap, StateDirectory, apply_log, has_lost_entries};
 use metastore_state_machine::{AppliedState, StateMachine};
 use metastore_wal::SalvagedLog;
 
+use crate::copies::Copies;
 use crate::directory::{DataDirectory, Error};
 use crate::identity::Identity;
 use crate::snapshot::{check_writable, write_file};
-use copies::Copies;
 pub use loss::Loss;
 
 /// Names of the copies.

@@ -1,4 +1,4 @@
-//! Metrics of a member: applied commands, leases and defragmentation.
+//! Metrics of a member: applied commands, leases, defragmentation, repairs and backups.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +26,9 @@ metrics! {
         hash: Histogram(0.01, 2.0, 15) = "etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.";
         repairs: Counter = "metastore_repairs_total", "Repairs of this member that its data directory records.";
         last_repair: Gauge = "metastore_last_repair_timestamp_seconds", "Unix time of the last repair of this member; 0 if there was none.";
+        backup_lag: Gauge = "metastore_backup_lag_seconds", "Time since the backups of --backup-dir were last up to date; 0 without the flag.";
+        backup_bytes: Gauge = "metastore_backup_bytes", "Disk space of the backups of --backup-dir.";
+        backup_errors: Counter = "metastore_backup_errors_total", "Failed attempts to write to --backup-dir.";
     }
 }
 
@@ -34,6 +37,18 @@ impl NodeMetrics {
     pub fn set_repairs(&self, count: u64, last_unix_time: u64) {
         self.repairs.add(count);
         self.last_repair.set(last_unix_time);
+    }
+
+    pub fn set_backup_lag(&self, lag: Duration) {
+        self.backup_lag.set(lag.as_secs());
+    }
+
+    pub fn set_backup_bytes(&self, bytes: u64) {
+        self.backup_bytes.set(bytes);
+    }
+
+    pub fn count_backup_error(&self) {
+        self.backup_errors.inc();
     }
 
     fn applied(&self, command: &Command, outcome: &Outcome, took: Duration) {

@@ -113,6 +113,20 @@ pub fn bump_revision(
     Ok(raised)
 }
 
+/// Returns the revision that [`import`] would reach.
+pub fn read_revision(source: &SnapshotFile) -> Result<i64, Error> {
+    let mut newest = 1;
+    source.for_each(bucket::KEY, &mut |key, _| {
+        let revision = schema::read_record_key(key);
+        newest = revision
+            .ok_or_else(|| Error::corrupt(bucket::KEY, key))?
+            .0
+            .main;
+        Ok(())
+    })?;
+    Ok(newest.max(compactions(source)?.scheduled))
+}
+
 /// Reads the users and roles of the file.
 pub fn read_auth(source: &SnapshotFile) -> Result<AuthState, Error> {
     let mut auth = AuthState {

@@ -27,7 +27,7 @@ pub use cluster::EtcdCluster;
 pub use error::Error;
 pub use export::{Export, hash};
 pub use hash_kv::{HashKv, hash_kv};
-pub use import::{Imported, RevisionBump, bump_revision, import, read_auth};
+pub use import::{Imported, RevisionBump, bump_revision, import, read_auth, read_revision};
 pub use source::{Integrity, ProgressCallback, SnapshotFile};
 pub use status::Status;
 pub use usage::usage;

@@ -156,11 +156,30 @@ pub(super) fn print_result<P: Printable>(
     format: RequestedFormat,
     compute: impl FnOnce() -> anyhow::Result<P>,
 ) -> ExitCode {
+    with_format(format, |format| {
+        compute().map(|result| write_line(io::stdout(), &text(format, &result)))
+    })
+}
+
+/// Executes a command that prints in a format, unless that is unknown.
+pub(super) fn with_format(
+    format: RequestedFormat,
+    execute: impl FnOnce(Format) -> anyhow::Result<()>,
+) -> ExitCode {
     let Some(format) = format else {
         let error = anyhow!("unsupported output format: use simple, fields, json or table");
         return fail(EXIT_BAD_FEATURE, &error);
     };
-    exit_code(compute().map(|result| write_line(io::stdout(), &text(format, &result))))
+    exit_code(execute(format))
+}
+
+pub(super) fn print_list(format: Format, results: &[impl Printable]) {
+    let text = match format {
+        Format::Simple | Format::Fields => results.iter().map(|one| text(format, one)).collect(),
+        Format::Json => json(&results),
+        Format::Table => table(&Vec::from_iter(results.iter().map(Printable::row))),
+    };
+    write_line(io::stdout(), &text);
 }
 
 /// Returns the exit code for a command's result, and prints its error.
@@ -186,35 +205,43 @@ fn text(format: Format, result: &impl Printable) -> String {
             let line = |(name, value)| format!("{name:?} : {value}\n");
             result.fields().into_iter().map(line).collect()
         }
-        Format::Json => {
-            let json = serde_json::to_string(result);
-            format!("{}\n", json.expect("texts and numbers are JSON"))
-        }
-        Format::Table => table(&result.row()),
+        Format::Json => json(result),
+        Format::Table => table(&[result.row()]),
     }
 }
 
-/// Formats a table of one row: centered headings, values aligned to the right.
-fn table(row: &[(&str, String)]) -> String {
-    let widths: Vec<usize> = row
-        .iter()
-        .map(|(name, value)| name.len().max(value.len()))
-        .collect();
+fn json(result: &impl Serialize) -> String {
+    serde_json::to_string(result).expect("texts and numbers are JSON") + "\n"
+}
+
+/// Formats a table: centered headings, values aligned to the right.
+fn table(rows: &[Vec<(&str, String)>]) -> String {
+    let Some(first) = rows.first() else {
+        return String::new();
+    };
+    let width = |column: usize| {
+        let cells = rows.iter().map(|row| &row[column]);
+        let lengths = cells.map(|(name, value)| name.len().max(value.len()));
+        lengths.max().unwrap_or_default()
+    };
+    let widths: Vec<usize> = (0..first.len()).map(width).collect();
     let rule = |left: &str, between: &str, right: &str| {
         let parts: Vec<_> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
         format!("{left}{}{right}\n", parts.join(between))
     };
     let line = |cells: Vec<String>| format!("│ {} │\n", cells.join(" │ "));
-    let cells = row.iter().zip(&widths);
-    let names = cells
-        .clone()
-        .map(|((name, _), width)| format!("{:^width$}", name.to_uppercase()));
-    let values = cells.map(|((_, value), width)| format!("{value:>width$}"));
+    let names = first.iter().zip(&widths);
+    let names = names.map(|((name, _), width)| format!("{:^width$}", name.to_uppercase()));
+    let values = rows.iter().map(|row| {
+        let cells = row.iter().zip(&widths);
+        let values = cells.map(|((_, value), width)| format!("{value:>width$}"));
+        line(values.collect())
+    });
     [
         rule("┌", "┬", "┐"),
         line(names.collect()),
         rule("├", "┼", "┤"),
-        line(values.collect()),
+        values.collect(),
         rule("└", "┴", "┘"),
     ]
     .concat()

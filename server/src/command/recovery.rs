@@ -1,56 +1,105 @@
-//! The flags of a point-in-time recovery, and the report of what a restore has reached.
+//! A restore of a snapshot and the changes after it: the flags of its target, and the report of what it has reached.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
 use metastore_data_dir::change_archive::{
     ArchiveReader, ReachedTime, RecoveryTarget, Replayed, format_time, parse_time, unix_millis,
 };
+use metastore_data_dir::snapshot::{RestoreStage, Restored, restore};
+use metastore_engine::Engine;
+use metastore_snapshot::{Integrity, RevisionBump, SnapshotFile};
 
+use super::print::size;
 use super::progress::ProgressPrinter;
+use super::snapshot_file;
 use crate::duration::GoDuration;
 
 #[derive(Args)]
-pub(super) struct RecoveryArgs {
-    /// Changes after the snapshot: the directory of `metastore archive-changes`, or its files concatenated in the order of their names. Files may be compressed with gzip.
-    #[arg(long, value_name = "PATH")]
-    pub(super) changes: Option<PathBuf>,
+pub(super) struct TargetArgs {
     /// Restore the changes up to this revision.
-    #[arg(
-        long,
-        value_name = "REVISION",
-        requires = "changes",
-        conflicts_with = "until_time"
-    )]
+    #[arg(long, value_name = "REVISION", conflicts_with = "until_time")]
     until_revision: Option<i64>,
     /// Restore the state at this time, such as 2026-11-23T20:40:52Z or 2026-11-23T21:40:52.5+01:00, or this long ago, such as 20m.
-    #[arg(long, value_name = "TIME", requires = "changes", value_parser = |text: &str| time(text, SystemTime::now()))]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| time(text, SystemTime::now()))]
     until_time: Option<i64>,
 }
 
-impl RecoveryArgs {
-    /// Opens the archive, if the flags name one.
+impl TargetArgs {
+    pub(super) fn target(&self) -> RecoveryTarget {
+        match (self.until_revision, self.until_time) {
+            (Some(revision), _) => RecoveryTarget::Revision(revision),
+            (None, Some(time)) => RecoveryTarget::Time(time),
+            (None, None) => RecoveryTarget::End,
+        }
+    }
+}
+
+/// The files that are restored.
+pub(super) struct Recovery {
+    pub(super) snapshot: PathBuf,
+    pub(super) integrity: Integrity,
+    pub(super) changes: Option<PathBuf>,
+    pub(super) target: RecoveryTarget,
+    pub(super) bump: Option<RevisionBump>,
+}
+
+impl Recovery {
     pub(super) fn open(
         &self,
         progress: &ProgressPrinter,
-    ) -> anyhow::Result<Option<(ArchiveReader, RecoveryTarget)>> {
-        let Some(path) = &self.changes else {
-            return Ok(None);
-        };
-        let archive = ArchiveReader::open(path)?;
-        for path in &archive.ignored {
+    ) -> anyhow::Result<(SnapshotFile, Option<ArchiveReader>)> {
+        let reading = progress.file_read_callback(&self.snapshot);
+        let snapshot = snapshot_file::open(&self.snapshot, self.integrity, &reading)?;
+        let archive = self
+            .changes
+            .as_deref()
+            .map(ArchiveReader::open)
+            .transpose()?;
+        for path in archive.iter().flat_map(|archive| &archive.ignored) {
             progress.print(&format!(
                 "ignoring {}: it is not named like a file of changes",
                 path.display()
             ));
         }
-        let target = match (self.until_revision, self.until_time) {
-            (Some(revision), _) => RecoveryTarget::Revision(revision),
-            (None, Some(time)) => RecoveryTarget::Time(time),
-            (None, None) => RecoveryTarget::End,
-        };
-        Ok(Some((archive, target)))
+        Ok((snapshot, archive))
+    }
+
+    /// Fills an empty engine from the opened files.
+    pub(super) fn restore(
+        &self,
+        engine: &Arc<dyn Engine>,
+        snapshot: &SnapshotFile,
+        archive: Option<ArchiveReader>,
+        progress: &ProgressPrinter,
+    ) -> anyhow::Result<Restored> {
+        let changes = archive.map(|archive| (archive, self.target));
+        let mut observe = |stage| progress.report(|| describe_stage(stage, snapshot.bytes()));
+        let restored = restore(engine, snapshot, changes, self.bump, &mut observe);
+        restored.map_err(|error| self.name_file(error))
+    }
+
+    /// Adds the name of the file that caused the error: the snapshot, or that of the changes.
+    fn name_file(&self, error: anyhow::Error) -> anyhow::Error {
+        match (error.downcast::<metastore_snapshot::Error>(), &self.changes) {
+            (Ok(error), _) => snapshot_file::add_name(error, &self.snapshot),
+            (Err(error), Some(changes)) => error.context(changes.display().to_string()),
+            (Err(error), None) => error,
+        }
+    }
+}
+
+/// Describes the progress for the user; `bytes` is the size of the snapshot.
+fn describe_stage(stage: RestoreStage, bytes: u64) -> String {
+    match stage {
+        RestoreStage::Importing(imported) => {
+            let (done, total) = (size(imported.bytes), size(bytes));
+            format!("restored {} revisions, {done} of {total}", imported.records)
+        }
+        RestoreStage::Replaying(revision) => format!("restored changes up to {revision}"),
+        RestoreStage::Compacting => "removing compacted revisions".to_owned(),
     }
 }
 

@@ -6,17 +6,19 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgAction, Args, Parser, Subcommand};
-use metastore_data_dir::snapshot::{RestoreStage, Restored, restore};
+use metastore_backup::catalog::is_backup_directory;
+use metastore_data_dir::change_archive::RecoveryTarget;
+use metastore_data_dir::snapshot::Restored;
 use metastore_data_dir::{SavedMember, build_data_dir, save_member};
 use metastore_raft::AtGap;
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};
 
 use super::auth_override::AuthOverrideArgs;
 use super::membership::MemberArgs;
-use super::print::{self, EXIT_BAD_ARGS, GlobalArgs, size};
+use super::print::{self, EXIT_BAD_ARGS, GlobalArgs};
 use super::progress::ProgressPrinter;
-use super::recovery::{RecoveryArgs, describe_reached};
-use super::{snapshot_file, stopped_member, values, write_line};
+use super::recovery::{Recovery, TargetArgs, describe_reached};
+use super::{backups, snapshot_file, stopped_member, values, write_line};
 use crate::flag::number::parse_bool;
 
 /// Print information about snapshot files, restore them, and save the data of a stopped member.
@@ -30,14 +32,14 @@ pub(super) struct Arguments {
 
 #[derive(Subcommand)]
 enum SnapshotCommand {
-    /// Print hash, revision, keys and size of a snapshot file.
+    /// Print hash, revision, keys and size of a snapshot file, or verify backups and print the times that can be restored.
     Status {
-        /// The file.
+        /// The file, or the --backup-dir of a member.
         filename: PathBuf,
     },
-    /// Create a data directory from a snapshot file of MetaStore or of etcd 3.5 to 3.7.
+    /// Create a data directory from a snapshot file of MetaStore or of etcd 3.5 to 3.7, or from the backups of a member.
     Restore(Box<Restore>),
-    /// Write the data of a stopped member to a snapshot file, including the writes that are only in its log.
+    /// Write the data of a stopped member to a snapshot file, including the writes that are only in its log, or a state from its backups.
     ///
     /// The member's files are not changed. For a running member, use `etcdctl snapshot save`.
     Save(Save),
@@ -48,8 +50,8 @@ struct Save {
     /// The file.
     filename: PathBuf,
     /// The data directory.
-    #[arg(long)]
-    data_dir: PathBuf,
+    #[arg(long, required_unless_present = "backup_dir", conflicts_with_all = ["until_time", "until_revision", "bump_revision"])]
+    data_dir: Option<PathBuf>,
     /// The --wal-dir of the member. By default, the one that it has last used.
     #[arg(long)]
     wal_dir: Option<PathBuf>,
@@ -59,20 +61,28 @@ struct Save {
     /// Apply no log entry after a lost one. This saves less, but gives the state at one point in time if only the log is corrupt.
     #[arg(long, requires = "salvage")]
     stop_at_gap: bool,
+    /// Save a state from these backups of a member instead, by default the newest. All members of a cluster then restore the file.
+    #[arg(long, conflicts_with_all = ["data_dir", "wal_dir", "salvage"])]
+    backup_dir: Option<PathBuf>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Number by which the revision of the backups is raised and compacted, so that watches restart: by default 1000000000.
+    #[arg(long, value_parser = values::unsigned)]
+    bump_revision: Option<u64>,
 }
 
 #[derive(Args)]
 struct Restore {
-    /// The file.
+    /// The file, or the --backup-dir of a member.
     filename: PathBuf,
     #[command(flatten)]
     membership: MemberArgs,
     /// Accept a file without a checksum or with a wrong one. A file that was copied from a data directory has none.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     skip_hash_check: bool,
-    /// Number by which the newest revision is raised, so that no client sees a revision twice with different content.
-    #[arg(long, default_value_t = 0, value_parser = values::unsigned)]
-    bump_revision: u64,
+    /// Number by which the newest revision is raised, so that no client sees a revision twice with different content: by default 0 for a file, and 1000000000 for a directory of backups.
+    #[arg(long, value_parser = values::unsigned)]
+    bump_revision: Option<u64>,
     /// The newest revision that clients have seen, if it can be newer than that of the snapshot: --bump-revision then starts from it.
     #[arg(
         long,
@@ -81,9 +91,12 @@ struct Restore {
         requires = "bump_revision"
     )]
     seen_revision: i64,
+    /// Changes after the snapshot: the directory of `metastore archive-changes`, or its files concatenated in the order of their names. Files may be compressed with gzip.
+    #[arg(long, value_name = "PATH")]
+    changes: Option<PathBuf>,
     #[command(flatten)]
-    recovery: RecoveryArgs,
-    /// Mark all revisions up to the raised one as compacted, so that watches restart. Required with --bump-revision.
+    target: TargetArgs,
+    /// Mark all revisions up to the raised one as compacted, so that watches restart. Required with --bump-revision for a file.
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", value_parser = parse_bool)]
     mark_compacted: bool,
     #[command(flatten)]
@@ -101,23 +114,78 @@ pub(super) fn run(arguments: &[String]) -> ExitCode {
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
+    let format = arguments.global.write_out;
     match &arguments.act {
-        SnapshotCommand::Status { filename } => {
-            print::print_result(arguments.global.write_out, || status(filename))
+        SnapshotCommand::Status { filename } if is_backup_directory(filename) => {
+            print::with_format(format, |format| backups::status(filename, format))
         }
-        SnapshotCommand::Restore(options) => {
-            if (options.bump_revision > 0) != options.mark_compacted {
-                let error = anyhow::anyhow!("--mark-compacted required if --bump-revision > 0");
-                return print::fail(EXIT_BAD_ARGS, &error);
+        SnapshotCommand::Status { filename } => print::print_result(format, || status(filename)),
+        SnapshotCommand::Restore(options) => match options.check() {
+            Ok(()) => print::exit_code(restore_snapshot(options)),
+            Err(error) => print::fail(EXIT_BAD_ARGS, &error),
+        },
+        SnapshotCommand::Save(options) => print::exit_code(match &options.backup_dir {
+            Some(directory) => {
+                let (target, bump) = (options.target.target(), options.bump_revision);
+                backups::save(directory, target, bump, &options.filename)
             }
-            print::exit_code(restore_snapshot(options))
+            None => save(options, &arguments.global),
+        }),
+    }
+}
+
+impl Restore {
+    /// Rejects flags that do not fit the file or directory.
+    fn check(&self) -> anyhow::Result<()> {
+        if is_backup_directory(&self.filename) {
+            anyhow::ensure!(
+                self.changes.is_none() && !self.skip_hash_check,
+                "--changes and --skip-hash-check need the name of a snapshot file, not of its directory"
+            );
+            return Ok(());
         }
-        SnapshotCommand::Save(options) => print::exit_code(save(options, &arguments.global)),
+        anyhow::ensure!(
+            self.bump_revision.is_some_and(|by| by > 0) == self.mark_compacted,
+            "--mark-compacted required if --bump-revision > 0"
+        );
+        anyhow::ensure!(
+            self.changes.is_some() || self.target.target() == RecoveryTarget::End,
+            "{} is not a directory of backups, so --until-time and --until-revision need --changes",
+            self.filename.display()
+        );
+        Ok(())
+    }
+
+    /// Returns the files, for a member of a cluster of this size.
+    fn recovery(&self, members: usize, progress: &ProgressPrinter) -> anyhow::Result<Recovery> {
+        let (path, target, seen) = (&self.filename, self.target.target(), self.seen_revision);
+        if is_backup_directory(path) {
+            anyhow::ensure!(
+                members == 1,
+                "each member has other backups, and all must restore the same state: write it once with `metastore snapshot save \
+                 --backup-dir {} [--until-time TIME] FILE`, and restore that file on each member",
+                path.display()
+            );
+            return backups::select(path, target, self.bump_revision, seen, progress);
+        }
+        let by = self.bump_revision.filter(|by| *by > 0);
+        Ok(Recovery {
+            snapshot: path.clone(),
+            integrity: if self.skip_hash_check {
+                Integrity::Ignored
+            } else {
+                Integrity::Required
+            },
+            changes: self.changes.clone(),
+            target,
+            bump: by.map(|by| RevisionBump { by, seen }),
+        })
     }
 }
 
 fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
-    let (mut member, engine) = stopped_member::open(&options.data_dir, global.timeout)?;
+    let data_dir = options.data_dir.clone().unwrap_or_default();
+    let (mut member, engine) = stopped_member::open(&data_dir, global.timeout)?;
     if let Some(wal_dir) = &options.wal_dir {
         member.set_log(wal_dir)?;
     }
@@ -170,62 +238,26 @@ fn status(path: &Path) -> anyhow::Result<Status> {
 
 fn restore_snapshot(options: &Restore) -> anyhow::Result<()> {
     let config = options.membership.config()?;
-    let integrity = if options.skip_hash_check {
-        Integrity::Ignored
-    } else {
-        Integrity::Required
-    };
-    let progress = ProgressPrinter::install()?;
-    let reading = progress.file_read_callback(&options.filename);
-    let source = snapshot_file::open(&options.filename, integrity, &reading)?;
-    let changes = options.recovery.open(&progress)?;
-    let bytes = source.bytes() + changes.as_ref().map_or(0, |(archive, _)| archive.bytes);
-    let bump = (options.bump_revision > 0).then_some(RevisionBump {
-        by: options.bump_revision,
-        seen: options.seen_revision,
-    });
-    let mut observe = |stage| progress.report(|| describe(stage, source.bytes()));
     let identity = config.identity_in_new_cluster()?;
+    let progress = ProgressPrinter::install()?;
+    let recovery = options.recovery(identity.members.len(), &progress)?;
+    let (source, archive) = recovery.open(&progress)?;
+    let bytes = source.bytes() + archive.as_ref().map_or(0, |archive| archive.bytes);
     let Restored {
         records,
         revision,
         replayed,
     } = build_data_dir(&config.data.location, &identity, bytes, |engine, _| {
-        let restored = restore(engine, &source, changes, bump, &mut observe);
-        let restored = restored.map_err(|error| name_file(error, options))?;
+        let restored = recovery.restore(engine, &source, archive, &progress)?;
         let auth = read_auth(&source);
-        let auth = auth.map_err(|error| snapshot_file::add_name(error, &options.filename))?;
+        let auth = auth.map_err(|error| snapshot_file::add_name(error, &recovery.snapshot))?;
         options.auth_override.apply(auth, &**engine)?;
         Ok(restored)
     })?;
-    progress.print(&describe_reached(replayed, revision, &options.filename));
+    progress.print(&describe_reached(replayed, revision, &recovery.snapshot));
     let directory = config.data.location.directory.display();
     progress.print(&format!(
         "restored {records} revisions up to {revision} into {directory}"
     ));
     Ok(())
-}
-
-/// Adds the name of the file that caused the error: the snapshot, or that of the changes.
-fn name_file(error: anyhow::Error, options: &Restore) -> anyhow::Error {
-    match (
-        error.downcast::<metastore_snapshot::Error>(),
-        &options.recovery.changes,
-    ) {
-        (Ok(error), _) => snapshot_file::add_name(error, &options.filename),
-        (Err(error), Some(changes)) => error.context(changes.display().to_string()),
-        (Err(error), None) => error,
-    }
-}
-
-/// Describes the progress for the user; `bytes` is the size of the snapshot.
-fn describe(stage: RestoreStage, bytes: u64) -> String {
-    match stage {
-        RestoreStage::Importing(imported) => {
-            let (done, total) = (size(imported.bytes), size(bytes));
-            format!("restored {} revisions, {done} of {total}", imported.records)
-        }
-        RestoreStage::Replaying(revision) => format!("restored changes up to {revision}"),
-        RestoreStage::Compacting => "removing compacted revisions".to_owned(),
-    }
 }

@@ -12,7 +12,7 @@ use super::load::Source;
 use super::{
     Advertise, Auth, Cluster, ClusterState, Compaction, Config, ConfigError, DataStorage,
     Discovery, Grpc, Http, Keepalive, Limits, Listen, Members, PeerDial, Tracing, advertise, auth,
-    bootstrap, compaction, discovery, quota,
+    backup, bootstrap, compaction, discovery, quota,
 };
 use crate::flag::values::Values;
 use crate::logging::DeferredEvent;
@@ -25,7 +25,7 @@ const DEFAULT_WARNING_UNARY: Duration = Duration::from_millis(300);
 const MIN_RAFT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
-/// The options of tokens or quotas are invalid, which no earlier check detects.
+/// The options of tokens, quotas or backups are invalid, which no earlier check detects.
 pub(super) fn build(
     values: &Values,
     source: Source,
@@ -37,8 +37,10 @@ pub(super) fn build(
     let positive =
         |flag: &str, default: Duration| values.duration(flag).positive().unwrap_or(default);
     let memory = memory(values);
+    let (data, limits) = (data(values, &name, events), limits(values));
     Ok(Config {
-        data: data(values, &name, events),
+        backups: backup::options(values, &data.location, limits.quota_backend_bytes)?,
+        data,
         raft: raft(values, &memory, events),
         peer_dial: peer_dial(values, &addresses.advertise, events),
         listen: listen(values),
@@ -46,7 +48,7 @@ pub(super) fn build(
         advertise: addresses.advertise,
         client_tls: client_tls(values, source),
         peer_tls: peer_tls(values, source),
-        limits: limits(values),
+        limits,
         quota_rules: quota::rules(values, events)?,
         group_labels: quota::group_labels(values),
         grpc: grpc(values),

@@ -20,7 +20,7 @@ pub enum ConfigError {
     #[error("v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"")]
     DiscoveryProxy,
     #[error("invalid value {value:?} for --{flag}: {reason}")]
-    Quota {
+    InvalidValue {
         flag: &'static str,
         value: String,
         reason: &'static str,

@@ -149,7 +149,7 @@ fn is_suspicious(character: char) -> bool {
 
 fn invalid(flag: &'static str, value: &str, reason: &'static str) -> ConfigError {
     let value = value.to_owned();
-    ConfigError::Quota {
+    ConfigError::InvalidValue {
         flag,
         value,
         reason,

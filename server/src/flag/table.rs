@@ -113,6 +113,9 @@ pub const FLAGS: &[Flag] = {
         flag(MetaStore, "prefix-quota-keys", Kind::Limits, "", Config, Effective, "Maximum number of keys below key prefixes, such as /a/=1000,/b/=50. It can be repeated."),
         flag(MetaStore, "raft-log-retention-bytes", Kind::Bytes, "1073741824", Config, Effective, "Bytes of the log that are retained for members that are behind."),
         flag(MetaStore, "auto-repair", Kind::Bool, "false", Config, Effective, "Replace this member by a new one if its files are damaged, rolled back or gone, and as the leader do so for the others. Set it on all members."),
+        flag(MetaStore, "backup-dir", Kind::Text, "", Config, Effective, "Directory in which this member keeps snapshots and all changes between them. It may be a folder in the data directory."),
+        flag(MetaStore, "backup-retention", Kind::Duration, "72h0m0s", Config, Effective, "How far back the backups of --backup-dir reach; 0 means as far as their size allows."),
+        flag(MetaStore, "backup-max-bytes", Kind::Bytes, "0", Config, Effective, "Size of the backups of --backup-dir; 0 means four times the quota, and at least 8 GiB."),
         flag(MetaStore, "force-new-cluster-bump-amount", UINT64, "1000000000", Config, Effective, "Number that --force-new-cluster adds to the revision if it removes voters; 0 keeps the revision and the history. If it is not set, it applies only to a store of Kubernetes."),
         flag(MetaStore, "client-cert-allowed-cn", Kind::List, "", ClientSecurity("allowed-cn"), Effective, "Common names, separated by commas, one of which a client's certificate must have. In etcd it exists in the configuration file only."),
         //

@@ -9,16 +9,15 @@ use std::future::pending;
 use std::pin::Pin;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use tonic::Streaming;
 
 use super::files::{ArchiveDirectory, ArchiveEnd};
 use super::recorder::{Probe, Recorder};
+use super::source::{ChangeSource, ChangeWatch};
 use super::timestamp::unix_millis;
-use crate::migrate::SourceCluster;
 
 /// Interval between two checks of whether the archiver should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -64,8 +63,8 @@ pub struct HistoryLost(String);
 ///
 /// # Errors
 /// [`HistoryLost`], the existing files cannot be read, or the last one cannot be written.
-pub async fn archive_changes(
-    source: &mut SourceCluster,
+pub async fn archive_changes<S: ChangeSource>(
+    source: &mut S,
     archive: &ArchiveDirectory,
     after: i64,
     every: Duration,
@@ -81,6 +80,7 @@ pub async fn archive_changes(
         every,
         recorder: Recorder::after(end.unwrap_or(start)),
         last_hashed: None,
+        max_transaction_events: S::MAX_TRANSACTION_EVENTS,
     };
     loop {
         let followed = archiver.follow(source, observe).await;
@@ -103,13 +103,14 @@ struct ChangeArchiver<'k> {
     every: Duration,
     recorder: Recorder,
     last_hashed: Option<Instant>,
+    max_transaction_events: usize,
 }
 
 impl ChangeArchiver<'_> {
     /// Archives the changes from one member until an error occurs or `observe` returns false.
     async fn follow(
         &mut self,
-        source: &SourceCluster,
+        source: &impl ChangeSource,
         observe: &mut ProgressCallback<'_>,
     ) -> anyhow::Result<()> {
         self.flush(observe)?;
@@ -121,6 +122,8 @@ impl ChangeArchiver<'_> {
         poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut probing, mut last_probed) = (None, Instant::now());
         let (mut last_written, mut stopping) = (None::<Instant>, None::<Instant>);
+        // The last file must have the revision of the first probe that begins after the request to stop.
+        let (mut is_final_probe, mut final_revision) = (false, None);
         loop {
             let mut probed = None;
             tokio::select! {
@@ -143,10 +146,9 @@ impl ChangeArchiver<'_> {
                     || self.recorder.pending_bytes() >= MAX_PENDING_BYTES
                     || stopping.is_some());
             if probing.is_none() && (is_due || last_probed.elapsed() >= PROBE_INTERVAL) {
-                let (compacted, leases) = (
-                    self.recorder.compact_revision(),
-                    self.recorder.unknown_leases(),
-                );
+                is_final_probe = stopping.is_some();
+                let compacted = self.recorder.compact_revision();
+                let leases = self.recorder.unknown_leases();
                 let started = probing.insert(Box::pin(probe(source, compacted, leases)));
                 probed = timeout(PROBE_TIMEOUT, started).await.ok();
             }
@@ -157,6 +159,7 @@ impl ChangeArchiver<'_> {
             }
             if let Some(probe) = probed.transpose()? {
                 (probing, last_probed, reported) = (None, Instant::now(), probe.revision);
+                final_revision = final_revision.or(is_final_probe.then_some(reported));
                 self.recorder.add_probe(probe);
             }
             if is_due {
@@ -171,27 +174,31 @@ impl ChangeArchiver<'_> {
                 });
                 (last_written, expected) = (Some(Instant::now()), reported);
             }
-            let is_complete =
-                is_due && probing.is_none() && self.recorder.end().file.revision >= reported;
+            let archived = self.recorder.end().file.revision;
+            let is_complete = is_due && final_revision.is_some_and(|last| archived >= last);
             if stopping.is_some_and(|since| is_complete || since.elapsed() >= STOP_TIMEOUT) {
                 return Ok(());
             }
         }
     }
 
-    async fn receive(&mut self, watch: &mut Streaming<WatchResponse>) -> anyhow::Result<()> {
-        let response = watch.message().await?.context("the watch has ended")?;
+    async fn receive(&mut self, watch: &mut impl ChangeWatch) -> anyhow::Result<()> {
+        let response = watch.next().await?;
         check_watch_response(&response)?;
         self.recorder.add_changes(response, now_ms());
+        let limit = self.max_transaction_events;
+        if self.recorder.incomplete_events() > limit {
+            return Err(HistoryLost(format!("a transaction has more than {limit} changes")).into());
+        }
         Ok(())
     }
 
     /// Starts a watch after the archived changes, if they belong to the cluster's history. Also returns the cluster's
     /// revision.
-    async fn resume_watch(
+    async fn resume_watch<S: ChangeSource>(
         &mut self,
-        source: &SourceCluster,
-    ) -> anyhow::Result<(Streaming<WatchResponse>, i64)> {
+        source: &S,
+    ) -> anyhow::Result<(S::Watch, i64)> {
         let probe = probe(source, 0, Vec::new()).await?;
         let end = self.recorder.end();
         let (current, archived) = (probe.revision, end.file.revision);
@@ -228,10 +235,10 @@ impl ChangeArchiver<'_> {
 
     /// Returns a member's next hash of all keys; none if it returns none. The first one is that of the revision where the
     /// archiver starts, so that a restore can compare it whatever its target is.
-    fn next_hash<'s>(
+    fn next_hash<'s, S: ChangeSource>(
         &self,
-        source: &'s SourceCluster,
-    ) -> impl Future<Output = Option<HashKvResponse>> + use<'s> {
+        source: &'s S,
+    ) -> impl Future<Output = Option<HashKvResponse>> + use<'s, S> {
         let (start, compacted) = (
             self.recorder.end().file.revision,
             self.recorder.compact_revision(),
@@ -277,11 +284,15 @@ async fn wait_for<F: Future>(future: &mut Option<Pin<Box<F>>>) -> F::Output {
 }
 
 /// Requests the cluster's revisions, and the TTLs of `leases`. It is known to have compacted up to `compacted`.
-async fn probe(source: &SourceCluster, compacted: i64, leases: Vec<i64>) -> anyhow::Result<Probe> {
+async fn probe(
+    source: &impl ChangeSource,
+    compacted: i64,
+    leases: Vec<i64>,
+) -> anyhow::Result<Probe> {
     let mut probe = Probe::default();
     if !leases.is_empty() {
         probe.leases.extend(leases.iter().map(|id| (*id, 0)));
-        let existing = source.existing_leases(leases.into_iter()).await?;
+        let existing = source.existing_leases(&leases).await?;
         probe
             .leases
             .extend(existing.iter().map(|lease| (lease.id, lease.ttl)));
@@ -294,11 +305,11 @@ async fn probe(source: &SourceCluster, compacted: i64, leases: Vec<i64>) -> anyh
 /// Reads the last change of the revision with which a watch starts, and the changes in the same response.
 async fn read_up_to(
     archived: i64,
-    watch: &mut Streaming<WatchResponse>,
+    watch: &mut impl ChangeWatch,
 ) -> anyhow::Result<(Event, WatchResponse)> {
     let mut last = None;
     loop {
-        let mut response = watch.message().await?.context("the watch has ended")?;
+        let mut response = watch.next().await?;
         check_watch_response(&response)?;
         let is_archived = |event: &&Event| {
             event

@@ -2,8 +2,10 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use anyhow::{Context, ensure};
 use flate2::bufread::MultiGzDecoder;
@@ -48,7 +50,10 @@ pub(super) struct ArchiveEnd {
 
 /// A directory to which files of changes are added. Only their owner can read them.
 #[derive(Debug, Clone)]
-pub struct ArchiveDirectory(PathBuf);
+pub struct ArchiveDirectory {
+    path: PathBuf,
+    added_bytes: Arc<AtomicU64>,
+}
 
 impl ArchiveDirectory {
     /// Opens the directory, and creates it if it is missing.
@@ -58,12 +63,31 @@ impl ArchiveDirectory {
             let synced = created.and_then(|()| sync_parent(path));
             synced.with_context(|| path.display().to_string())?;
         }
-        Ok(Self(path.to_owned()))
+        Ok(Self::at(path))
+    }
+
+    /// Returns a directory that must exist.
+    pub fn at(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            added_bytes: Arc::default(),
+        }
+    }
+
+    /// Returns the disk space of the files that this value and its clones have added since the last call.
+    pub fn take_added_bytes(&self) -> u64 {
+        self.added_bytes.swap(0, Relaxed)
+    }
+
+    /// Returns the revision at which the last file ends according to its name; 0 if there is none.
+    pub fn last_revision(&self) -> io::Result<i64> {
+        let last = list(&self.path)?.pop().and_then(|(name, _)| name);
+        Ok(last.unwrap_or_default().revision)
     }
 
     /// Returns the end of the archived changes; `None` if there are none.
     pub(super) fn archive_end(&self) -> anyhow::Result<Option<ArchiveEnd>> {
-        let mut files = list(&self.0).with_context(|| self.0.display().to_string())?;
+        let mut files = list(&self.path).with_context(|| self.path.display().to_string())?;
         let Some((Some(file), path)) = files.pop() else {
             return Ok(None);
         };
@@ -87,7 +111,7 @@ impl ArchiveDirectory {
             "{:020}-{:013}{COMPLETE_SUFFIX}",
             name.revision, name.written_ms
         );
-        let path = self.0.join(name);
+        let path = self.path.join(name);
         let part = path.with_extension(PARTIAL_EXTENSION);
         let write = || {
             let mut file = File::options()
@@ -97,12 +121,19 @@ impl ArchiveDirectory {
                 .open(&part)?;
             file.write_all(&encode_file(pieces)?)?;
             file.sync_all()?;
+            let bytes = disk_bytes(&file.metadata()?);
             fs::rename(&part, &path)?;
+            self.added_bytes.fetch_add(bytes, Relaxed);
             anyhow::Ok(sync_parent(&path)?)
         };
         let result = write().inspect_err(|_| drop(fs::remove_file(&part)));
         result.with_context(|| path.display().to_string())
     }
+}
+
+/// Returns the disk space of a file, or its length if the file system compresses it.
+pub fn disk_bytes(file: &fs::Metadata) -> u64 {
+    file.len().max(file.blocks() * 512)
 }
 
 /// Returns the entries of a directory: first the foreign ones, then the files of changes in order.

@@ -33,6 +33,16 @@ pub(super) fn events(piece: &Piece) -> &[Event] {
         .map_or(&[], |changes| &changes.events)
 }
 
+/// Returns the revision with which a piece continues the history.
+pub(super) fn next_revision(piece: &Piece) -> i64 {
+    let previous = piece
+        .newest
+        .as_ref()
+        .map_or(piece.previous_revision, revision);
+    let first = events(piece).first().map_or(0, revision);
+    previous.saturating_add(1).max(first)
+}
+
 pub(super) fn is_legacy(piece: &Piece) -> bool {
     piece.number == 0
 }

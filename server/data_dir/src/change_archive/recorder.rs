@@ -39,6 +39,8 @@ pub(super) struct Recorder {
     received: i64,
     /// Whether the last transaction may be incomplete.
     is_incomplete: bool,
+    /// The number of its changes so far.
+    transaction_events: usize,
     /// The latest time at which the cluster had no revision after `received`, and the latest such time in a file.
     current_ms: i64,
     written_current_ms: i64,
@@ -71,6 +73,11 @@ impl Recorder {
 
     pub(super) fn is_incomplete(&self) -> bool {
         self.is_incomplete
+    }
+
+    /// Returns the number of changes that wait for the end of their transaction.
+    pub(super) fn incomplete_events(&self) -> usize {
+        usize::from(self.is_incomplete) * self.transaction_events
     }
 
     pub(super) fn compact_revision(&self) -> i64 {
@@ -138,6 +145,11 @@ impl Recorder {
         let mut piece = self.piece(now_ms);
         piece.is_late =
             revision(first) <= self.unwatched || now_ms - self.current_ms > MAX_DELAY_MS;
+        let is_continued = revision(last) == self.received + 1;
+        let earlier = usize::from(is_continued) * self.incomplete_events();
+        let newest = response.events.iter().rev();
+        let newest = newest.take_while(|event| revision(event) == revision(last));
+        self.transaction_events = earlier + newest.count();
         self.is_incomplete = response.fragment;
         self.received = revision(last) - i64::from(response.fragment);
         let keys = response.events.iter().filter_map(|event| event.kv.as_ref());

@@ -15,7 +15,7 @@ use metastore_state_machine::Lease;
 use metastore_state_machine::exported_state::{for_each_lease, put_lease};
 
 use super::history::HistoryCheck;
-use super::pieces::{events, is_legacy, revision};
+use super::pieces::{events, is_legacy, next_revision, revision};
 use super::timeline::{ReachedTime, Timeline};
 use crate::builder::state_of;
 use crate::migrate::WatchedChanges;
@@ -219,11 +219,7 @@ impl<'e> ChangeReplay<'e> {
     /// Checks that a piece continues or repeats the history so far.
     fn check_continuity(&mut self, piece: &Piece) -> anyhow::Result<()> {
         let first = events(piece).first().map(revision);
-        let previous = piece
-            .newest
-            .as_ref()
-            .map_or(piece.previous_revision, revision);
-        let next = previous.saturating_add(1).max(first.unwrap_or_default());
+        let next = next_revision(piece);
         ensure!(next <= self.last + 1, missing_message(self.last, next));
         let complete = self.changes.complete_through();
         if piece.newest.is_some() || first.is_some_and(|first| first <= complete) {

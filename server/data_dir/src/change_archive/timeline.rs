@@ -92,7 +92,12 @@ impl Timeline {
         self.covered_ms = self.covered_ms.max(time_ms);
     }
 
-    fn is_late(&self, piece: &Piece) -> bool {
+    /// Returns the first and the last time that are not in a gap; none before the revision of the snapshot.
+    pub(super) fn bounds(&self) -> Option<(i64, i64)> {
+        Some((self.start_ms?, self.covered_ms))
+    }
+
+    pub(super) fn is_late(&self, piece: &Piece) -> bool {
         let previous_ms = self.covered_ms.max(self.received_ms);
         let silence_ms = piece.heard_ms.saturating_sub(previous_ms);
         piece.is_late || is_legacy(piece) && previous_ms > 0 && silence_ms > MAX_LEGACY_SILENCE_MS

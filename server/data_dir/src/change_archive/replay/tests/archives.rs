@@ -10,7 +10,7 @@ use super::RecoveryTarget::{End, Revision, Time};
 use super::*;
 use crate::change_archive::files::{ArchiveEnd, FileName};
 use crate::change_archive::recorder::{Probe, Recorder};
-use crate::change_archive::{ArchiveDirectory, ArchiveReader};
+use crate::change_archive::{ArchiveDirectory, ArchiveReader, Coverage, read_coverage};
 
 /// The revision after which each archive begins, at second 100.
 const START: i64 = 5;
@@ -99,6 +99,18 @@ impl Archive {
         replay(engine, snapshot, pieces, target, &mut |_| {
             ControlFlow::Continue(())
         })
+    }
+
+    /// Returns the windows in seconds, after restoring each end of them.
+    fn verify_coverage(&self) -> (Vec<(i64, i64)>, Coverage) {
+        let coverage = read_coverage(START, ArchiveReader::open(self.root.path()).unwrap());
+        let windows = coverage.windows.iter().map(|window| {
+            self.restore(Time(window.from_ms)).unwrap();
+            let reached = self.restore(Time(window.until_ms)).unwrap();
+            assert!(reached.revision <= window.revision);
+            (window.from_ms / 1000, window.until_ms / 1000)
+        });
+        (windows.collect(), coverage)
     }
 
     fn restore(&self, target: RecoveryTarget) -> anyhow::Result<Replayed> {
@@ -241,6 +253,9 @@ fn a_directory_may_have_compressed_and_foreign_files_and_damage_after_the_target
         assert_fails(archive.restore(End), "only up to revision 8");
         assert_eq!(archive.restore(Revision(8)).unwrap().revision, 8);
         archive.directory.archive_end().unwrap_err();
+        let (windows, coverage) = archive.verify_coverage();
+        assert!(coverage.damage.is_some() && coverage.revision == 8);
+        assert_eq!(windows, [(100, 102)]);
     }
     fs::remove_file(last).unwrap();
     assert_fails(
@@ -250,6 +265,8 @@ fn a_directory_may_have_compressed_and_foreign_files_and_damage_after_the_target
     // A file without changes shows that the one before it is missing.
     archive.write();
     assert_fails(archive.restore(End), "are missing");
+    let damage = archive.verify_coverage().1.damage.unwrap();
+    assert!(damage.to_string().contains("are missing"), "{damage}");
 }
 
 #[test]
@@ -269,6 +286,9 @@ fn a_time_is_restored_unless_changes_around_it_were_received_late() {
     archive.recorder.add_changes(response(10), 1_040_000);
     archive.recorder.add_probe(probe(1050, 10));
     archive.write();
+    let (windows, coverage) = archive.verify_coverage();
+    assert_eq!(windows, [(100, 1010), (1012, 1030), (1040, 1050)]);
+    assert!(coverage.damage.is_none() && coverage.revision == 10);
     for (time, revision) in [
         (100_000, 5),
         (149_999, 5),

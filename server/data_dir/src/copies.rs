@@ -1,4 +1,4 @@
-//! Temporary copies of a member's files.
+//! Temporary files from which a snapshot is written, such as copies of a member's files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -14,11 +14,11 @@ const EIO: i32 = 5;
 const PAGE_BYTES: usize = 4096;
 
 /// A directory that is deleted when this is dropped.
-pub(super) struct Copies(PathBuf);
+pub(crate) struct Copies(PathBuf);
 
 impl Copies {
     /// Creates the directory for a snapshot file. Replaces that of a process that was killed.
-    pub(super) fn create(snapshot: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn create(snapshot: &Path) -> anyhow::Result<Self> {
         let directory = snapshot.with_added_extension("metastore-copy");
         if directory.exists() {
             fs::remove_dir_all(&directory)
@@ -29,7 +29,7 @@ impl Copies {
     }
 
     /// Returns an empty directory, which replaces any with this name.
-    pub(super) fn empty(&self, name: &str) -> anyhow::Result<PathBuf> {
+    pub(crate) fn empty(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.0.join(name);
         if path.exists() {
             fs::remove_dir_all(&path).with_context(|| format!("clear {}", path.display()))?;
@@ -39,7 +39,7 @@ impl Copies {
     }
 
     /// Copies a directory. Returns the copy, and the files in which zeros replace what the disk cannot read.
-    pub(super) fn copy(&self, from: &Path, name: &str) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
+    pub(crate) fn copy(&self, from: &Path, name: &str) -> anyhow::Result<(PathBuf, Vec<PathBuf>)> {
         let (to, mut unreadable) = (self.empty(name)?, Vec::new());
         copy_directory(from, &to, &mut unreadable)
             .with_context(|| format!("copy {} to {}", from.display(), to.display()))?;
@@ -47,7 +47,7 @@ impl Copies {
     }
 
     /// Returns the text of an error with the paths of the original instead of those of its copy.
-    pub(super) fn describe(
+    pub(crate) fn describe(
         &self,
         error: &impl std::fmt::Display,
         name: &str,

@@ -1,0 +1,87 @@
+//! The names in a directory of backups. They are those of `archive-changes` and of the operator.
+//!
+//! ```text
+//! <name>.db         a snapshot
+//! <name>.changes/   the changes after it, and perhaps some before
+//! ```
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+/// The operator compresses its snapshots.
+const SNAPSHOT_SUFFIXES: [&str; 2] = [".db", ".db.gz"];
+const CHANGES_SUFFIX: &str = ".changes";
+
+/// A snapshot with its change archive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Backup {
+    pub name: String,
+    pub snapshot: PathBuf,
+    pub changes: PathBuf,
+}
+
+impl Backup {
+    pub(crate) fn new(directory: &Path, name: impl ToString) -> Self {
+        let name = name.to_string();
+        Self {
+            snapshot: directory.join(format!("{name}{}", SNAPSHOT_SUFFIXES[0])),
+            changes: directory.join(format!("{name}{CHANGES_SUFFIX}")),
+            name,
+        }
+    }
+
+    /// Returns the file that becomes the snapshot.
+    pub(crate) fn partial_snapshot(&self) -> PathBuf {
+        self.snapshot.with_added_extension("part")
+    }
+}
+
+/// Returns the complete backups in a directory, in the order of their names.
+pub(crate) fn list(directory: &Path) -> io::Result<Vec<Backup>> {
+    let files = file_names(directory)?;
+    let with_snapshot = |name: &str| {
+        let mut snapshots = SNAPSHOT_SUFFIXES.iter().map(|end| format!("{name}{end}"));
+        Some(Backup {
+            snapshot: directory.join(snapshots.find(|file| files.contains(file))?),
+            ..Backup::new(directory, name)
+        })
+    };
+    let names = files
+        .iter()
+        .filter_map(|file| file.strip_suffix(CHANGES_SUFFIX));
+    Ok(names.filter_map(with_snapshot).collect())
+}
+
+pub(crate) fn file_names(directory: &Path) -> io::Result<BTreeSet<String>> {
+    let entries = fs::read_dir(directory)?;
+    entries
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+        .collect()
+}
+
+/// The name of a backup that a member has taken. The number keeps the order if the wall clock goes back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Name {
+    pub(crate) number: u64,
+    pub(crate) unix_time: u64,
+}
+
+impl Name {
+    /// Returns the name of the backup to which a file belongs; none for a file of another program.
+    pub(crate) fn of_file(file: &str) -> Option<Self> {
+        let text = file.split('.').next()?;
+        let (number, time) = text.split_once('-')?;
+        let name = Self {
+            number: number.parse().ok()?,
+            unix_time: time.parse().ok()?,
+        };
+        (name.to_string() == text).then_some(name)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{:08}-{:010}", self.number, self.unix_time)
+    }
+}

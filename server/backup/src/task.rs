@@ -1,0 +1,88 @@
+//! Starts and stops the backups of a member, and reports how far they are behind. Never touches their directory.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use metastore_node::Node;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::archiver::new_runtime;
+use crate::worker::{Options, Worker};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a member that stops waits for the last file.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The lag at which the first warning is logged. Each further one needs twice as much.
+const WARNING_LAG: Duration = Duration::from_secs(60);
+
+/// The backups of a running member. They end when this is dropped.
+pub struct Backups {
+    stop: DropGuard,
+    ended: oneshot::Receiver<()>,
+    _reporter: AbortOnDropHandle<()>,
+}
+
+impl Backups {
+    /// To be called within a runtime.
+    ///
+    /// # Errors
+    /// No thread can be started.
+    pub fn start(node: Node, options: Options) -> io::Result<Self> {
+        let (stop, up_to_date) = (
+            CancellationToken::new(),
+            Arc::new(Mutex::new(Instant::now())),
+        );
+        let reporter = tokio::spawn(report_lag(node.clone(), up_to_date.clone()));
+        let (sender, ended) = oneshot::channel();
+        let backups = Self {
+            stop: stop.clone().drop_guard(),
+            ended,
+            _reporter: AbortOnDropHandle::new(reporter),
+        };
+        let thread = std::thread::Builder::new().name("backup".into());
+        thread.spawn(move || {
+            let _sender = sender;
+            match new_runtime() {
+                Ok(runtime) => Worker {
+                    node,
+                    options,
+                    runtime,
+                    stop,
+                    up_to_date,
+                }
+                .run(),
+                Err(error) => tracing::error!(%error, "failed to start the backups"),
+            }
+        })?;
+        Ok(backups)
+    }
+
+    /// Archives the last changes. To be called while raft still runs.
+    pub async fn stop(self) {
+        drop(self.stop);
+        if timeout(STOP_TIMEOUT, self.ended).await.is_err() {
+            tracing::warn!("--backup-dir does not respond; it may lack the last changes");
+        }
+    }
+}
+
+async fn report_lag(node: Node, up_to_date: Arc<Mutex<Instant>>) {
+    let mut next_warning = WARNING_LAG;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let lag = up_to_date.lock().elapsed();
+        node.metrics().set_backup_lag(lag);
+        if lag < WARNING_LAG {
+            next_warning = WARNING_LAG;
+        } else if lag >= next_warning {
+            next_warning *= 2;
+            let seconds = lag.as_secs();
+            tracing::warn!(seconds, "--backup-dir lacks the newest changes");
+        }
+    }
+}
