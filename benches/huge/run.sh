@@ -27,7 +27,7 @@ trap 'rm -f "$output"' EXIT
 METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore" "$root/tests/cluster/run.sh" --ignored --nocapture huge:: 2>&1 | tee "$output"
 with_commas() { sed -E ':again; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; t again' <<<"$1"; }
 {
-  echo "\`make bench-huge\` writes $(with_commas "$KEYS") keys with $(with_commas "$VALUE_BYTES") random bytes each to one member,"
+  echo "\`KEYS=$KEYS VALUE_BYTES=$VALUE_BYTES make bench-huge\` writes $(with_commas "$KEYS") keys with $(with_commas "$VALUE_BYTES") random bytes each to one member,"
   echo "in transactions of at most 1 MiB."
   echo "Each member and the restore have a memory limit of 8 GiB, and the default caches. One run of commit $commit on $(date -u +%F):"
   echo
