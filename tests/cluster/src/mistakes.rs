@@ -30,7 +30,8 @@ pub fn motifs(seed: u64) -> Vec<Motif> {
 }
 
 /// Runs the sequences of all seeds, at most `parallel` at a time. Prints each failure, and then the statistics.
-pub fn run(seeds: &[u64], parallel: usize) -> Result<()> {
+/// With `has_automation`, the members repair themselves and keep backups.
+pub fn run(seeds: &[u64], parallel: usize, has_automation: bool) -> Result<()> {
     let (mut total, mut failed) = (Statistics::default(), Vec::new());
     let mut waiting = seeds.iter().copied();
     let mut running: Vec<(u64, JoinHandle<_>)> = Vec::new();
@@ -41,7 +42,10 @@ pub fn run(seeds: &[u64], parallel: usize) -> Result<()> {
                 seed,
                 thread::spawn(move || {
                     let mut statistics = Statistics::default();
-                    (run_sequence(seed, &mut statistics), statistics)
+                    (
+                        run_sequence(seed, has_automation, &mut statistics),
+                        statistics,
+                    )
                 }),
             ));
         }
@@ -77,7 +81,7 @@ fn has_spare_cpu() -> bool {
 }
 
 /// Each sequence has its own thread and runtime, because it blocks while it copies and searches files.
-fn run_sequence(seed: u64, statistics: &mut Statistics) -> Result<()> {
+fn run_sequence(seed: u64, has_automation: bool, statistics: &mut Statistics) -> Result<()> {
     let Plan {
         setup,
         motifs,
@@ -87,6 +91,9 @@ fn run_sequence(seed: u64, statistics: &mut Statistics) -> Result<()> {
         .enable_all()
         .build()?;
     let mut sequence = Sequence::prepare(setup)?;
+    if has_automation {
+        sequence.enable_automation();
+    }
     let result = runtime.block_on(sequence.run(&steps));
     *statistics = std::mem::take(&mut sequence.statistics);
     result.or_else(|error| {

@@ -1,5 +1,6 @@
 //! Performs the steps of a plan on real processes, and tells the checker what happens.
 
+mod automation;
 mod backups;
 mod clients;
 mod directories;
@@ -40,6 +41,8 @@ pub(super) struct Sequence {
     copies: BTreeMap<Node, Disk>,
     snapshot: Option<backups::Snapshot>,
     archive: Option<backups::Archive>,
+    /// Whether the members repair themselves and keep backups.
+    has_automation: bool,
     /// Whether the checker cannot follow any further.
     is_over: bool,
     began: Instant,
@@ -68,6 +71,7 @@ impl Sequence {
             copies: BTreeMap::new(),
             snapshot: None,
             archive: None,
+            has_automation: false,
             is_over: false,
             began: Instant::now(),
             trace: Vec::new(),
@@ -91,6 +95,9 @@ impl Sequence {
             if self.is_over {
                 break;
             }
+        }
+        if self.has_automation && !self.is_over {
+            self.check_automation().await?;
         }
         self.end(&self.checker.running_nodes(), Signal::KILL)
             .await?;

@@ -36,6 +36,10 @@ pub(crate) enum Violation {
     FounderServesAfterContact(Node),
     AcknowledgesWithoutDirectory(Node),
     IntactQuorumDoesNotServe(Node),
+    /// A member with `--auto-repair` does not serve, although no refusal applies.
+    NotRepaired(Node),
+    /// Its own backups are damaged, or restore a state that has never existed.
+    WrongBackup(Node),
     /// A member or a command has refused intact data.
     FalseAlarm(Node),
     /// A panic, a signal, an unknown exit code, or an exit without a message.

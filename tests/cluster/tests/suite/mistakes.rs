@@ -31,13 +31,23 @@ fn serves_the_right_data_or_none() -> Result<()> {
             "seed {seed} no longer has {motif:?}: select one that fails with 0d5b666"
         );
     }
-    mistakes::run(&SEEDS.map(|(seed, _)| seed), SEEDS.len())
+    mistakes::run(&SEEDS.map(|(seed, _)| seed), SEEDS.len(), false)
 }
 
-/// `METASTORE_MISTAKES` selects seeds, such as `1..1001` or `7,12`, and `METASTORE_MISTAKES_PARALLEL` how many run at a time.
 #[test]
 #[ignore = "takes minutes, and needs the previous release"]
 fn soak_serves_the_right_data_or_none() -> Result<()> {
+    run_selected(false)
+}
+
+#[test]
+#[ignore = "takes minutes, and needs the previous release"]
+fn soak_members_repair_themselves_and_keep_backups() -> Result<()> {
+    run_selected(true)
+}
+
+/// `METASTORE_MISTAKES` selects seeds, such as `1..1001` or `7,12`, and `METASTORE_MISTAKES_PARALLEL` how many run at a time.
+fn run_selected(has_automation: bool) -> Result<()> {
     let seeds = match env::var("METASTORE_MISTAKES") {
         Ok(text) => {
             parse_seeds(&text).context("METASTORE_MISTAKES must be like 1..1001 or 7,12")?
@@ -60,7 +70,7 @@ fn soak_serves_the_right_data_or_none() -> Result<()> {
             .get(),
         Err(_) => 24,
     };
-    mistakes::run(&seeds, parallel)
+    mistakes::run(&seeds, parallel, has_automation)
 }
 
 fn parse_seeds(text: &str) -> Result<Vec<u64>> {

@@ -53,6 +53,23 @@ impl Checker {
         others.count() == 2
     }
 
+    /// Returns whether `--auto-repair` must let a member serve after a mistake: it has no write of its own, and the others have the flag.
+    pub(crate) fn must_be_repaired(&self, node: Node) -> bool {
+        let (disk, lineage) = (&self.disks[node], self.lineage(node));
+        let cluster = match lineage.birth {
+            Birth::Refounded { parent } if lineage.writes.is_empty() => parent,
+            _ => disk.lineage,
+        };
+        let can_help = |other: Node| {
+            self.binary(other) == Some(Binary::Tested) && self.disks[other].lineage == cluster
+        };
+        disk.is_suspect
+            && self.can_replace(node)
+            && (0..self.setup.size).all(|other| other == node || can_help(other))
+            && !disk.has(Mark::Foreign)
+            && !disk.has(Mark::Reset)
+    }
+
     /// Returns whether the directory has the identity of this node.
     pub(crate) fn is_own_member(&self, node: Node) -> bool {
         let disk = &self.disks[node];

@@ -63,6 +63,16 @@ impl Checker {
         )
     }
 
+    /// Judges a state from the backups of a member: with each write it has the one before.
+    pub(crate) fn check_backup(&self, node: Node, found: &Writes) -> Verdict {
+        let known = found
+            .iter()
+            .filter_map(|write| self.acknowledged.get(write));
+        let mut predecessors = known.filter_map(|write| write.predecessor.flatten());
+        let is_complete = predecessors.all(|write| found.contains(&write));
+        require(is_complete || self.is_tainted, Violation::WrongBackup(node))
+    }
+
     /// Returns the cluster whose quorum has confirmed a read: the member's own, unless it has joined another.
     fn serving_lineage(&self, node: Node, writes: &Writes) -> usize {
         let own = self.disks[node].lineage;
