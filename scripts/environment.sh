@@ -13,7 +13,9 @@ die() { printf 'error: %s\n' "$*" >&2; exit 1; }
 # install_packages WHY PACKAGE...: installs Debian packages as root or with sudo, or prints what to install.
 install_packages() {
   local why="$1"; shift
-  command -v apt-get >/dev/null || die "$why needs the equivalent of these Debian packages: $*; this system has no apt-get"
+  command -v apt-get >/dev/null || die "$why needs packages, and this system has no apt-get; please install them
+  on Fedora: dnf install $(fedora_names "$@")
+  elsewhere: the equivalent of Debian's $*"
   local as_root=()
   if [ "$(id -u)" -ne 0 ]; then
     command -v sudo >/dev/null || die "$why needs packages; please run as root: apt-get install $*"
@@ -25,6 +27,11 @@ install_packages() {
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" \
     -o DPkg::Lock::Timeout=600 >&2 ||
     die "apt-get could not install: $*"
+}
+
+# fedora_names PACKAGE...: prints Fedora's names for the Debian packages that `make run` and `make test` need.
+fedora_names() {
+  sed 's/g++/gcc-c++/; s/libc6-dev/glibc-devel/; s/libclang-dev/clang-devel/; s/libprotobuf-dev/protobuf-devel/; s/iproute2/iproute/' <<<"$*"
 }
 
 # select_rust WHY: selects the version of Rust that the releases are compiled with, and installs it if this machine has another one.

@@ -3,8 +3,6 @@
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 
-# The second package contains the definitions of protobuf's own types.
-have_protoc() {
-  [ -n "${PROTOC:-}" ] || { command -v protoc >/dev/null && [ -f /usr/include/google/protobuf/descriptor.proto ]; }
-}
-have_protoc || install_packages "the etcd-client crate" protobuf-compiler libprotobuf-dev
+# protoc must find the definitions of protobuf's own types, which are in the second package.
+[ -n "${PROTOC:-}" ] || protoc --descriptor_set_out=/dev/null google/protobuf/descriptor.proto 2>/dev/null ||
+  install_packages "the etcd-client crate" protobuf-compiler libprotobuf-dev

@@ -27,7 +27,7 @@ stub() {
 # run SCRIPT: runs it on that machine; sets $code (exit code), $output (messages) and $calls (the recorded calls of stubs).
 run() {
   code=0
-  env -i PATH="$bin" METASTORE_CACHE="$scratch/cache" METASTORE_LLVM_DIRECTORIES="$scratch/no-llvm*" METASTORE_GO_PLACES= GO=none "${settings[@]}" \
+  env -i PATH="$bin" METASTORE_CACHE="$scratch/cache" LIBRARY_PATH="$scratch" METASTORE_GO_PLACES= GO=none "${settings[@]}" \
     bash "$root/$1" "${@:2}" >"$bin/../output" 2>&1 || code=$?
   output="$(cat "$bin/../output")"
   calls="$(cat "$bin/../calls" 2>/dev/null || true)"
@@ -42,39 +42,59 @@ expect() { # expect WHAT ACTUAL EXPECTED (a pattern)
 settings=()
 tools=scripts/install-build-tools.sh
 
-case="nothing is missing"; machine complete g++ cc make; stub cargo; stub apt-get
-settings=(LIBCLANG_PATH=/somewhere); run $tools; settings=()
-expect code "$code" 0; expect calls "$calls" ""; expect output "$output" ""
+# build_machine NAME [TOOL...]: creates a machine on which these of cc, g++ and libclang work only after apt-get has installed packages.
+build_machine() {
+  machine "$1" make ln; stub cargo; stub apt-get; stub id 'echo 0'
+  # The program that tries libclang becomes a link to the stub of this name.
+  stub cc 'while [ "$1" != -o ]; do shift; done; ln -sf "${0%/*}/libclang" "$2"'; stub g++; stub libclang
+  local tool
+  for tool in "${@:2}"; do sed -i "2a grep -q 'apt-get install' '$bin/../calls' || exit 1" "$bin/$tool"; done
+  touch "$scratch/libclang.so.1"
+}
 
-case="a fresh Debian, as root"; machine fresh make; stub cargo; stub apt-get; stub id 'echo 0'
+case="nothing is missing"; build_machine complete
+run $tools
+expect code "$code" 0; expect calls "$calls" "!(*apt-get*)"; expect output "$output" ""
+
+case="a fresh Debian, as root"; build_machine fresh cc g++ libclang
 run $tools
 expect code "$code" 0
-expect calls "$calls" "*apt-get update*apt-get install -y -qq --no-install-recommends g++ gcc libc6-dev libclang1-14 libclang-common-14-dev*"
-expect output "$output" "*the build of RocksDB needs packages; installing them with apt-get: g++*"
+expect calls "$calls" "*apt-get update*apt-get install -y -qq --no-install-recommends gcc libc6-dev g++ libclang-dev *"
+expect output "$output" "*the build needs packages; installing them with apt-get: gcc*"
 
-case="no libclang, as a user with sudo"; machine sudo g++ cc make; stub cargo; stub apt-get; stub id 'echo 1000'; stub sudo '"$@"'
+case="no libclang, as a user with sudo"; build_machine sudo libclang; stub id 'echo 1000'; stub sudo '"$@"'
 run $tools
 expect code "$code" 0
-expect calls "$calls" "*sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends libclang1-14*"
+expect calls "$calls" "*sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends libclang-dev *"
 
-case="no libclang, as a user without sudo"; machine nobody g++ cc make; stub cargo; stub apt-get; stub id 'echo 1000'
+case="no libclang, as a user without sudo"; build_machine nobody libclang; stub id 'echo 1000'
 run $tools
 expect code "$code" 1
-expect output "$output" "*please run as root: apt-get install libclang1-14 libclang-common-14-dev"
+expect output "$output" "*please run as root: apt-get install libclang-dev"
 
-case="no C++ compiler and no libclang, for a build without RocksDB"; machine only-c cc make; stub cargo; stub apt-get
+case="no C++ compiler and no libclang, for a build without RocksDB"; build_machine only-c g++ libclang
 run $tools rust
-expect code "$code" 0; expect calls "$calls" ""
+expect code "$code" 0; expect calls "$calls" "!(*apt-get*)"
 
-case="no apt-get"; machine other make; stub cargo
+case="a C++ compiler that is too old"; build_machine old; stub g++ 'exit 1'
 run $tools
-expect code "$code" 1; expect output "$output" "*g++ gcc libc6-dev libclang1-14*this system has no apt-get"
+expect code "$code" 1; expect output "$output" "*still do not work: g++*CXX selects another compiler*"
 
-case="apt-get fails"; machine offline make; stub cargo; stub apt-get 'exit 100'; stub id 'echo 0'
+case="Fedora with all tools"; build_machine fedora; rm "$bin/apt-get"
+run $tools
+expect code "$code" 0; expect output "$output" ""
+
+case="a fresh Fedora"; build_machine fresh-fedora cc g++ libclang; rm "$bin/apt-get"
+run $tools
+expect code "$code" 1; expect output "$output" "*dnf install gcc glibc-devel gcc-c++ clang-devel*Debian's gcc libc6-dev g++ libclang-dev"
+run scripts/install-protoc.sh
+expect code "$code" 1; expect output "$output" "*dnf install protobuf-compiler protobuf-devel*"
+
+case="apt-get fails"; build_machine offline g++; stub apt-get 'exit 100'
 run $tools
 expect code "$code" 1; expect output "$output" "*apt-get could not install: g++*"
 
-case="no cargo"; machine bare g++ cc make
+case="no cargo"; build_machine bare; rm "$bin/cargo"
 run $tools
 expect code "$code" 1; expect output "$output" "*install Rust with rustup*"
 
