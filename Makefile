@@ -14,6 +14,10 @@ SHELL := /bin/bash
 run:
 	@scripts/run.sh $(ARGS)
 
+## etcdctl: build etcd's client, and install it next to cargo; keeps an existing one
+etcdctl:
+	@scripts/install-etcdctl.sh
+
 ## build: build the optimised server binary, and print its path
 build:
 	@$(CARGO) build --release --package metastore
