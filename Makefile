@@ -144,7 +144,7 @@ operator:
 
 ### Tier 3: `make soak`, which takes hours and uses fresh seeds
 
-## soak: run the tests in tests/soak/list.txt, and write results.md next to it; SOAK=<pattern> selects some
+## soak: run the tests in tests/soak/list.txt, and write results.md next to it; SOAK=<pattern> selects some; resumes after an interruption
 soak:
 	@tests/soak/run.sh
 

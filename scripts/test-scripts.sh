@@ -203,6 +203,36 @@ case="a known checkout that has received the content of the previous one"; build
 select_checkout first
 expect modified "$(modified)" "b c.rs d.rs"
 
+# soak VARIABLE=VALUE...: runs a list of four tests, of which b fails and c can be interrupted; sets $code, $calls and $rows.
+soak() {
+  code=0
+  : >"$scratch/ran"
+  # The inner shell reports the signal.
+  (env -i PATH="$PATH" METASTORE_CACHE="$scratch/cache" "$@" "$scratch/soak/tests/soak/run.sh"; exit $?) 2>/dev/null || code=$?
+  calls="$(xargs <"$scratch/ran")"
+  rows="$(awk -F ' [|] ' 'NR > 6 { print $3, substr($5, 1, 6) }' "$scratch/soak/tests/soak/results.md" | xargs)"
+}
+mkdir "$scratch/soak"
+(
+  cd "$root" && cp --parents scripts/environment.sh tests/soak/run.sh "$scratch/soak/" && cd "$scratch/soak"
+  printf '%s | echo %s >>../ran; %s\n' a a true b b false c c '[ -z "$STOP" ] || kill $PPID' d d true >tests/soak/list.txt
+  git init --quiet && git add .
+)
+
+case="an interrupted soak"; soak STOP=1
+expect calls "$calls" "a b c"; expect rows "$rows" "a passed b FAILED"
+soak
+expect code "$code" 1; expect calls "$calls" "c d"; expect rows "$rows" "a passed b FAILED c passed d passed"
+
+case="a soak after a complete one"; soak STOP=1
+expect calls "$calls" "a b c"
+
+case="an interrupted soak of other code"; echo >>"$scratch/soak/scripts/environment.sh"; soak
+expect calls "$calls" "a b c d"
+
+case="a part of the soak"; soak SOAK_PART=1/3
+expect code "$code" 0; expect calls "$calls" "a d"; expect rows "$rows" "a passed b FAILED c passed d passed"
+
 case="this machine"
 expect "its own id" "$(id -u)" "$(stat -c %u /proc/self)"
 
