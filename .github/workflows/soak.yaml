@@ -1,4 +1,4 @@
-# Runs a part of `make soak` every night, and for the commit of a release (release.yaml).
+# Runs some tests of `make soak` every night and for the commit of a release (release.yaml), and all of them within seven nights.
 name: soak
 on:
   schedule:
@@ -18,3 +18,14 @@ jobs:
     uses: ./.github/workflows/run.yaml
     with:
       command: SOAK='${{ matrix.soak }}' make soak
+  rotation:
+    # A release starts with the push of a tag.
+    if: github.event_name != 'push'
+    strategy:
+      fail-fast: false
+      matrix:
+        job: [1, 2, 3, 4, 5]
+    uses: ./.github/workflows/run.yaml
+    with:
+      # Seven runs of five jobs. Unlike the weekday, the number of the run is the same when a failed job is repeated.
+      command: SOAK_PART=$((${{ github.run_number }} % 7 * 5 + ${{ matrix.job }}))/35 make soak
