@@ -17,6 +17,8 @@ command -v shellcheck >/dev/null || install_packages "checking the workflows" sh
 cd "$root"
 git ls-files -z '*.sh' .ci/run | xargs -0 --max-args=16 --max-procs="$(nproc)" shellcheck --severity=warning
 "$cache/actionlint" .github/workflows/*.yaml
+# The owner of an action can move its tags.
+if grep -n 'uses: [^.]' .github/workflows/*.yaml | grep -Ev '@[0-9a-f]{40} # v'; then die "pin these actions to commits"; fi
 # Each job of soak.yaml must select a test.
 patterns="$(sed -n 's/^ *soak: \[\(.*\)\]$/\1/p' .github/workflows/soak.yaml | sed 's/, /\n/g')"
 [ -n "$patterns" ] || die "soak.yaml has no list of tests"
