@@ -46,18 +46,27 @@ main() {
   say "the release $VERSION is in $DIST"
 }
 
-# collect_binaries TARGET: copies the binaries of an architecture to $scratch/TARGET.
+# collect_binaries TARGET: copies the binaries of an architecture to $scratch/TARGET, and writes their licences.
 collect_binaries() {
   local binaries binary
   binaries="${RELEASE_PROGRAMS:-$(release/programs.sh "$1")}"
-  mkdir "$scratch/$1"
+  mkdir -p "$scratch/$1" "$scratch/licenses/$1"
+  GOARCH="$(debian_name "$1")" release/licenses.sh etcdctl >"$scratch/licenses/$1/etcdctl.txt"
   for binary in metastore metastore-volume metastore-archive metastore-operator kubectl-metastore; do
     cp "$binaries/$binary" "$scratch/$1/"
+    release/licenses.sh "$binary" "$1-unknown-linux-gnu" >"$scratch/licenses/$1/$binary.txt"
     # Test builds are large, because they contain debug information.
     if [ -n "${RELEASE_PROGRAMS:-}" ]; then strip --strip-debug "$scratch/$1/$binary"; fi
   done
   if [ -x "$binaries/etcdctl" ]; then cp "$binaries/etcdctl" "$scratch/$1/"; return; fi
   cache="$scratch/$1" GOARCH="$(debian_name "$1")" build_go "$root/tests/reference/etcd" etcdctl go.etcd.io/etcd/etcdctl/v3 "-s -w"
+}
+
+# copy_licenses TARGET DIRECTORY BINARY...: adds the project's licence and those of the binaries' components to a directory.
+copy_licenses() {
+  local binary
+  install -D --mode=644 --target-directory="$2" LICENSE
+  for binary in "${@:3}"; do install -D --mode=644 --target-directory="$2/third-party" "$scratch/licenses/$1/$binary.txt"; done
 }
 
 write_completions() {
@@ -75,14 +84,16 @@ write_packages() {
   name="$VERSION-linux-$architecture"
   files="$scratch/archives/$1/metastore-$name"
   mkdir -p "$files"
-  cp -r "$scratch/$1/metastore" "$scratch/completions" release/metastore.{service,default,sysusers} LICENSE "$files/"
+  cp -r "$scratch/$1/metastore" "$scratch/completions" release/metastore.{service,default,sysusers} "$files/"
+  copy_licenses "$1" "$files" metastore
   archive "$DIST/metastore-$name.tar.gz" "$scratch/archives/$1"
   for format in deb rpm; do
     ARCHITECTURE="$architecture" FILES="$files" "$cache/nfpm" package --config release/nfpm.yaml --packager "$format" --target "$DIST/" >&2
   done
   files="$scratch/plugins/$1"
   mkdir -p "$files"
-  cp "$scratch/$1/kubectl-metastore" LICENSE "$files/"
+  cp "$scratch/$1/kubectl-metastore" "$files/"
+  copy_licenses "$1" "$files" kubectl-metastore
   archive "$DIST/kubectl-metastore-$name.tar.gz" "$files"
 }
 
@@ -95,7 +106,8 @@ write_etcd_archive() {
   cp "$scratch/$1/metastore" "$files/etcd"
   # A hard link is unpacked as a file, which can be copied alone.
   ln "$files/etcd" "$files/etcdutl"
-  cp "$scratch/$1/etcdctl" LICENSE "$files/"
+  cp "$scratch/$1/etcdctl" "$files/"
+  copy_licenses "$1" "$files" metastore etcdctl
   archive "$DIST/metastore-$VERSION-$name.tar.gz" "$scratch/etcd/$1"
 }
 
@@ -117,6 +129,8 @@ write_images() {
     ln -s metastore "$scratch/$architecture/member/usr/local/bin/etcdutl"
     mkdir -p "$scratch/$architecture/member/var/lib/etcd"
     install -D --target-directory="$scratch/$architecture/operator/usr/local/bin" "$scratch/$target/metastore-operator"
+    copy_licenses "$target" "$scratch/$architecture/member/usr/share/doc/metastore" metastore{,-volume,-archive} etcdctl
+    copy_licenses "$target" "$scratch/$architecture/operator/usr/share/doc/metastore" metastore-operator
     for layer in base member operator; do
       archive "$scratch/$architecture/$layer.tar.gz" "$scratch/$architecture/$layer"
     done

@@ -40,6 +40,7 @@ main() {
     check_glibc "$architecture"
     check_binaries "$architecture"
     check_etcd_archive "$architecture"
+    check_licenses "$architecture"
     check_member "$architecture"
   done
   check_package
@@ -161,6 +162,26 @@ check_etcd_archive() {
   done
   set_command "$1" "$files/kubespray/etcd"
   [[ "$("${command[@]}" --version)" == "etcd Version: $etcd_version"$'\n'* ]] || die "etcd in $name reports another version"
+}
+
+# Each binary comes with the project's licence and with those of its components, of which one serves as a sample.
+check_licenses() {
+  local directory binary sample documents=usr/share/doc/metastore etcd="etcd-v$etcd_version-linux-$1"
+  while read -r directory binary sample; do
+    grep -qs 'Apache License' "$scratch/$1/$directory"/{LICENSE,copyright} &&
+      grep -qF "$sample" "$scratch/$1/$directory/third-party/$binary.txt" || die "$directory for $1 lacks the licences of $binary"
+  done <<END
+archive metastore rocksdb/LICENSE.leveldb
+plugin kubectl-metastore kube-client
+deb/$documents metastore liblz4/lib/LICENSE
+$etcd metastore aws-lc/LICENSE
+$etcd etcdctl google.golang.org/grpc
+metastore/$documents metastore jemalloc/COPYING
+metastore/$documents metastore-volume serde_json
+metastore/$documents metastore-archive Community Data License Agreement
+metastore/$documents etcdctl The Go Authors
+metastore-operator/$documents metastore-operator jemalloc/COPYING
+END
 }
 
 # Starts the member, and stores a key with the etcdctl of its image.

@@ -12,6 +12,8 @@ install_helm
 install_crane
 build_go "$root/release/tools" image ./image "-s -w"
 build_go "$root/release/tools" nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm "-s -w"
+# Downloads the modules of etcdctl, so that packing needs no network.
+"$root/release/licenses.sh" etcdctl >/dev/null
 command -v jq >/dev/null || install_packages "the SBOM" jq
 if has_conda; then install_conda syft "$SYFT" syft; exit; fi
 

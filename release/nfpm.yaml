@@ -32,3 +32,4 @@ contents:
   - { src: "${FILES}/completions/_metastore", dst: /usr/share/zsh/vendor-completions/_metastore, packager: deb, expand: true }
   - { src: "${FILES}/completions/_metastore", dst: /usr/share/zsh/site-functions/_metastore, packager: rpm, expand: true }
   - { src: LICENSE, dst: /usr/share/doc/metastore/copyright }
+  - { src: "${FILES}/third-party/metastore.txt", dst: /usr/share/doc/metastore/third-party/metastore.txt, expand: true }
