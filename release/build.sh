@@ -6,6 +6,7 @@
 #   RELEASE_PROGRAMS   for tests: a directory of prebuilt host binaries to package instead of compiling. It may
 #                      contain etcdctl
 #   RELEASE_BASE       a directory that base.sh has written for these binaries, so that no network is needed
+#   RELEASE_PLUGINS    a directory with the kubectl plugin for macOS and Windows, in a subdirectory for each Rust target
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/scripts/go.sh"
@@ -35,6 +36,7 @@ main() {
   if [ -n "${RELEASE_PROGRAMS:-}" ]; then targets=("$(uname -m)") GZIP_LEVEL=1; fi
   # Install the tools first, so that a failure is reported before the long compilation.
   release/install-tools.sh
+  [ -z "${RELEASE_PLUGINS:-}" ] || write_other_plugins
   for target in "${targets[@]}"; do collect_binaries "$target"; done
   write_completions
   for target in "${targets[@]}"; do write_packages "$target"; done
@@ -95,6 +97,19 @@ write_packages() {
   cp "$scratch/$1/kubectl-metastore" "$files/"
   copy_licenses "$1" "$files" kubectl-metastore
   archive "$DIST/kubectl-metastore-$name.tar.gz" "$files"
+}
+
+# write_other_plugins: writes the archives of the kubectl plugin for macOS and Windows.
+write_other_plugins() {
+  local name target
+  for name in "${!PLUGIN_TARGETS[@]}"; do
+    target="${PLUGIN_TARGETS[$name]}"
+    install -D --target-directory="$scratch/plugins/$name" "$RELEASE_PLUGINS/$target"/kubectl-metastore*
+    mkdir -p "$scratch/licenses/$name"
+    release/licenses.sh kubectl-metastore "$target" >"$scratch/licenses/$name/kubectl-metastore.txt"
+    copy_licenses "$name" "$scratch/plugins/$name" kubectl-metastore
+    archive "$DIST/kubectl-metastore-$VERSION-$name.tar.gz" "$scratch/plugins/$name"
+  done
 }
 
 # write_etcd_archive TARGET: writes an archive with the paths of etcd's own, from which kubespray copies three binaries.

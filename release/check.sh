@@ -2,6 +2,7 @@
 # Tests every file of a release: pushes images and charts to a local registry, runs the binaries with the libraries of their images, and
 # compares the contents of archives, packages and images. Binaries for another architecture run in qemu, with 64 KiB pages on arm64.
 #   RELEASE_PROGRAMS   as for build.sh: test builds need a newer glibc, and do not embed their dependency list
+#   RELEASE_PLUGINS    as for build.sh: the release must have the archives for macOS and Windows
 # With --build, the script only installs the packages that it needs for this machine's architecture.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
@@ -60,6 +61,7 @@ check_names() {
       echo "metastore_$version-1_$architecture.deb"
       echo "metastore-$version-1.$(rpm_name "$architecture").rpm"
     done
+    [ -z "${RELEASE_PLUGINS:-}" ] || printf "kubectl-metastore-$version-%s.tar.gz\n" "${!PLUGIN_TARGETS[@]}"
     printf '%s\n' SHA256SUMS metastore-operator.yaml "metastore-$version.cdx.json" \
       metastore-{,operator-}"$version"{.tgz,-image.tar}
   } | sort | diff - <(ls "$DIST") || die "these files are missing in $DIST (<), or unknown (>)"

@@ -14,6 +14,8 @@ SYFT=1.44.0
 GLIBC=2.28
 # Packages with the libraries that programs of tests need, and that Zig links into those of a release.
 TEST_LIBRARIES=(libgcc-s1 libstdc++6)
+# The Rust targets of the kubectl plugin for other systems, by the names of their archives. .github/workflows/plugin.yaml compiles them.
+declare -A PLUGIN_TARGETS=([darwin-amd64]=x86_64-apple-darwin [darwin-arm64]=aarch64-apple-darwin [windows-amd64]=x86_64-pc-windows-msvc)
 
 # debian_name ARCHITECTURE: prints Debian's name, which Go and container images use as well.
 debian_name() { case "$1" in x86_64) echo amd64 ;; aarch64) echo arm64 ;; *) die "there are no releases for $1" ;; esac; }

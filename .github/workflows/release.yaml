@@ -15,8 +15,12 @@ jobs:
     uses: ./.github/workflows/soak.yaml
     permissions:
       contents: read
+  plugin:
+    uses: ./.github/workflows/plugin.yaml
+    permissions:
+      contents: read
   release:
-    needs: [ci, soak]
+    needs: [ci, soak, plugin]
     runs-on: ubuntu-24.04
     permissions:
       contents: write # the files of the release
@@ -36,7 +40,10 @@ jobs:
       - name: Compare the tag with the version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: make advisories
-      - run: make release check-release
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          path: ${{ runner.temp }}/plugins
+      - run: make release check-release RELEASE_PLUGINS="$RUNNER_TEMP/plugins"
 
       - name: Push images and charts
         env:
