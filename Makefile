@@ -3,6 +3,9 @@
 CARGO := scripts/cargo.sh
 E2E_CASES := tls:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
 	quorum_recovery:: charts::the_
+CONFORMANCE_ROCKSDB := METASTORE_TARGETS=rocksdb METASTORE_SIZES=1 tests/conformance/run.sh
+# These cases need user namespaces, which some systems allow only to root.
+DNS_CASES := discovery::dns::
 
 SHELL := /bin/bash
 
@@ -69,7 +72,7 @@ cluster-unprivileged:
 
 ## conformance-rocksdb: compare MetaStore on RocksDB with a real etcd; with three members only where a case needs them
 conformance-rocksdb:
-	@METASTORE_TARGETS=rocksdb METASTORE_SIZES=1 tests/conformance/run.sh
+	@$(CONFORMANCE_ROCKSDB) --skip=$(DNS_CASES)
 
 ### Tier 2: `.ci/run`, which runs tier 1 and these as root
 
@@ -116,13 +119,16 @@ build-ci:
 	@scripts/test-pages.sh --build
 	@tests/kubernetes/run.sh --build $(E2E_CASES)
 
-## test-without-root: run `make test` in a user namespace, as a user without privileges
+## test-without-root: run `make test` in a user namespace, as a user without privileges who cannot create another one
 test-without-root:
-	@unshare --user --map-user=1000 --map-group=1000 $(MAKE) --no-print-directory test
+	@unshare --user --map-root-user sh -c 'echo 1 >/proc/sys/user/max_user_namespaces && exec "$$@"' sh \
+		unshare --user --map-user=1000 --map-group=1000 $(MAKE) --no-print-directory test
 
-## cluster-privileged: test full disks, power failures, memory limits and locked memory; needs loop devices, FUSE and cgroups
+## cluster-privileged: test full disks, power failures, memory limits, locked memory and DNS; needs loop devices, FUSE, cgroups and user namespaces
 cluster-privileged:
 	@tests/cluster/run.sh --privileged
+	@scripts/test-units.sh --namespaces
+	@$(CONFORMANCE_ROCKSDB) $(DNS_CASES)
 	@scripts/test-units.sh metastore --test flags memory_is_locked_with_the_flag
 
 ## pages: run the commands in the getting started guide and the operations pages

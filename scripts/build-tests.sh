@@ -11,8 +11,6 @@ scripts/install-build-tools.sh
 scripts/install-protoc.sh
 command -v strace >/dev/null || install_packages "the cluster tests" strace
 PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || install_packages "a network namespace" iproute2
-unshare --user --map-root-user --mount true ||
-  die "the full-disk and DNS tests need user namespaces; on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
 
 build_tools() {
   nice -n 19 tests/reference/build.sh

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests that `cargo test` finds:
-#   scripts/test-units.sh ["" ARGUMENT...]      those of both workspaces; the arguments are for `cargo test`
+#   scripts/test-units.sh ["" ARGUMENT...]      those of both workspaces that need no user namespace; the arguments are for `cargo test`
+#   scripts/test-units.sh --namespaces          those that need one, which some systems allow only to root
 #   scripts/test-units.sh CRATE [ARGUMENT...]   those of one crate, such as mvcc or plan
 #   scripts/test-units.sh --operator            those of the operator's workspace
 set -euo pipefail
@@ -10,9 +11,17 @@ cd "$root"
 # Many tests wait for members, so one thread for each core would leave a small machine idle.
 if [ "$(nproc)" -lt 4 ]; then export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"; fi
 
+NAMESPACE_TESTS=(
+  disk_errors::full_disk_is_reported_without_data_loss
+  full_disk::disk_filled_by_other_files_is_detected
+  full_disk::full_log_waits_until_it_is_purged
+  a_member_that_runs_as_process_1_
+)
+
 main() {
   case "${1:-}" in
     "") test_all "${@:2}" ;;
+    --namespaces) test_namespaces ;;
     --operator) test_operator "${@:2}" ;;
     *) test_crate "$@" ;;
   esac
@@ -25,10 +34,21 @@ test_all() {
   scripts/cargo.sh test "${server_packages[@]}" --no-run
   scripts/cargo.sh test "${simulation_packages[@]}" --no-run
   scripts/cargo.sh test "${operator_packages[@]}" --no-run
+  local skipped=("${NAMESPACE_TESTS[@]/#/--skip=}")
+  [[ " $* " == *" -- "* ]] || skipped=(-- "${skipped[@]}")
+  say "the tests that need user namespaces are a part of \`make cluster-privileged\`"
   # Load cannot disturb virtual time.
   nice -n 5 scripts/cargo.sh test "${simulation_packages[@]}" "$@" 2>&1 |
     run_beside test_operator "$@" 2>&1 |
-    run_beside scripts/cargo.sh test "${server_packages[@]}" "$@"
+    run_beside scripts/cargo.sh test "${server_packages[@]}" "$@" "${skipped[@]}"
+}
+
+test_namespaces() {
+  local report name
+  report="$(scripts/cargo.sh test "${server_packages[@]}" --tests -- "${NAMESPACE_TESTS[@]}" 2>&1)" || die "$report"
+  for name in "${NAMESPACE_TESTS[@]}"; do
+    grep "^test .*$name.* ok$" <<<"$report" || die "no test matches $name"
+  done
 }
 
 # run_beside COMMAND...: runs the command while it collects its input, which it prints afterwards.

@@ -2,7 +2,8 @@
 # Runs the durability and cluster tests with real member processes, and installs missing tools:
 #   tests/cluster/run.sh [--unprivileged | --privileged] [OPTION...] [FILTER...]
 #   --unprivileged   only the cases that any user can run
-#   --privileged     only those in the module `privileged`, which need root, loop devices, /dev/fuse and cgroups
+#   --privileged     only those in the module `privileged`, which need root, loop devices, /dev/fuse and cgroups, and those in
+#                    `names_and_certificates`, which need user namespaces
 #   --build          only builds and installs what the cases need
 #   TEST_THREADS     number of cases that run at the same time
 #   METASTORE_SEED   the seed for kills, orderings and power cuts
@@ -44,8 +45,8 @@ list_cases() { "$binary" --list "$@" | sed -n 's/: test$//p' | sort; }
 
 # select_cases [FILTER]: prints the cases of the tier that would run.
 select_cases() {
-  local pattern=p
-  case "$tier" in privileged) pattern='/^privileged::/p' ;; unprivileged) pattern='/^privileged::/!p' ;; esac
+  local pattern=p privileged='/^\(privileged\|names_and_certificates\)::/'
+  case "$tier" in privileged) pattern="${privileged}p" ;; unprivileged) pattern="$privileged!p" ;; esac
   list_cases $ignored "${selection[@]}" "$@" | comm -23 - <([ -n "$ignored" ] || list_cases --ignored) | sed -n "$pattern"
 }
 
@@ -61,6 +62,7 @@ is_selected() { [[ " ${cases[*]}" == *" $1"* ]]; }
 
 missing=()
 command -v strace >/dev/null || missing+=(strace)
+if is_selected names_and_certificates::; then command -v ip >/dev/null || missing+=(iproute2); fi
 if is_selected privileged::; then
   require_root
   [ -e /dev/fuse ] || die "the privileged cases need FUSE: there is no /dev/fuse"
