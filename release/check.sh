@@ -2,6 +2,7 @@
 # Tests every file of a release: pushes images and charts to a local registry, runs the binaries with the libraries of their images, and
 # compares the contents of archives, packages and images. Binaries for another architecture run in qemu, with 64 KiB pages on arm64.
 #   RELEASE_PROGRAMS   as for build.sh: test builds need a newer glibc, and do not embed their dependency list
+#   RELEASE_PLUGINS    as for build.sh: the release must have the archives for macOS and Windows
 # With --build, the script only installs the packages that it needs for this machine's architecture.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
@@ -40,6 +41,7 @@ main() {
     check_glibc "$architecture"
     check_binaries "$architecture"
     check_etcd_archive "$architecture"
+    check_licenses "$architecture"
     check_member "$architecture"
   done
   check_package
@@ -59,6 +61,7 @@ check_names() {
       echo "metastore_$version-1_$architecture.deb"
       echo "metastore-$version-1.$(rpm_name "$architecture").rpm"
     done
+    [ -z "${RELEASE_PLUGINS:-}" ] || printf "kubectl-metastore-$version-%s.tar.gz\n" "${!PLUGIN_TARGETS[@]}"
     printf '%s\n' SHA256SUMS metastore-operator.yaml "metastore-$version.cdx.json" \
       metastore-{,operator-}"$version"{.tgz,-image.tar}
   } | sort | diff - <(ls "$DIST") || die "these files are missing in $DIST (<), or unknown (>)"
@@ -161,6 +164,26 @@ check_etcd_archive() {
   done
   set_command "$1" "$files/kubespray/etcd"
   [[ "$("${command[@]}" --version)" == "etcd Version: $etcd_version"$'\n'* ]] || die "etcd in $name reports another version"
+}
+
+# Each binary comes with the project's licence and with those of its components, of which one serves as a sample.
+check_licenses() {
+  local directory binary sample documents=usr/share/doc/metastore etcd="etcd-v$etcd_version-linux-$1"
+  while read -r directory binary sample; do
+    grep -qs 'Apache License' "$scratch/$1/$directory"/{LICENSE,copyright} &&
+      grep -qF "$sample" "$scratch/$1/$directory/third-party/$binary.txt" || die "$directory for $1 lacks the licences of $binary"
+  done <<END
+archive metastore rocksdb/LICENSE.leveldb
+plugin kubectl-metastore kube-client
+deb/$documents metastore liblz4/lib/LICENSE
+$etcd metastore aws-lc/LICENSE
+$etcd etcdctl google.golang.org/grpc
+metastore/$documents metastore jemalloc/COPYING
+metastore/$documents metastore-volume serde_json
+metastore/$documents metastore-archive Community Data License Agreement
+metastore/$documents etcdctl The Go Authors
+metastore-operator/$documents metastore-operator jemalloc/COPYING
+END
 }
 
 # Starts the member, and stores a key with the etcdctl of its image.
