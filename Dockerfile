@@ -41,11 +41,10 @@ COPY --from=operator-build /out/ /usr/local/bin/
 COPY --from=operator-build /doc/ /usr/share/doc/metastore/
 ENTRYPOINT ["metastore-operator"]
 
-FROM gcr.io/distroless/cc-debian12:latest AS member
+FROM gcr.io/distroless/cc-debian12:nonroot AS member
 COPY --from=member-build /out/ /usr/local/bin/
 COPY --from=etcdctl /out/ /usr/local/bin/
 COPY --from=member-build /doc/ /usr/share/doc/metastore/
 COPY --from=etcdctl /etcdctl.txt /usr/share/doc/metastore/third-party/
 USER 0
-WORKDIR /var/lib/etcd
 ENTRYPOINT ["metastore"]
