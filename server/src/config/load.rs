@@ -324,6 +324,7 @@ mod tests {
                 "--discovery-user=a",
                 "--discovery-password=a",
             ],
+            "backup-retention" | "backup-max-bytes" => &["--backup-dir=backups"],
             _ if name.starts_with("distributed-tracing-") => &["--enable-distributed-tracing"],
             _ => &[],
         }
@@ -342,6 +343,7 @@ mod tests {
             ("auth-token", _) => "jwt,sign-method=HS256",
             ("metrics", _) => "extensive",
             ("prefix-quota-bytes" | "prefix-quota-keys", _) => "/a/=7",
+            ("backup-max-bytes", _) => "7Gi",
             ("log-level", _) => "debug",
             ("log-format", _) => "console",
             ("log-rotation-config-json", _) => "{\"maxsize\":7}",
