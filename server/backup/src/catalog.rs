@@ -125,9 +125,13 @@ fn describe_choices(backups: &[Verified]) -> String {
 }
 
 /// Fails only if `progress` cancels it.
-fn verify(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow::Result<Verified> {
+pub(crate) fn verify(backup: &Backup, progress: ProgressCallback<'_>) -> anyhow::Result<Verified> {
     let mut snapshot = None;
     let mut read = || {
+        ensure!(
+            backup.is_complete(),
+            "its snapshot or its directory of changes is missing"
+        );
         let file = SnapshotFile::open(&backup.snapshot, Integrity::Required, &|_| progress(backup));
         let revision = file.and_then(|file| read_revision(&file));
         let revision =

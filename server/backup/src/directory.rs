@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use metastore_data_dir::BACKUPS_MARKER;
-use metastore_data_dir::change_archive::disk_bytes;
+use metastore_data_dir::change_archive::{ArchiveDirectory, disk_bytes};
 use metastore_engine::sync_parent;
 
 use crate::layout::{self, Backup, Name};
@@ -65,6 +65,21 @@ impl BackupDirectory {
         Ok(directory)
     }
 
+    pub(crate) fn device(&self) -> io::Result<u64> {
+        Ok(self.marker.metadata()?.dev())
+    }
+
+    /// Returns an error if the path is not on the `device` any more and has no backups, like a bare mount point.
+    pub(crate) fn check_mounted(path: &Path, device: u64) -> anyhow::Result<()> {
+        let is_elsewhere = path.metadata().is_ok_and(|actual| actual.dev() != device);
+        if is_elsewhere && !path.join(BACKUPS_MARKER).exists() {
+            bail!(
+                "the directory is on another file system now; mount it again, or restart the member"
+            );
+        }
+        Ok(())
+    }
+
     /// Returns whether the path still leads to the directory that was opened.
     pub(crate) fn is_in_place(&self) -> bool {
         let inode = |file: fs::Metadata| (file.dev(), file.ino());
@@ -83,7 +98,10 @@ impl BackupDirectory {
     /// Updates the list of backups, which users may change, too.
     pub(crate) fn refresh(&mut self) -> io::Result<()> {
         let mut backups = BTreeMap::new();
-        for backup in layout::list(&self.path)? {
+        for backup in layout::list(&self.path)?
+            .into_iter()
+            .filter(Backup::is_complete)
+        {
             let name = Name::of_file(&backup.name).filter(|name| self.backup(*name) == backup);
             if let Some(name) = name {
                 let known = self.backups.get(&name).copied();
@@ -94,17 +112,21 @@ impl BackupDirectory {
         Ok(())
     }
 
-    /// Creates the partial snapshot and the archive of a new backup.
-    pub(crate) fn begin(&self, unix_time: u64) -> io::Result<(Name, File)> {
+    /// Creates the partial snapshot and archive of a new backup.
+    pub(crate) fn begin(&self, unix_time: u64, history: u32) -> io::Result<(Name, File)> {
         let last = self.names()?.last().map_or(0, |name| name.number);
         let number = last.saturating_add(1);
-        let name = Name { number, unix_time };
+        let name = Name {
+            number,
+            unix_time,
+            history,
+        };
         let (backup, mut options) = (self.backup(name), File::options());
         options.write(true).create_new(true).mode(0o600);
         let file = options.open(backup.partial_snapshot())?;
         let created = DirBuilder::new()
             .mode(PRIVATE_DIR_MODE)
-            .create(&backup.changes);
+            .create(backup.partial_changes());
         created.inspect_err(|_| drop(delete_unfinished(&backup)))?;
         Ok((name, file))
     }
@@ -125,7 +147,7 @@ impl BackupDirectory {
     /// `others` are the directories of the member's data and log.
     pub(crate) fn disk(&self, others: &[PathBuf]) -> io::Result<Disk> {
         let status = rustix::fs::fstatvfs(&self.marker)?;
-        let device = self.marker.metadata()?.dev();
+        let device = self.device()?;
         let is_on_it = |path: &PathBuf| path.metadata().is_ok_and(|other| other.dev() == device);
         Ok(Disk {
             bytes: status.f_blocks.saturating_mul(status.f_frsize),
@@ -146,8 +168,10 @@ impl BackupDirectory {
 
 /// Deletes a backup that has only a partial snapshot. That file marks it, so it comes last.
 pub(crate) fn delete_unfinished(backup: &Backup) -> io::Result<()> {
-    if backup.changes.exists() && !backup.snapshot.exists() {
-        fs::remove_dir_all(&backup.changes)?;
+    for changes in [&backup.partial_changes(), &backup.changes] {
+        if changes.exists() && !backup.snapshot.exists() {
+            fs::remove_dir_all(changes)?;
+        }
     }
     fs::remove_file(backup.partial_snapshot())
 }
@@ -157,6 +181,7 @@ fn measure(name: Name, backup: &Backup) -> io::Result<Usage> {
     let files = fs::read_dir(&backup.changes)?.filter_map(|entry| entry.ok()?.metadata().ok());
     Ok(Usage {
         unix_time: name.unix_time,
+        revision: ArchiveDirectory::at(&backup.changes).last_revision()?,
         snapshot_bytes: disk_bytes(&backup.snapshot.metadata()?),
         changes_bytes: files.map(|file| disk_bytes(&file)).sum(),
     })

@@ -4,6 +4,8 @@
 //! <name>.db         a snapshot
 //! <name>.changes/   the changes after it, and perhaps some before
 //! ```
+//!
+//! Both end with `.part` until the backup is complete.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -35,22 +37,40 @@ impl Backup {
     pub(crate) fn partial_snapshot(&self) -> PathBuf {
         self.snapshot.with_added_extension("part")
     }
+
+    pub(crate) fn partial_changes(&self) -> PathBuf {
+        self.changes.with_added_extension("part")
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.snapshot.exists() && self.changes.exists()
+    }
 }
 
-/// Returns the complete backups in a directory, in the order of their names.
+/// Returns the backups in a directory, in the order of their names. One that a member has named is listed even if half of it is
+/// missing, unless the member is creating or deleting it.
 pub(crate) fn list(directory: &Path) -> io::Result<Vec<Backup>> {
     let files = file_names(directory)?;
-    let with_snapshot = |name: &str| {
+    let find = |name: &str| {
         let mut snapshots = SNAPSHOT_SUFFIXES.iter().map(|end| format!("{name}{end}"));
-        Some(Backup {
-            snapshot: directory.join(snapshots.find(|file| files.contains(file))?),
-            ..Backup::new(directory, name)
-        })
+        let snapshot = snapshots.find(|file| files.contains(file));
+        let is_whole = snapshot.is_some() && files.contains(&format!("{name}{CHANGES_SUFFIX}"));
+        let is_finished =
+            Name::of_file(name).is_some() && !files.contains(&format!("{name}.db.part"));
+        let mut backup = Backup::new(directory, name);
+        if let Some(snapshot) = snapshot {
+            backup.snapshot = directory.join(snapshot);
+        }
+        (is_whole || is_finished).then_some(backup)
     };
+    let suffixes = || SNAPSHOT_SUFFIXES.iter().chain([&CHANGES_SUFFIX]);
     let names = files
         .iter()
-        .filter_map(|file| file.strip_suffix(CHANGES_SUFFIX));
-    Ok(names.filter_map(with_snapshot).collect())
+        .filter_map(|file| suffixes().find_map(|end| file.strip_suffix(end)));
+    Ok(BTreeSet::from_iter(names)
+        .into_iter()
+        .filter_map(find)
+        .collect())
 }
 
 pub(crate) fn file_names(directory: &Path) -> io::Result<BTreeSet<String>> {
@@ -65,16 +85,20 @@ pub(crate) fn file_names(directory: &Path) -> io::Result<BTreeSet<String>> {
 pub(crate) struct Name {
     pub(crate) number: u64,
     pub(crate) unix_time: u64,
+    /// Differs between clusters, and after each restore or import.
+    pub(crate) history: u32,
 }
 
 impl Name {
     /// Returns the name of the backup to which a file belongs; none for a file of another program.
     pub(crate) fn of_file(file: &str) -> Option<Self> {
         let text = file.split('.').next()?;
-        let (number, time) = text.split_once('-')?;
+        let (number, rest) = text.split_once('-')?;
+        let (time, history) = rest.split_once('-')?;
         let name = Self {
             number: number.parse().ok()?,
             unix_time: time.parse().ok()?,
+            history: u32::from_str_radix(history, 16).ok()?,
         };
         (name.to_string() == text).then_some(name)
     }
@@ -82,6 +106,10 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{:08}-{:010}", self.number, self.unix_time)
+        write!(
+            out,
+            "{:08}-{:010}-{:08x}",
+            self.number, self.unix_time, self.history
+        )
     }
 }

@@ -1,6 +1,6 @@
 //! `--backup-dir`: a member keeps snapshots and the changes between them (docs/decisions/0085-a-member-keeps-its-backups.md).
 //!
-//! [`Backups`] starts a `worker`, which writes snapshots (`snapshot`), runs an `archiver` for the newest one, and deletes what
+//! [`Backups`] starts a `worker`. Its `writer` saves snapshots (`snapshot`), runs an `archiver` for the newest one, and deletes what
 //! `retention` selects. [`catalog`] reads such a directory for a restore.
 //!
 //! Guarantees: a file with its final name is complete and never changes, and only the threads of this crate wait for the directory.
@@ -15,7 +15,8 @@ mod snapshot;
 mod source;
 mod task;
 mod worker;
+mod writer;
 
 pub use retention::Limits;
 pub use task::Backups;
-pub use worker::Options;
+pub use writer::Options;

@@ -24,6 +24,8 @@ pub struct Limits {
 pub(crate) struct Usage {
     /// When the backup began.
     pub(crate) unix_time: u64,
+    /// Where it ends.
+    pub(crate) revision: i64,
     pub(crate) snapshot_bytes: u64,
     pub(crate) changes_bytes: u64,
 }
@@ -140,7 +142,16 @@ impl Situation {
     fn expired(&self) -> usize {
         let retention = self.limits.retention.as_secs();
         let is_old = |next: &&Usage| self.unix_time.saturating_sub(next.unix_time) >= retention;
-        self.backups.iter().skip(1).take_while(is_old).count()
+        let old = self.backups.iter().skip(1).take_while(is_old).count();
+        old.min(self.last_before_loss().unwrap_or(old))
+    }
+
+    /// Finds the last backup with a higher revision than the newest. The member may have lost its data after it.
+    fn last_before_loss(&self) -> Option<usize> {
+        let newest = self.backups.last()?.revision;
+        self.backups
+            .iter()
+            .rposition(|backup| backup.revision > newest)
     }
 
     fn older(&self) -> usize {
@@ -173,6 +184,7 @@ mod tests {
         let unix_time = 10_000 * HOUR;
         let usage = |(age, mib): &(u64, u64)| Usage {
             unix_time: unix_time - age * HOUR,
+            revision: 1,
             snapshot_bytes: 10 * MIB,
             changes_bytes: mib * MIB,
         };
@@ -223,6 +235,13 @@ mod tests {
         assert_eq!(outcome(full.make_room_for_changes()), (2, FULL));
         full.disk.is_shared = false;
         assert_eq!(outcome(full.make_room_for_changes()), (0, FULL));
+    }
+
+    #[test]
+    fn the_last_backup_before_a_loss_of_data_does_not_expire() {
+        let mut emptied = situation(&[(80, 0), (70, 0), (60, 0), (50, 0)], 1000);
+        (emptied.backups[0].revision, emptied.backups[1].revision) = (800, 900);
+        assert_eq!(outcome(emptied.make_room_for_changes()), (1, None));
     }
 
     #[test]

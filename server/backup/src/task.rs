@@ -12,7 +12,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::archiver::new_runtime;
-use crate::worker::{Options, Worker};
+use crate::worker;
+use crate::writer::{Context, Options};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member that stops waits for the last file.
@@ -48,14 +49,13 @@ impl Backups {
         thread.spawn(move || {
             let _sender = sender;
             match new_runtime() {
-                Ok(runtime) => Worker {
+                Ok(runtime) => worker::run(&Context {
                     node,
                     options,
                     runtime,
                     stop,
                     up_to_date,
-                }
-                .run(),
+                }),
                 Err(error) => tracing::error!(%error, "failed to start the backups"),
             }
         })?;

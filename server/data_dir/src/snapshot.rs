@@ -27,7 +27,7 @@ pub enum RestoreStage {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restored {
-    /// Number of records in the snapshot.
+    /// Number of records in the snapshot, and of revisions after it.
     pub records: u64,
     /// The newest revision.
     pub revision: i64,
@@ -66,7 +66,7 @@ pub fn restore(
     let raised = raised.transpose()?;
     compact_replayed(engine, &mut || observe(RestoreStage::Compacting))?;
     Ok(Restored {
-        records: imported.records,
+        records: imported.records + newest.abs_diff(snapshot),
         revision: raised.unwrap_or(newest),
         replayed: Some(replayed),
     })

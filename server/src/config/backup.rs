@@ -14,6 +14,8 @@ use crate::flag::values::Values;
 const STORES_BY_DEFAULT: u64 = 4;
 const MIN_DEFAULT_BYTES: u64 = 8 << 30;
 const MIN_BYTES: u64 = 1 << 20;
+/// A number in a configuration file means nanoseconds.
+const MIN_RETENTION: Duration = Duration::from_secs(1);
 /// The names in a data directory that members and etcd use.
 const RESERVED_NAMES: [&str; 6] = [
     "member",
@@ -40,8 +42,9 @@ pub(super) fn options(
     check_place(&directory, data)
         .map_err(|reason| invalid("backup-dir", &directory.display(), reason))?;
     let retention = values.duration("backup-retention");
-    if retention.to_std().is_none() {
-        return Err(invalid("backup-retention", &retention, "it is negative"));
+    if retention.0 != 0 && retention.to_std() < Some(MIN_RETENTION) {
+        let reason = "it is less than a second; add a unit, as in 72h";
+        return Err(invalid("backup-retention", &retention, reason));
     }
     let of_quota = quota.unwrap_or_default().saturating_mul(STORES_BY_DEFAULT);
     let max_bytes = match values.unsigned("backup-max-bytes") {
@@ -65,6 +68,10 @@ pub(super) fn options(
 
 /// Rejects a directory that a restore or a repair would replace, or that would prevent them.
 fn check_place(backups: &Path, data: &Location) -> Result<(), &'static str> {
+    let text = backups.to_string_lossy();
+    if text.contains("://") || text.starts_with('~') {
+        return Err("name a local directory, without a scheme or ~");
+    }
     let resolve = |path: &Path| absolute(path).unwrap_or_else(|_| path.to_owned());
     let (backups, log) = (resolve(backups), data.log_directory.as_deref().map(resolve));
     let is_reserved = |name: &OsStr| RESERVED_NAMES.iter().any(|reserved| name == *reserved);
@@ -96,7 +103,14 @@ mod tests {
         for usable in ["/data/backups/", "/data-backups", "/data/../backups"] {
             assert_eq!(check_place(usable.as_ref(), &data), Ok(()), "{usable}");
         }
-        for rejected in ["/data", "/data/./member", "/data/a/b", "/wal", "/wal/a"] {
+        for rejected in [
+            "/data",
+            "/data/./member",
+            "/data/a/b",
+            "/wal/a",
+            "s3://a",
+            "~/a",
+        ] {
             assert!(check_place(rejected.as_ref(), &data).is_err(), "{rejected}");
         }
     }

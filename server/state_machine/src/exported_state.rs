@@ -153,6 +153,11 @@ pub fn put_alarm(batch: &mut Batch, alarm: &AlarmMember) {
     batch.put(Keyspace::System, &name, &[]);
 }
 
+pub fn delete_alarm(batch: &mut Batch, alarm: &AlarmMember) {
+    let name = system_rows::alarm_name(alarm.alarm, alarm.member_id);
+    batch.delete(Keyspace::System, &name);
+}
+
 /// Adds the first [history](crate::StateMachine::raft_history) of a state to a batch.
 pub fn put_raft_history(batch: &mut Batch, history: &[u8]) {
     batch.put(Keyspace::System, system_rows::RAFT_HISTORY, history);

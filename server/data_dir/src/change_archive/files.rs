@@ -4,8 +4,8 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufRead, BufReader, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, ensure};
 use flate2::bufread::MultiGzDecoder;
@@ -51,7 +51,8 @@ pub(super) struct ArchiveEnd {
 /// A directory to which files of changes are added. Only their owner can read them.
 #[derive(Debug, Clone)]
 pub struct ArchiveDirectory {
-    path: PathBuf,
+    /// Locked while a file is written.
+    path: Arc<Mutex<PathBuf>>,
     added_bytes: Arc<AtomicU64>,
 }
 
@@ -69,9 +70,21 @@ impl ArchiveDirectory {
     /// Returns a directory that must exist.
     pub fn at(path: &Path) -> Self {
         Self {
-            path: path.to_owned(),
+            path: Arc::new(Mutex::new(path.to_owned())),
             added_bytes: Arc::default(),
         }
+    }
+
+    fn path(&self) -> MutexGuard<'_, PathBuf> {
+        self.path.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Moves the directory, also while an archiver writes to it through a clone.
+    pub fn rename(&self, to: &Path) -> io::Result<()> {
+        let mut path = self.path();
+        fs::rename(&*path, to)?;
+        to.clone_into(&mut path);
+        sync_parent(to)
     }
 
     /// Returns the disk space of the files that this value and its clones have added since the last call.
@@ -81,13 +94,14 @@ impl ArchiveDirectory {
 
     /// Returns the revision at which the last file ends according to its name; 0 if there is none.
     pub fn last_revision(&self) -> io::Result<i64> {
-        let last = list(&self.path)?.pop().and_then(|(name, _)| name);
+        let last = list(&self.path())?.pop().and_then(|(name, _)| name);
         Ok(last.unwrap_or_default().revision)
     }
 
     /// Returns the end of the archived changes; `None` if there are none.
     pub(super) fn archive_end(&self) -> anyhow::Result<Option<ArchiveEnd>> {
-        let mut files = list(&self.path).with_context(|| self.path.display().to_string())?;
+        let directory = self.path();
+        let mut files = list(&directory).with_context(|| directory.display().to_string())?;
         let Some((Some(file), path)) = files.pop() else {
             return Ok(None);
         };
@@ -111,7 +125,8 @@ impl ArchiveDirectory {
             "{:020}-{:013}{COMPLETE_SUFFIX}",
             name.revision, name.written_ms
         );
-        let path = self.path.join(name);
+        let directory = self.path();
+        let path = directory.join(name);
         let part = path.with_extension(PARTIAL_EXTENSION);
         let write = || {
             let mut file = File::options()

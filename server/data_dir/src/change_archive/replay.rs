@@ -10,9 +10,11 @@ use anyhow::{Context, anyhow, ensure};
 use metastore_engine::{Batch, Engine};
 use metastore_mvcc::{CompactionState, Store, put_compaction_state};
 use metastore_proto::changespb::Piece;
-use metastore_proto::etcdserverpb::{LeaseGrantRequest, WatchResponse};
+use metastore_proto::etcdserverpb::{AlarmType, LeaseGrantRequest, WatchResponse};
 use metastore_state_machine::Lease;
-use metastore_state_machine::exported_state::{for_each_lease, put_lease};
+use metastore_state_machine::exported_state::{
+    ClusterState, delete_alarm, for_each_lease, put_lease,
+};
 
 use super::history::HistoryCheck;
 use super::pieces::{events, is_legacy, next_revision, revision};
@@ -333,6 +335,12 @@ impl<'e> ChangeReplay<'e> {
             last == complete,
             "not all changes of revision {last} are kept"
         );
+        // An archive does not record when the alarm was disarmed. A store that is still full raises it again.
+        for alarm in ClusterState::read_from(&state_of(self.engine)?)?.alarms {
+            if alarm.alarm() == AlarmType::Nospace {
+                delete_alarm(&mut self.batch, &alarm);
+            }
+        }
         self.write_batch()?;
         let is_history_compared = self.history.finish(complete)?;
         let compactions = state_of(self.engine)?.compactions()?;

@@ -128,6 +128,7 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
         .lease_time_to_live(lease)
         .await?;
     ensure!(lease.get_ref().granted_ttl == 3600, "{lease:?}");
+    wait_for_snapshot(&backups, 2).await?;
     cluster.member(0).stop().await?;
 
     let two = " --initial-cluster=m=http://127.0.0.1:1,n=http://127.0.0.1:2 --name=m --initial-advertise-peer-urls=http://127.0.0.1:1";
@@ -135,13 +136,13 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
     restore(cluster.member(0), " --until-revision=4")?;
     cluster.member(0).start().await?;
     ensure!(wait_settled(&urls).await? == before.hash_revision + 1_000_000_000);
-    wait_for_snapshot(&backups, 2).await?;
+    wait_for_snapshot(&backups, 3).await?;
     cluster.member(0).stop().await?;
 
     // The backup of a member that has started without its data is the newest one.
     fs::remove_dir_all(cluster.member(0).data_dir().join("member"))?;
     cluster.member(0).start().await?;
-    wait_for_snapshot(&backups, 3).await?;
+    wait_for_snapshot(&backups, 4).await?;
     cluster.member(0).stop().await?;
     expect_error(restore(cluster.member(0), ""), "other or no data")
 }
@@ -228,7 +229,7 @@ async fn old_backups_are_deleted() -> Result<()> {
 async fn a_snapshot_follows_what_changes_cannot_record() -> Result<()> {
     let mut cluster = start(Engine::Memory, 1, &["--max-txn-ops=1000"]).await?;
     let (backups, mut kv) = (directory(cluster.member(0)), cluster.clients(0).await?.kv);
-    for batch in 0..50 {
+    for batch in 0..45 {
         let puts = (0..1000).map(|number| put(format!("many/{batch}/{number}"), "").op());
         kv.txn(txn([], puts, [])).await?;
     }
@@ -275,4 +276,30 @@ async fn a_directory_that_vanishes_or_hangs_only_shows_in_the_metrics() -> Resul
     })
     .await?;
     member.stop().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_backup_is_neither_continued_nor_passed_over() -> Result<()> {
+    let mut cluster = start(Engine::Memory, 1, &[]).await?;
+    let member = cluster.member(0);
+    let backups = directory(member);
+    let newest_snapshot = || {
+        let files = fs::read_dir(&backups)?.flatten().map(|file| file.path());
+        let files = files.filter(|file| file.extension().is_some_and(|end| end == "db"));
+        files.max().context("a snapshot")
+    };
+    member.stop().await?;
+    let mut content = fs::read(newest_snapshot()?)?;
+    *content.last_mut().context("a checksum")? ^= 1;
+    fs::write(newest_snapshot()?, content)?;
+    expect_error(snapshot(&backups, "status DIR"), "is damaged")?;
+    member.start().await?;
+    wait_for_snapshot(&backups, 2).await?;
+    member.stop().await?;
+    restore(member, "")?;
+    member.start().await?;
+    wait_for_snapshot(&backups, 3).await?;
+    member.stop().await?;
+    fs::remove_file(newest_snapshot()?)?;
+    expect_error(restore(member, ""), "is missing")
 }

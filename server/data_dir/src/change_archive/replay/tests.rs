@@ -4,8 +4,9 @@ mod archives;
 
 use metastore_engine::{Keyspace, Kind};
 use metastore_mvcc::Revision;
-use metastore_proto::etcdserverpb::HashKvResponse;
+use metastore_proto::etcdserverpb::{AlarmMember, HashKvResponse};
 use metastore_proto::mvccpb::{Event, KeyValue, event::EventType};
+use metastore_state_machine::exported_state::put_alarm;
 use tempfile::TempDir;
 
 use super::super::pieces::{PieceReader, encode_legacy_file};
@@ -295,4 +296,19 @@ fn missing_changes_are_errors() {
         let error = replay_error(pieces, target);
         assert!(error.contains(message), "{target:?}: {error}");
     }
+}
+
+#[test]
+fn only_the_alarm_of_a_full_store_is_dropped() {
+    let root = tempfile::tempdir().expect("a directory");
+    let (engine, mut batch) = (engine_at(&root, "a", 5), Batch::new());
+    let alarms = [AlarmType::Nospace, AlarmType::Corrupt].map(|kind| AlarmMember {
+        member_id: 1,
+        alarm: kind.into(),
+    });
+    alarms.iter().for_each(|alarm| put_alarm(&mut batch, alarm));
+    engine.write(&batch).expect("written");
+    replayed(&engine, 5, &[piece(6)], RecoveryTarget::End).expect("replayed");
+    let state = ClusterState::read_from(&state_of(&engine).expect("a state"));
+    assert_eq!(state.expect("readable").alarms, alarms[1..]);
 }

@@ -1,0 +1,336 @@
+//! Continues the newest backup, begins the next one, and deletes old ones.
+//!
+//! Guarantees that a backup is continued until its successor has a snapshot and all changes up to it.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, ensure};
+use metastore_engine::sync_parent;
+use metastore_node::Node;
+use metastore_snapshot::{Integrity, SnapshotFile, read_auth};
+use parking_lot::Mutex;
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+
+use crate::archiver::Archiver;
+use crate::catalog;
+use crate::directory::{BackupDirectory, delete_unfinished};
+use crate::layout::{Backup, Name};
+use crate::retention::{Limits, Obstacle, Situation};
+use crate::snapshot::{Part, SnapshotReader};
+
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after a snapshot limits them to this average rate.
+const SNAPSHOT_BYTES_PER_SECOND: u64 = 5_000_000;
+/// The pause after a failed snapshot doubles between these.
+const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(600);
+/// Minimum time between snapshots that only changed users and roles have caused.
+const USERS_INTERVAL: Duration = Duration::from_secs(600);
+/// Timeout until a new archive has the changes up to its snapshot.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+/// A snapshot is synced in steps, because a sync of the log can wait for other files of its disk.
+const SYNC_BYTES: usize = 8 << 20;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Options {
+    pub directory: PathBuf,
+    pub limits: Limits,
+    /// The directories of the member's data and log.
+    pub member_directories: Vec<PathBuf>,
+}
+
+pub(crate) struct Context {
+    pub(crate) node: Node,
+    pub(crate) options: Options,
+    pub(crate) runtime: Runtime,
+    pub(crate) stop: CancellationToken,
+    /// When the newest backup last had all changes.
+    pub(crate) up_to_date: Arc<Mutex<Instant>>,
+}
+
+/// The newest backup, while its changes are archived.
+struct Current {
+    name: Name,
+    archiver: Archiver,
+    /// Whether authentication is enabled in the snapshot, and its revision of users and roles.
+    auth: (bool, u64),
+}
+
+impl Current {
+    fn new(name: Name, backup: &Backup, archiver: Archiver) -> anyhow::Result<Self> {
+        let never_cancel = |_| ControlFlow::Continue(());
+        let snapshot = SnapshotFile::open(&backup.snapshot, Integrity::Ignored, &never_cancel);
+        let auth = snapshot.and_then(|snapshot| read_auth(&snapshot));
+        let auth = auth.with_context(|| backup.snapshot.display().to_string())?;
+        Ok(Self {
+            name,
+            archiver,
+            auth: (auth.enabled, auth.revision),
+        })
+    }
+
+    /// Returns whether users have changed, which only a snapshot records.
+    fn lacks_users(&self, node: &Node) -> bool {
+        let (is_enabled, revision) = self.auth;
+        let age = Duration::from_secs(unix_time().abs_diff(self.name.unix_time));
+        // A member that has just started may be behind its backup.
+        self.archiver.progress().up_to_date.is_some()
+            && (is_enabled != node.view().is_auth_enabled()
+                || revision != node.view().auth().revision() && age >= USERS_INTERVAL)
+    }
+}
+
+pub(crate) struct BackupWriter<'c> {
+    context: &'c Context,
+    /// Dropped before the directory's lock.
+    current: Option<Current>,
+    pub(crate) directory: BackupDirectory,
+    /// Whether an archiver may try to continue the newest backup.
+    can_resume: bool,
+    /// The last backup that was up to date in this process.
+    continued: Option<Name>,
+    next_snapshot: Instant,
+    retry_interval: Duration,
+}
+
+impl<'c> BackupWriter<'c> {
+    pub(crate) fn new(context: &'c Context, directory: BackupDirectory, can_resume: bool) -> Self {
+        Self {
+            context,
+            current: None,
+            directory,
+            can_resume,
+            continued: None,
+            next_snapshot: Instant::now(),
+            retry_interval: MIN_RETRY_INTERVAL,
+        }
+    }
+
+    pub(crate) fn step(&mut self) -> anyhow::Result<()> {
+        let obstacle = self.maintain()?;
+        let Some(history) = history(&self.context.node) else {
+            return Ok(());
+        };
+        if obstacle.is_none() {
+            self.resume(history)?;
+        }
+        let node = &self.context.node;
+        let lacks_data = |current: &Current| current.lacks_users(node);
+        let is_due =
+            self.current.as_ref().is_none_or(lacks_data) || self.situation()?.is_snapshot_due();
+        if is_due && Instant::now() >= self.next_snapshot && node.status().has_leader() {
+            return self.add_backup(history);
+        }
+        obstacle.map_or(Ok(()), |obstacle| Err(obstacle.into()))
+    }
+
+    /// Keeps the limits, and publishes the progress. Returns why no changes are archived, if space is the reason.
+    fn maintain(&mut self) -> anyhow::Result<Option<Obstacle>> {
+        self.directory.refresh()?;
+        if let Some(current) = &self.current {
+            let usage = self.directory.backups.get_mut(&current.name);
+            let is_lost = usage.is_none() || current.archiver.has_ended();
+            if let Some(usage) = usage {
+                usage.changes_bytes += current.archiver.archive.take_added_bytes();
+                let progress = current.archiver.progress();
+                usage.revision = usage.revision.max(progress.revision);
+                if let Some(time) = progress.up_to_date {
+                    *self.context.up_to_date.lock() = time;
+                    self.continued = Some(current.name);
+                }
+            }
+            if is_lost {
+                self.end_current();
+            }
+        }
+        let situation = self.situation()?;
+        let decision = situation.make_room_for_changes();
+        let metrics = self.context.node.metrics();
+        metrics.set_backup_bytes(situation.bytes());
+        if decision.obstacle.is_some() {
+            self.can_resume |= self.current.is_some();
+            self.end_current();
+        }
+        self.directory.delete_oldest(decision.deletions)?;
+        Ok(decision.obstacle)
+    }
+
+    fn situation(&self) -> anyhow::Result<Situation> {
+        let options = &self.context.options;
+        Ok(Situation {
+            limits: options.limits,
+            backups: self.directory.backups.values().copied().collect(),
+            disk: self.directory.disk(&options.member_directories)?,
+            unix_time: unix_time(),
+            is_newest_continued: self.continued == self.directory.newest(),
+        })
+    }
+
+    /// Continues the newest backup, if it is intact and from the member's history.
+    fn resume(&mut self, history: u32) -> anyhow::Result<()> {
+        let newest = self
+            .directory
+            .newest()
+            .filter(|name| name.history == history);
+        let Some(name) = newest.filter(|_| std::mem::take(&mut self.can_resume)) else {
+            return Ok(());
+        };
+        let (backup, stop) = (self.directory.backup(name), &self.context.stop);
+        let archiver = Archiver::start(&self.context.node, &backup.changes, 0, stop)?;
+        let unless_stopped = |_: &Backup| {
+            if stop.is_cancelled() {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        };
+        if let Some(damage) = catalog::verify(&backup, &unless_stopped)?.describe_damage() {
+            anyhow::bail!(damage);
+        }
+        self.current = Some(Current::new(name, &backup, archiver)?);
+        Ok(())
+    }
+
+    fn end_current(&mut self) {
+        if let Some(Current { name, archiver, .. }) = self.current.take() {
+            let archive = archiver.archive.clone();
+            drop(archiver);
+            if let Some(usage) = self.directory.backups.get_mut(&name) {
+                usage.changes_bytes += archive.take_added_bytes();
+            }
+        }
+    }
+
+    fn add_backup(&mut self, history: u32) -> anyhow::Result<()> {
+        let node = &self.context.node;
+        self.make_room(node.store().logical_bytes())?;
+        // The snapshot must include the revision after which the archive begins.
+        let after = node.store().revision();
+        let applied = self
+            .context
+            .stop
+            .run_until_cancelled(node.wait_all_applied());
+        let applied = self.context.runtime.block_on(applied);
+        applied.context("the member stops")??;
+
+        if let Some((name, newest)) = self.directory.backups.last_key_value()
+            && newest.revision > node.store().revision()
+        {
+            let (backup, revision) = (name.to_string(), newest.revision);
+            tracing::warn!(
+                backup,
+                revision,
+                "this member has a lower revision than its last backup; unless you have restored it, it has lost data"
+            );
+        }
+        let (name, file) = self.directory.begin(unix_time(), history)?;
+        let backup = self.directory.backup(name);
+        match self.write_backup(&backup, file, after) {
+            Ok(archiver) => {
+                self.retry_interval = MIN_RETRY_INTERVAL;
+                let current = Current::new(name, &backup, archiver)?;
+                self.end_current();
+                current.archiver.archive.take_added_bytes();
+                (self.current, self.can_resume) = (Some(current), false);
+                tracing::info!(backup = backup.name, "saved a snapshot to --backup-dir");
+                self.maintain().map(drop)
+            }
+            Err(error) => {
+                self.next_snapshot = self.next_snapshot.max(Instant::now() + self.retry_interval);
+                self.retry_interval = MAX_RETRY_INTERVAL.min(self.retry_interval * 2);
+                // The next start tries again.
+                let _ = delete_unfinished(&backup);
+                Err(error.context("save a snapshot"))
+            }
+        }
+    }
+
+    fn make_room(&mut self, snapshot_bytes: u64) -> anyhow::Result<()> {
+        let decision = self.situation()?.make_room_for_snapshot(snapshot_bytes);
+        self.directory.delete_oldest(decision.deletions)?;
+        decision
+            .obstacle
+            .map_or(Ok(()), |obstacle| Err(obstacle.into()))
+    }
+
+    /// The archive begins first, because a compaction could pass the snapshot while it is written.
+    fn write_backup(
+        &mut self,
+        backup: &Backup,
+        file: File,
+        after: i64,
+    ) -> anyhow::Result<Archiver> {
+        let context = self.context;
+        let changes = backup.partial_changes();
+        let archiver = Archiver::start(&context.node, &changes, after, &context.stop)?;
+        let revision = self.write_snapshot(file)?;
+        let since = Instant::now();
+        loop {
+            let has_ended = archiver.has_ended();
+            if archiver.progress().revision >= revision {
+                break;
+            }
+            let can_continue = !has_ended && since.elapsed() < CATCH_UP_TIMEOUT;
+            ensure!(can_continue, "the changes up to it were not archived");
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        archiver.archive.rename(&backup.changes)?;
+        fs::rename(backup.partial_snapshot(), &backup.snapshot)?;
+        sync_parent(&backup.snapshot)?;
+        Ok(archiver)
+    }
+
+    /// Returns an upper bound of the snapshot's revision.
+    fn write_snapshot(&mut self, mut file: File) -> anyhow::Result<i64> {
+        let mut reader = SnapshotReader::start(&self.context.node)?;
+        let (mut revision, mut unsynced, mut last_checked) = (0, 0, Instant::now());
+        loop {
+            match reader.next()? {
+                Part::Start {
+                    bytes,
+                    max_revision,
+                } => {
+                    revision = max_revision;
+                    let pause = Duration::from_secs(bytes / SNAPSHOT_BYTES_PER_SECOND);
+                    self.next_snapshot = Instant::now() + pause.min(MAX_RETRY_INTERVAL);
+                    self.make_room(bytes)?;
+                }
+                Part::Chunk(chunk) => {
+                    file.write_all(&chunk)?;
+                    unsynced += chunk.len();
+                }
+                Part::Pending => {}
+                Part::End => return Ok(file.sync_all().map(|()| revision)?),
+            }
+            if unsynced >= SYNC_BYTES {
+                file.sync_data()?;
+                unsynced = 0;
+            }
+            if last_checked.elapsed() >= CHECK_INTERVAL {
+                ensure!(!self.context.stop.is_cancelled(), "the member stops");
+                if let Some(obstacle @ Obstacle::Disk(_)) = self.maintain()? {
+                    return Err(obstacle.into());
+                }
+                last_checked = Instant::now();
+            }
+        }
+    }
+}
+
+/// Identifies the cluster and the data that it began with; none while the member has no state. Two histories can have the same
+/// change at the end of an archive.
+fn history(node: &Node) -> Option<u32> {
+    let both = node.header(0).cluster_id ^ node.replacer().history().origin?;
+    Some((both ^ both >> u32::BITS) as u32)
+}
+
+fn unix_time() -> u64 {
+    let elapsed = SystemTime::UNIX_EPOCH.elapsed();
+    elapsed.unwrap_or_default().as_secs()
+}
