@@ -170,9 +170,8 @@ async fn run_member(
     let _peer_tasks = serve_peers(&node, peers, peer_tls, etcd.is_some(), repairer, &files);
     let (name, stop) = (config.name.clone(), CancellationToken::new());
     let (served_node, served_stop) = (node.clone(), stop.clone());
+    let log = data.log().to_owned();
     let serving = tokio::spawn(async move {
-        let start_backups = |options| Backups::start(served_node.clone(), options);
-        let backups = config.backups.clone().map(start_backups).transpose()?;
         let served = serve_clients(
             &config,
             clients,
@@ -181,14 +180,26 @@ async fn run_member(
             client_tls,
             &files,
             &served_stop,
-        )
-        .await;
-        if let Some(backups) = backups {
-            backups.stop().await;
-        }
-        served
+        );
+        with_backups(&config, &served_node, &log, served).await
     });
     supervise(&node, &name, &stop, serving, signals).await
+}
+
+/// Keeps backups while the clients are served, if --backup-dir is set.
+async fn with_backups(
+    config: &Config,
+    node: &Node,
+    log: &Path,
+    served: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let start = |options| Backups::start(node.clone(), options, log);
+    let backups = config.backups.clone().map(start).transpose()?;
+    let result = served.await;
+    if let Some(backups) = backups {
+        backups.stop().await;
+    }
+    result
 }
 
 /// The log shows only the outermost message of an error.

@@ -113,13 +113,13 @@ impl BackupDirectory {
     }
 
     /// Creates the partial snapshot and archive of a new backup.
-    pub(crate) fn begin(&self, unix_time: u64, history: u32) -> io::Result<(Name, File)> {
+    pub(crate) fn begin(&self, unix_time: u64, log_id: u32) -> io::Result<(Name, File)> {
         let last = self.names()?.last().map_or(0, |name| name.number);
         let number = last.saturating_add(1);
         let name = Name {
             number,
             unix_time,
-            history,
+            log_id,
         };
         let (backup, mut options) = (self.backup(name), File::options());
         options.write(true).create_new(true).mode(0o600);

@@ -85,8 +85,8 @@ pub(crate) fn file_names(directory: &Path) -> io::Result<BTreeSet<String>> {
 pub(crate) struct Name {
     pub(crate) number: u64,
     pub(crate) unix_time: u64,
-    /// Differs between clusters, and after each restore or import.
-    pub(crate) history: u32,
+    /// A part of the random id of the member's log, which is new after each restore, import or repair.
+    pub(crate) log_id: u32,
 }
 
 impl Name {
@@ -94,11 +94,11 @@ impl Name {
     pub(crate) fn of_file(file: &str) -> Option<Self> {
         let text = file.split('.').next()?;
         let (number, rest) = text.split_once('-')?;
-        let (time, history) = rest.split_once('-')?;
+        let (time, log_id) = rest.split_once('-')?;
         let name = Self {
             number: number.parse().ok()?,
             unix_time: time.parse().ok()?,
-            history: u32::from_str_radix(history, 16).ok()?,
+            log_id: u32::from_str_radix(log_id, 16).ok()?,
         };
         (name.to_string() == text).then_some(name)
     }
@@ -109,7 +109,7 @@ impl fmt::Display for Name {
         write!(
             out,
             "{:08}-{:010}-{:08x}",
-            self.number, self.unix_time, self.history
+            self.number, self.unix_time, self.log_id
         )
     }
 }

@@ -1,6 +1,7 @@
 //! Starts and stops the backups of a member, and reports how far they are behind. Never touches their directory.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,11 +30,12 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// To be called within a runtime.
+    /// `log` is the directory of the member's raft log. To be called within a runtime.
     ///
     /// # Errors
     /// No thread can be started.
-    pub fn start(node: Node, options: Options) -> io::Result<Self> {
+    pub fn start(node: Node, options: Options, log: &Path) -> io::Result<Self> {
+        let log_id = metastore_wal::log_id(log).unwrap_or_default() as u32;
         let (stop, up_to_date) = (
             CancellationToken::new(),
             Arc::new(Mutex::new(Instant::now())),
@@ -52,6 +54,7 @@ impl Backups {
                 Ok(runtime) => worker::run(&Context {
                     node,
                     options,
+                    log_id,
                     runtime,
                     stop,
                     up_to_date,

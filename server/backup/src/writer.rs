@@ -49,6 +49,7 @@ pub struct Options {
 pub(crate) struct Context {
     pub(crate) node: Node,
     pub(crate) options: Options,
+    pub(crate) log_id: u32,
     pub(crate) runtime: Runtime,
     pub(crate) stop: CancellationToken,
     /// When the newest backup last had all changes.
@@ -115,18 +116,15 @@ impl<'c> BackupWriter<'c> {
 
     pub(crate) fn step(&mut self) -> anyhow::Result<()> {
         let obstacle = self.maintain()?;
-        let Some(history) = history(&self.context.node) else {
-            return Ok(());
-        };
         if obstacle.is_none() {
-            self.resume(history)?;
+            self.resume()?;
         }
         let node = &self.context.node;
         let lacks_data = |current: &Current| current.lacks_users(node);
         let is_due =
             self.current.as_ref().is_none_or(lacks_data) || self.situation()?.is_snapshot_due();
         if is_due && Instant::now() >= self.next_snapshot && node.status().has_leader() {
-            return self.add_backup(history);
+            return self.add_backup();
         }
         obstacle.map_or(Ok(()), |obstacle| Err(obstacle.into()))
     }
@@ -173,12 +171,13 @@ impl<'c> BackupWriter<'c> {
         })
     }
 
-    /// Continues the newest backup, if it is intact and from the member's history.
-    fn resume(&mut self, history: u32) -> anyhow::Result<()> {
+    /// Continues the newest backup, if it is intact and the member still has the same log. Its last change is not enough to tell,
+    /// because two histories can have the same one.
+    fn resume(&mut self) -> anyhow::Result<()> {
         let newest = self
             .directory
             .newest()
-            .filter(|name| name.history == history);
+            .filter(|name| name.log_id == self.context.log_id);
         let Some(name) = newest.filter(|_| std::mem::take(&mut self.can_resume)) else {
             return Ok(());
         };
@@ -207,7 +206,7 @@ impl<'c> BackupWriter<'c> {
         }
     }
 
-    fn add_backup(&mut self, history: u32) -> anyhow::Result<()> {
+    fn add_backup(&mut self) -> anyhow::Result<()> {
         let node = &self.context.node;
         self.make_room(node.store().logical_bytes())?;
         // The snapshot must include the revision after which the archive begins.
@@ -229,7 +228,7 @@ impl<'c> BackupWriter<'c> {
                 "this member has a lower revision than its last backup; unless you have restored it, it has lost data"
             );
         }
-        let (name, file) = self.directory.begin(unix_time(), history)?;
+        let (name, file) = self.directory.begin(unix_time(), self.context.log_id)?;
         let backup = self.directory.backup(name);
         match self.write_backup(&backup, file, after) {
             Ok(archiver) => {
@@ -321,13 +320,6 @@ impl<'c> BackupWriter<'c> {
             }
         }
     }
-}
-
-/// Identifies the cluster and the data that it began with; none while the member has no state. Two histories can have the same
-/// change at the end of an archive.
-fn history(node: &Node) -> Option<u32> {
-    let both = node.header(0).cluster_id ^ node.replacer().history().origin?;
-    Some((both ^ both >> u32::BITS) as u32)
 }
 
 fn unix_time() -> u64 {
