@@ -1,7 +1,7 @@
 //! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
 //! changes the reason and the message of a wait, never a step.
 
-use crate::members::stranded::{Stranded, replace_command, stranded_members};
+use crate::members::stranded::{Stranded, delete_command, replace_command, stranded_members};
 use crate::rollout::was_removed;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
 
@@ -87,7 +87,11 @@ fn possibly_stranded(
         return None;
     };
     let has_volume = observed.claims.get(&ordinal)?.capacity > 0;
-    let command = replace_command(observed, ordinal).filter(|_| has_volume)?;
+    // After a restore or a recovery, the volume of a former member remains.
+    let has_no_member = observed.members.is_some() && observed.member(ordinal).is_none();
+    let command = replace_command(observed, ordinal)
+        .or_else(|| has_no_member.then(|| delete_command(observed, ordinal)))
+        .filter(|_| has_volume)?;
     let message = format!(
         "no node can run {} with its volume ({text}): if the volume is bound to a node or zone that will not run it again, \
          `{command}` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node",

@@ -3,6 +3,7 @@
 pub(crate) mod alarm;
 pub mod budget;
 pub(crate) mod damage;
+pub(crate) mod full_stop;
 pub(crate) mod halted_member;
 pub mod history_retention;
 pub mod placement;

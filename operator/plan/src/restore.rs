@@ -3,10 +3,13 @@
 pub mod migration;
 
 use crate::backup::job::AfterFailure;
-use crate::build::backup_jobs::restore_name;
+use crate::build::backup_jobs::{is_restore_job, restore_name};
 use crate::{BackupJob, JobAction, JobChange, JobInputs, ObservedCluster, Plan, Reason, Step};
 
-/// Replaces Jobs whose spec was corrected, and stops those that a sidecar keeps running.
+/// Time for which stopped members wait for a Job that cannot start. An autoscaler can add a node within it.
+const START_TIMEOUT_SECONDS: i64 = 300;
+
+/// Replaces Jobs whose spec was corrected or whose volume is lost, and stops those that a sidecar keeps running.
 pub(crate) fn change_jobs(observed: &ObservedCluster) -> Vec<Plan> {
     let bootstrap = observed.cluster.spec.bootstrap.as_ref();
     let migrates = bootstrap.is_some_and(|bootstrap| bootstrap.migrate.is_some());
@@ -24,7 +27,8 @@ pub(crate) fn change_jobs(observed: &ObservedCluster) -> Vec<Plan> {
 fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange> {
     let cluster = &observed.cluster;
     if job.name != restore_name(cluster) {
-        return job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Keep);
+        let change = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Keep);
+        return change.or_else(|| in_place_change(observed, job));
     }
     // The claim was deleted because `storage` was corrected. The next one is created together with the next Job.
     if job.pending_reason.is_some() && !observed.claims.contains_key(&0) {
@@ -36,6 +40,32 @@ fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange>
         None => JobInputs::for_cluster(cluster),
     };
     job.next_change(&desired, AfterFailure::Retry)
+}
+
+/// Returns the change that the Job of an in-place restore needs, for which the members are stopped: it starts again if its volume is
+/// lost, and fails if it does not start.
+fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange> {
+    let task = observed.task.as_ref()?;
+    if task.spec.restore.is_none()
+        || observed.in_place_restore.is_none()
+        || !is_restore_job(&job.name)
+    {
+        return None;
+    }
+    // The claim of a new Job may have been created after the claims were read.
+    let is_idle = job.pending_reason.is_some() || job.result == Some(Ok(()));
+    if is_idle && !keeps_first_volume(observed) {
+        return Some(job.change(JobAction::Delete));
+    }
+    let is_overdue = observed.maintenance.now - job.created >= START_TIMEOUT_SECONDS;
+    let cause = job.pending_reason.clone().filter(|_| is_overdue)?;
+    Some(job.change(JobAction::Abort { cause }))
+}
+
+/// Returns whether the first member has a claim whose volume is neither being deleted nor gone with its node.
+pub(crate) fn keeps_first_volume(observed: &ObservedCluster) -> bool {
+    let claim = observed.claims.get(&0);
+    claim.is_some_and(|claim| !claim.is_terminating) && !observed.is_volume_gone(0)
 }
 
 /// Returns why a Job cannot start.

@@ -57,6 +57,11 @@ pub(crate) async fn change_job(
             let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "suspend": true } }));
             ignore_not_found(jobs.patch(&change.job, &parameters, &patch).await)
         }
+        JobAction::Abort { cause: _ } => {
+            let spec = json!({ "activeDeadlineSeconds": 1 });
+            let patch = Patch::Merge(json!({ "metadata": { "uid": change.uid }, "spec": spec }));
+            ignore_not_found(jobs.patch(&change.job, &parameters, &patch).await)
+        }
         JobAction::FailPod { pod } => {
             // Unlike a deletion, this keeps the pod's logs and its termination messages.
             let patch = Patch::Merge(json!({ "spec": { "activeDeadlineSeconds": 1 } }));

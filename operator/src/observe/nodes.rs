@@ -9,7 +9,7 @@ use std::sync::Arc;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodSpec};
 use kube::ResourceExt as _;
-use metastore_plan::{Nodes, ObservedCluster, build};
+use metastore_plan::{Nodes, ObservedCluster, RestoreProgress, build};
 
 use super::cluster::ordinal;
 use super::reader::Reader;
@@ -72,6 +72,7 @@ pub(super) async fn observe_nodes(
         state.is_node_down = node.map_or(state.is_node_down, |node| node.not_ready_since.is_some());
     }
     observed.nodes = Some(Nodes {
+        of_backup: node_of_backup(reader, observed, &nodes).await,
         by_name: nodes
             .into_iter()
             .map(|(name, node)| (name, node.state_for(&pod)))
@@ -79,6 +80,25 @@ pub(super) async fn observe_nodes(
         needs_own_node: needs_own_node(&pod),
         needs_even_zones: needs_even_zones(&pod),
     });
+}
+
+/// Returns the node of the backup that is about to be restored in place, if it is known to be on a local volume.
+async fn node_of_backup(
+    reader: &Reader,
+    observed: &ObservedCluster,
+    nodes: &NodesByName,
+) -> Option<String> {
+    let RestoreProgress::Ready(backup) = &observed.in_place_restore.as_ref()?.restoration else {
+        return None;
+    };
+    let (namespace, name) = (
+        &observed.cluster.namespace,
+        &backup.file.claim.as_ref()?.name,
+    );
+    let claim: PersistentVolumeClaim = reader.get(namespace, name).await.ok()??;
+    let volume = claim.spec.as_ref()?.volume_name.as_ref()?;
+    let label = reader.node_watch()?.cache.label_of_volume(volume)?;
+    Some(node_of_volume(nodes, &claim, &label))
 }
 
 /// Returns the spec that the next pod of a member will have.

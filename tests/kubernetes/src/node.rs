@@ -103,12 +103,18 @@ pub fn copy_volume(volume: &str, claim: &str) -> Result<String> {
 
 /// Runs a shell script in the directory that is the volume of a member.
 pub fn run_in_volume(member: &str, script: &str) -> Result<()> {
+    let path = volume_path(member)?;
+    lab("node.sh", &["env", "--chdir", &path, "sh", "-ec", script]).map(drop)
+}
+
+/// Returns the directory that is the volume of a member.
+pub(crate) fn volume_path(member: &str) -> Result<String> {
     let claim = get(&format!("pvc/data-{member}"))?;
     let name = claim["spec"]["volumeName"].as_str();
     let volume = get(&format!("pv/{}", name.context("an unbound claim")?))?;
     let path = volume["spec"]["local"]["path"].as_str();
     let path = path.context("the volume is no directory of the node")?;
-    lab("node.sh", &["env", "--chdir", path, "sh", "-ec", script]).map(drop)
+    Ok(path.to_owned())
 }
 
 /// Kills the process of a container with SIGKILL. The ID is in the pod's status.

@@ -5,8 +5,9 @@ use std::cell::RefCell;
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
-use crate::kubectl::{find, get, kubectl, wait};
-use crate::node::lab;
+use crate::cluster::Cluster;
+use crate::kubectl::{apply, find, get, kubectl, wait};
+use crate::node::{lab, volume_path};
 use crate::{SHORT_TIMEOUT, wait_until};
 
 /// Nodes that run only the pods that ask for them. Dropping it deletes them, so it is declared before their cluster.
@@ -42,6 +43,33 @@ impl Pool {
     /// Starts a node for each entry.
     pub fn add_all(&self, zones: &[&str]) -> Result<Vec<Worker>> {
         zones.iter().map(|zone| self.add(zone)).collect()
+    }
+
+    /// Returns a destination for the backups of a cluster that all nodes of this pool can mount, and that outlasts them.
+    pub fn shared_destination(&self, cluster: &Cluster) -> Result<Value> {
+        let path = format!("{}-shared", volume_path(&cluster.member(0))?);
+        let name = path.rsplit('/').next().unwrap_or_default();
+        lab("node.sh", &["mkdir", &path])?;
+        let (modes, size) = (["ReadWriteMany"], json!({ "storage": "1Gi" }));
+        let in_pool = json!({ "key": "pool", "operator": "In", "values": [self.name] });
+        apply(&json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": { "name": name },
+            "spec": {
+                "accessModes": modes,
+                "capacity": size,
+                "local": { "path": path },
+                "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [in_pool] }] } },
+            },
+        }))?;
+        apply(&json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": { "name": name },
+            "spec": { "accessModes": modes, "resources": { "requests": size }, "storageClassName": "", "volumeName": name },
+        }))?;
+        Ok(json!({ "claim": { "name": name } }))
     }
 
     /// Adds to the `scheduling` of a cluster that its members run in this pool.

@@ -31,6 +31,7 @@ use crate::{BackupFile, ClusterObject, JobInputs, Ordinal};
 
 pub use change_archive::{change_archive_job, change_archive_job_name, has_former_certificate};
 pub use copy::copy_job;
+pub(crate) use in_place_restore::is_restore_job;
 pub use in_place_restore::{
     detach_job, restore_job, restore_job_name, restore_trial_job, restore_trial_job_name,
 };

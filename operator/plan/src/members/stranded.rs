@@ -73,6 +73,15 @@ pub(crate) fn replace_command(observed: &ObservedCluster, ordinal: Ordinal) -> O
     })
 }
 
+/// Returns the command after which the next pod of an ordinal gets an empty volume.
+pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> String {
+    let name = observed.name_of(ordinal);
+    format!(
+        "kubectl delete pvc/data-{name} pod/{name} -n {}",
+        observed.cluster.namespace
+    )
+}
+
 impl<'a> Stranded<'a> {
     fn find(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
         let (pod, node) = (observed.pods.get(&ordinal)?, observed.node_of(ordinal)?);
@@ -171,7 +180,7 @@ impl<'a> Stranded<'a> {
         let observed = self.observed;
         match self.cause {
             // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet registers again.
-            Cause::Gone => self.pod.node.is_none(),
+            Cause::Gone => observed.is_volume_lost_with_node(self.ordinal),
             // Two voters must not count on the same free node.
             Cause::Down | Cause::Excluded => {
                 self.member().is_none_or(|member| member.is_learner) || !is_replacing(observed)
@@ -233,15 +242,11 @@ impl<'a> Stranded<'a> {
     }
 
     fn advice(self) -> String {
-        let name = self.observed.name_of(self.ordinal);
         let needs_fence = self.cause == Cause::Down && self.pod.node.is_some();
         let command = match replace_command(self.observed, self.ordinal) {
             Some(command) if needs_fence => format!("{command} --fenced"),
             Some(command) => command,
-            None => format!(
-                "kubectl delete pvc/data-{name} pod/{name} -n {}",
-                self.observed.cluster.namespace
-            ),
+            None => delete_command(self.observed, self.ordinal),
         };
         let condition = if needs_fence {
             "the node is permanently shut down"

@@ -1,16 +1,15 @@
 //! What a user can do about a pod that cannot terminate because its node is unreachable.
 
+use crate::observed::is_data_being_replaced;
 use crate::{ObservedCluster, Pod, TaskPriority};
 
 pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<String> {
     let mut pods = observed.pods.iter();
     let is_unfenced = |pod: &Pod| observed.fenced.as_ref() != Some(&pod.uid);
+    // Without a quorum, a recovery or a restore will have to stop all pods.
+    let must_stop = observed.members.is_none() || is_data_being_replaced(observed);
     let (ordinal, node) = pods.find_map(|(ordinal, pod)| {
-        // Without a quorum, a recovery or a restore will have to stop the pod.
-        let down = pod
-            .node
-            .as_ref()
-            .filter(|_| pod.is_node_down && observed.members.is_none());
+        let down = pod.node.as_ref().filter(|_| pod.is_node_down && must_stop);
         let node = pod
             .unreachable_node
             .as_ref()

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct BackupJob {
     pub name: String,
     pub uid: String,
+    /// Unix time.
+    pub created: i64,
     pub inputs: JobInputs,
     /// Whether it is being deleted. Nothing else is known about it then.
     pub is_terminating: bool,

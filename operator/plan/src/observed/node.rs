@@ -12,6 +12,8 @@ pub struct Nodes {
     pub needs_own_node: bool,
     /// Whether members must be distributed evenly over at least two zones.
     pub needs_even_zones: bool,
+    /// Name of the only node that can mount the backup of an in-place restore, if that is on a local volume.
+    pub of_backup: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,6 +67,11 @@ impl ObservedCluster {
     pub fn is_volume_gone(&self, ordinal: Ordinal) -> bool {
         let name = self.node_of_volume(ordinal);
         self.nodes.is_some() && name.is_some_and(|name| self.node(name).is_none())
+    }
+
+    /// Returns whether Kubernetes has also deleted the pod there, which it does when the kubelet has not registered again.
+    pub(crate) fn is_volume_lost_with_node(&self, ordinal: Ordinal) -> bool {
+        self.is_volume_gone(ordinal) && self.node_of_pod(ordinal).is_none()
     }
 
     /// Returns whether the volume of an ordinal is known to be on a node that is deleted, or accepts no pods.

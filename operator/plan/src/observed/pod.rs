@@ -160,6 +160,13 @@ pub struct Claim {
     pub node: Option<String>,
 }
 
+impl Claim {
+    /// Returns whether it is not bound yet, and will get an empty volume.
+    pub(crate) fn lacks_volume(&self) -> bool {
+        self.capacity == 0 && !self.has_source
+    }
+}
+
 /// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodProblem {

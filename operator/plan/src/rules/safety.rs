@@ -163,7 +163,9 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::DeleteVolume { ordinal, .. } = step else {
         return false;
     };
-    if has_no_data(observed, *ordinal) {
+    // A restore needs no quorum beside it: it replaces the data of all members.
+    let is_lost = observed.is_volume_lost_with_node(*ordinal);
+    if has_no_data(observed, *ordinal) || is_lost && is_data_being_replaced(observed) {
         return true;
     }
     let Some(members) = &observed.members else {

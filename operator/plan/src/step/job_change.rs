@@ -18,6 +18,11 @@ pub enum JobAction {
         /// Value of the annotation.
         results: String,
     },
+    /// Make it fail by moving its deadline, so that it cannot start later.
+    Abort {
+        /// Why it has not started.
+        cause: String,
+    },
     /// Make a pod fail whose work has failed, so that the Job tries again or fails.
     FailPod {
         /// The pod's unique name.
@@ -30,9 +35,14 @@ impl JobChange {
     pub fn description(&self) -> String {
         let job = &self.job;
         match &self.action {
-            JobAction::Delete => format!("replacing the Job {job}, because the spec has changed"),
+            JobAction::Delete => {
+                format!("replacing the Job {job}, because the spec or a volume has changed")
+            }
             JobAction::Suspend { .. } => {
                 format!("stopping the Job {job}, which has succeeded but has a sidecar")
+            }
+            JobAction::Abort { cause } => {
+                format!("aborting the restore, so that the members return: {cause}")
             }
             JobAction::FailPod { pod } => {
                 format!("stopping the pod {pod}, which has failed but has a sidecar")

@@ -1,8 +1,10 @@
 //! Replaces the cluster's data with a backup.
 //!
 //! 1. A Job tests whether the backup can be restored, while the cluster serves.
-//! 2. All pods are deleted, and another Job restores the backup on the first member's volume, next to the current data.
-//! 3. The status records that the cluster uses the restored data. Until then the task can fail or be deleted, and the
+//! 2. The task waits until the cluster could start again from the first member's volume (`members/full_stop.rs`). If that was
+//!    lost with its node, the member gets an empty one.
+//! 3. All pods are deleted, and another Job restores the backup on the first member's volume, next to the current data.
+//! 4. The status records that the cluster uses the restored data. Until then the task can fail or be deleted, and the
 //!    members return unchanged. Afterwards the restore cannot be undone, and it is finished without the task
 //!    (`stage/restored_data.rs`).
 //!
@@ -13,8 +15,10 @@ use std::cmp::Ordering;
 use metastore_crd::RestoreInPlace;
 
 use super::State;
-use crate::proposals::stop_pods;
-use crate::restore::{blocked_message, retry_message, skipped_files_note};
+use crate::members::full_stop::{new_volume_advice, stop_blocker, unreachable_volume_message};
+use crate::observed::is_data_being_replaced;
+use crate::proposals::{delete_volume, stop_pods};
+use crate::restore::{blocked_message, keeps_first_volume, retry_message, skipped_files_note};
 use crate::{InPlaceRestore, ObservedCluster, Plan, Reason, RestoreProgress, Step, Task};
 
 const WRONG_SOURCE: &str = ". If the task names a wrong source, delete the task";
@@ -28,7 +32,14 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
         return trial_running(observed, Vec::new());
     };
     match observed.record.incarnation.cmp(&incarnation) {
-        Ordering::Less => with_job_problem(observed, replace(observed, incarnation), WRONG_SOURCE),
+        Ordering::Less => {
+            let advice = if is_data_being_replaced(observed) {
+                stopped_advice(observed)
+            } else {
+                WRONG_SOURCE.into()
+            };
+            with_job_problem(observed, replace(observed, incarnation), &advice)
+        }
         Ordering::Equal if observed.members.is_none() => {
             in_progress("members restart on the restored data", Vec::new())
         }
@@ -60,6 +71,14 @@ pub(super) fn with_job_problem(
         state.message = format!("{}; {retry}", state.message);
     }
     state
+}
+
+/// Returns what a user can do about a restore that has stopped the members, as an addition to a message.
+fn stopped_advice(observed: &ObservedCluster) -> String {
+    let claim = format!("data-{}", observed.name_of(0));
+    format!(
+        ". If the volume of {claim} is permanently lost, delete this claim. If you delete the task, the members return with their data"
+    )
 }
 
 fn in_progress(message: &str, steps: Vec<Plan>) -> State {
@@ -115,15 +134,31 @@ fn replace_data(
     restoration: &RestoreProgress,
     incarnation: i64,
 ) -> State {
+    // Until the Job exists, the other stages keep the members running, or start them again.
+    let can_wait = matches!(restoration, RestoreProgress::Ready(_));
+    if let Some(blocker) = stop_blocker(observed, 0).filter(|_| can_wait) {
+        let advice = new_volume_advice(observed, 0);
+        let message = format!("waiting until the members can be stopped: {blocker}{advice}");
+        return in_progress(&message, delete_lost_volume(observed).into_iter().collect());
+    }
+    if let Some(message) = separate_nodes_message(observed) {
+        return State::rejected(message);
+    }
     if let Some(step) = stop_pods(observed, Reason::Restoring) {
         return in_progress("members are being stopped", vec![step]);
     }
+    if let Some(blocker) = unreachable_volume_message(observed, 0) {
+        let message = format!("waiting: {blocker}{}", stopped_advice(observed));
+        return in_progress(&message, vec![Plan::wait(Reason::Restoring)]);
+    }
     let plan = |step| vec![Plan::new(step, Reason::Restoring)];
     let steps = match restoration {
-        RestoreProgress::Done(volume) => plan(Step::RecordRestoredData {
-            incarnation,
-            volume: volume.clone(),
-        }),
+        RestoreProgress::Done(volume) if keeps_first_volume(observed) => {
+            plan(Step::RecordRestoredData {
+                incarnation,
+                volume: volume.clone(),
+            })
+        }
         // A terminating claim must be gone before another one can have its name.
         RestoreProgress::Ready(_) if !observed.is_volume_terminating(0) => {
             plan(Step::PrepareRestore { incarnation })
@@ -138,4 +173,23 @@ fn replace_data(
         ),
         steps,
     )
+}
+
+/// Deletes the first member's claim if its volume was lost with its node. The scheduler then selects a node for the next one.
+fn delete_lost_volume(observed: &ObservedCluster) -> Option<Plan> {
+    let plan = delete_volume(observed, 0).filter(|_| observed.is_volume_lost_with_node(0))?;
+    Some(Plan::new(plan.step, Reason::Restoring))
+}
+
+/// Returns why no pod can mount both the backup and the first member's volume. The trial does not show that.
+fn separate_nodes_message(observed: &ObservedCluster) -> Option<String> {
+    let of_backup = observed.nodes.as_ref()?.of_backup.as_deref()?;
+    let of_volume = observed
+        .node_of_volume(0)
+        .filter(|node| *node != of_backup)?;
+    Some(format!(
+        "the backup is on the node {of_backup} and the volume of {} on {of_volume}, so no pod can mount both: copy the backup to a \
+         bucket or a shared volume; nothing was changed",
+        observed.name_of(0),
+    ))
 }

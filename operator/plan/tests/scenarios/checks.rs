@@ -35,7 +35,7 @@ pub(crate) fn check_observed(observed: &ObservedCluster, expected: Expect) {
     expected.assert_eq(&next_step(observed));
 }
 
-fn next_step(observed: &ObservedCluster) -> String {
+pub(crate) fn next_step(observed: &ObservedCluster) -> String {
     let plan = plan(observed);
     match plan.step {
         Step::NoOp => format!("({})", plan.reason.name()),

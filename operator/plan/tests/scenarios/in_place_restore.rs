@@ -4,9 +4,9 @@ use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
 use metastore_crd::MetaStoreTask;
 use metastore_plan::build::backup_jobs::{restore_job, restore_trial_job};
-use metastore_plan::{InPlaceRestore, ObservedCluster};
+use metastore_plan::{BackupJob, InPlaceRestore, JobInputs, ObservedCluster};
 
-use crate::checks::{check_observed, check_round_trip};
+use crate::checks::{check_observed, check_round_trip, check_table, next_step};
 use crate::common::archive;
 use crate::fixtures::{STABLE, arguments};
 use crate::tasks::{STARTED_AT, check_task, describe_condition, with_task};
@@ -175,15 +175,118 @@ fn a_terminating_claim_is_gone_before_the_restore_creates_a_new_one() {
 }
 
 #[test]
-fn a_restore_reports_that_it_waits_for_a_pod_on_an_unreachable_node() {
+fn members_return_while_a_pod_on_an_unreachable_node_holds_up_the_restore() {
     check_task(
         &after_trial(
             "replicas 3 bootstrapped no-quorum set=0; 0 no-pod; 1 terminating overdue; 2 no-pod",
         ),
-        expect!["(NodeUnreachable)"],
+        expect!["Scale { from: 0, to: 3 } (NoQuorum)"],
         expect![
-            "None Restoring: members are being stopped; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
+    );
+}
+
+/// Returns the next step and the task's message. The Job that restores the backup has the progress `prepared`.
+fn step_and_message(cluster: &ObservedCluster, prepared: &str) -> String {
+    let mut observed = with_jobs(cluster.clone(), "done", prepared);
+    observed.task = with_task(STABLE, TASK).task;
+    let job = BackupJob {
+        name: "restore-1".into(),
+        inputs: JobInputs::for_cluster(&observed.cluster),
+        result: (prepared == "done").then_some(Ok(())),
+        pending_reason: (prepared == "running").then(|| "the Job cannot start".into()),
+        ..BackupJob::default()
+    };
+    observed.restore_jobs = (prepared != "ready").then_some(job).into_iter().collect();
+    let message = describe_condition(&observed, observed.task.as_ref().unwrap());
+    format!("{}; {message}", next_step(&observed))
+}
+
+#[test]
+fn no_member_is_stopped_until_the_cluster_could_start_again() {
+    check_table(
+        |observed| step_and_message(observed, "ready"),
+        expect![[r#"
+            // The operator may not read nodes.
+            replicas 3 bootstrapped; 0 voter unreachable unknown unschedulable; 1 voter leader; 2 voter
+                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+            replicas 3 bootstrapped no-quorum; 0 unknown unschedulable; 1 unknown unschedulable; 2 unready
+                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+            replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable node-down remote on=b1; 2 voter
+                => (NodeDown); None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node b1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node b1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+            replicas 3 bootstrapped; 0 voter on=a1; 1 voter leader on=b1; 2 voter on=c1; node a1 cordoned; node b1; node c1
+                => (AsWanted); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which accepts no pods
+            replicas 3 bootstrapped; 0 unknown unschedulable unbound; 1 voter leader; 2 voter
+                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause
+            // The pods that take its place serve no clients.
+            replicas 3 bootstrapped no-quorum; 0 unknown unschedulable unbound; 1 unready; 2 unknown unschedulable
+                => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
+        "#]],
+    );
+}
+
+#[test]
+fn no_member_is_stopped_for_a_backup_on_another_node() {
+    let mut observed = observed("replicas 1 bootstrapped; 0 voter leader on=a1; node a1; node b1");
+    let mut with_backup_on = |node: &str| {
+        observed.nodes.as_mut().unwrap().of_backup = Some(node.into());
+        step_and_message(&observed, "ready")
+    };
+    expect!["Scale { from: 1, to: 0 } (Restoring); None Restoring: members are being stopped"]
+        .assert_eq(&with_backup_on("a1"));
+    expect!["(AsWanted); Some(false) Refused: the backup is on the node b1 and the volume of orders-0 on a1, so no pod can mount both: copy the backup to a bucket or a shared volume; nothing was changed"].assert_eq(&with_backup_on("b1"));
+}
+
+#[test]
+fn no_member_is_stopped_before_kubernetes_notices_a_failed_node() {
+    let mut observed =
+        observed("replicas 3 bootstrapped; 0 voter unreachable; 1 voter leader; 2 voter");
+    observed.pods.get_mut(&0).unwrap().is_ready = true;
+    expect!["(MemberAway); None Restoring: waiting until the members can be stopped: the node of orders-0 does not seem to respond"].assert_eq(&step_and_message(&observed, "ready"));
+}
+
+#[test]
+fn a_first_volume_that_was_lost_with_its_node_is_replaced_before_members_are_stopped() {
+    check_table(
+        |observed| step_and_message(observed, "ready"),
+        expect![[r#"
+            replicas 3 bootstrapped; 0 voter unreachable unknown unschedulable on=a1; 1 voter leader on=b1; 2 voter on=c1; node b1; node c1
+                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+            replicas 3 bootstrapped no-quorum; 0 unknown unschedulable on=a1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
+                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+            replicas 3 bootstrapped no-quorum; 0 empty on=d1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
+                => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
+            // The kubelet may register again.
+            replicas 3 bootstrapped no-quorum; 0 unready on=a1; 1 unready on=b1; 2 unready on=c1; node d1
+                => (VolumeStranded); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted
+        "#]],
+    );
+}
+
+#[test]
+fn a_restore_starts_again_on_a_new_volume_and_fails_if_its_job_cannot_start() {
+    check_table(
+        |observed| step_and_message(observed, "done"),
+        expect![[r#"
+            replicas 3 bootstrapped no-quorum set=0; 0 no-pod on=a1; 1 no-pod on=b1; node b1
+                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None Restoring: waiting: the volume of orders-0 is on the node a1, which is deleted. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+            replicas 3 bootstrapped no-quorum set=0; 0 no-pod deleted; 1 no-pod
+                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None Restoring: the backup is being restored on the volume of orders-0
+            replicas 3 bootstrapped no-quorum set=0; 0 no-pod on=a1; 1 no-pod on=b1; node a1 down; node b1
+                => (Restoring); None Restoring: waiting: the volume of orders-0 is on the node a1, which accepts no pods. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+        "#]],
+    );
+    check_table(
+        |observed| step_and_message(observed, "running"),
+        expect![[r#"
+            replicas 3 bootstrapped no-quorum set=0; 0 no-pod; 1 no-pod
+                => (JobBlocked); None JobBlocked: the Job cannot start of the cluster. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+            replicas 3 bootstrapped no-quorum set=0; 1 no-pod
+                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Delete } } (Restoring); None JobBlocked: the Job cannot start of the cluster. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+            replicas 3 bootstrapped no-quorum set=0 now=300; 0 no-pod; 1 no-pod
+                => ChangeJob { change: JobChange { job: "restore-1", uid: "", action: Abort { cause: "the Job cannot start" } } } (Restoring); None JobBlocked: the Job cannot start of the cluster. If the volume of data-orders-0 is permanently lost, delete this claim. If you delete the task, the members return with their data
+        "#]],
     );
 }
 

@@ -282,7 +282,7 @@ fn a_waiting_restore_names_the_cause() {
         ]],
     );
     in_place.cluster.spec.image = Some("corrected".into());
-    expect!["replacing the Job trial-1, because the spec has changed"]
+    expect!["replacing the Job trial-1, because the spec or a volume has changed"]
         .assert_eq(&describe(&in_place));
 }
 
@@ -290,7 +290,7 @@ fn a_waiting_restore_names_the_cause() {
 fn a_restore_starts_again_when_its_source_is_corrected() {
     let failed = || restoring("failed", |job| state(&ended(job, "Failed"), &[]));
     let done = restoring("done", |job| state(&ended(job, "Complete"), &[]));
-    let replaced = "replacing the Job orders-restore, because the spec has changed";
+    let replaced = "replacing the Job orders-restore, because the spec or a volume has changed";
     for mut observed in [restoring("running", blocked), failed(), done] {
         let former = restore_job(&observed.cluster);
         assert_ne!(describe(&observed), replaced);
@@ -315,7 +315,7 @@ fn a_restore_starts_again_when_its_source_is_corrected() {
 fn a_restore_starts_again_when_its_claim_was_deleted_for_a_corrected_class() {
     let mut observed = restoring("running", blocked);
     observed.claims.clear();
-    expect!["replacing the Job orders-restore, because the spec has changed"]
+    expect!["replacing the Job orders-restore, because the spec or a volume has changed"]
         .assert_eq(&describe(&observed));
 }
 

@@ -19,6 +19,7 @@
 //!                              node is unreachable, `corrupt` if it crashes on corrupt data, and `halted` if it does not start its
 //!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node. The annotation of a
 //!                              claim names its own host, unless it is `unmarked` or a `copied-claim`; a pod reports `copied-data`.
+//!                              A claim without a volume is `unbound`.
 //!                              A member reports that its files are `damaged` or `gone`, or exits because it has `diverged`.
 //! node a1 cordoned             A node, whose zone is its first letter; it can be `cordoned`, `unselected` or `down`. Without any, the
 //!                              operator may not read nodes. An ordinal is `on=<node>` with its volume, unless that is `remote`, and its
@@ -210,7 +211,7 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         uid,
         is_terminating: has("deleted"),
         requested: STORAGE,
-        capacity: STORAGE,
+        capacity: if has("unbound") { 0 } else { STORAGE },
         host: claim_host(&observed.cluster, ordinal, words),
         node: node.filter(|_| !has("remote")).map(str::to_owned),
         ..Claim::default()

@@ -8,6 +8,7 @@ mod interruption;
 pub(crate) mod mistakes;
 pub(crate) mod nodes;
 mod recreated_cluster;
+pub(crate) mod rescues;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -378,6 +379,9 @@ impl<'a> Episode<'a> {
             Some(task) if task.detach_copy.is_some() => world.detach_job(),
             _ => None,
         };
+        let is_restoring = self.observed.in_place_restore.is_some();
+        let job = world.finished_restore_job().filter(|_| is_restoring);
+        self.observed.restore_jobs.extend(job);
     }
 }
 

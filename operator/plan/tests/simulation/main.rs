@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 
 use common::seeds;
 use episode::mistakes::{self, MISTAKES};
-use episode::{Conditions, CrashPoint, Interruptions, run};
+use episode::{Conditions, CrashPoint, Interruptions, rescues, run};
 use metastore_plan::Step;
 use metastore_plan::rules::Rule;
 use metastore_plan::rules::safety::SAFETY_RULES;
@@ -98,6 +98,24 @@ fn members_on_local_volumes_outlast_their_nodes() {
     ] {
         for seed in seeds(48) {
             episode::nodes::run(conditions, seed)
+                .unwrap_or_else(|violation| panic!("seed {seed}, {conditions:?}: {violation}"));
+        }
+    }
+}
+
+#[test]
+fn a_restore_stops_members_only_if_it_can_finish_without_the_failed_nodes() {
+    assert_rescues(rescues::restore_after_node_failures);
+}
+
+fn assert_rescues(run: fn(Conditions, u64) -> Result<(), String>) {
+    for conditions in [
+        Conditions::Exact,
+        Conditions::Stale,
+        Conditions::Interrupted,
+    ] {
+        for seed in seeds(40) {
+            run(conditions, seed)
                 .unwrap_or_else(|violation| panic!("seed {seed}, {conditions:?}: {violation}"));
         }
     }

@@ -417,7 +417,7 @@ impl World {
             step if step.changes_record() && observed_at.record_version != self.record_version => {}
             Step::ChangeIssuer { phase } => self.change_issuer(*phase),
             Step::Restore => self.restore(),
-            Step::ChangeJob { .. } => self.initial_job.blocked = None,
+            Step::ChangeJob { change } => self.delete_job(change),
             Step::DetachVolumes => self.detach_volumes(usize::MAX),
             Step::SwitchOver { .. } => self.fill_first_volume(),
             Step::RecordRestoredVolume { volume } => self.record_restored_volume(volume),

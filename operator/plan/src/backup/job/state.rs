@@ -33,9 +33,11 @@ impl BackupJob {
     /// Returns the state of a Job with these pods, the oldest first, except for its `pending_reason`.
     pub fn new(job: &Job, pods: &[Pod]) -> Self {
         let annotation = |name: &str| job.metadata.annotations.as_ref()?.get(name).cloned();
+        let created = job.metadata.creation_timestamp.as_ref();
         let mut state = Self {
             name: job.metadata.name.clone().unwrap_or_default(),
             uid: job.metadata.uid.clone().unwrap_or_default(),
+            created: created.map_or(0, |time| time.0.as_second()),
             inputs: JobInputs {
                 settings: annotation(SETTINGS_ANNOTATION),
                 request: annotation(REQUEST_ANNOTATION),

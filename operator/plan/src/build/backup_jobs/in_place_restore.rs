@@ -9,6 +9,8 @@ use super::{
 };
 use crate::{BackupFile, ObservedCluster};
 
+const RESTORE_JOB_PREFIX: &str = "restore-";
+
 /// Returns the name of the Job that tests a backup for the task with this UID.
 pub fn restore_trial_job_name(uid: &str) -> String {
     format!("trial-{uid}")
@@ -16,7 +18,11 @@ pub fn restore_trial_job_name(uid: &str) -> String {
 
 /// Returns the name of the Job that restores the backup.
 pub fn restore_job_name(uid: &str) -> String {
-    format!("restore-{uid}")
+    format!("{RESTORE_JOB_PREFIX}{uid}")
+}
+
+pub(crate) fn is_restore_job(name: &str) -> bool {
+    name.starts_with(RESTORE_JOB_PREFIX)
 }
 
 /// Returns the Job that restores a backup like [`restore_job`] and discards the result.

@@ -140,6 +140,7 @@ impl Episode<'_> {
                 .as_ref()
                 .is_some_and(|set| set.template == OWN_NODES),
             needs_even_zones: world.node_policy.needs_even_zones,
+            of_backup: None,
         });
     }
 }

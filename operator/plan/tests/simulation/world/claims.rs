@@ -83,7 +83,8 @@ impl World {
             return Ok(());
         }
         let mut members = self.members.iter();
-        if members.any(|member| disk.member == Some(member.id)) {
+        let has_member = members.any(|member| disk.member == Some(member.id));
+        if has_member && !self.is_lost_for_restore(ordinal) {
             return Err(format!("the data of member {ordinal} is discarded"));
         }
         if pod.is_some_and(|pod| pod.node.is_some() && !self.has_running_node(pod)) {

@@ -1,6 +1,7 @@
 //! In-place restores.
 
-use metastore_plan::{InPlaceRestore, Ordinal, RestoreProgress, Step};
+use metastore_plan::build::backup_jobs::restore_job_name;
+use metastore_plan::{BackupJob, InPlaceRestore, JobChange, Ordinal, RestoreProgress, Step};
 
 use super::{Violation, World};
 use crate::common::archive;
@@ -34,6 +35,27 @@ impl World {
         })
     }
 
+    /// Returns the Job that has written the restored data. Its UID is the ID of the volume.
+    pub(crate) fn finished_restore_job(&self) -> Option<BackupJob> {
+        Some(BackupJob {
+            name: restore_job_name("1"),
+            uid: self.restore_jobs.prepared?.to_string(),
+            result: Some(Ok(())),
+            ..BackupJob::default()
+        })
+    }
+
+    pub(super) fn delete_job(&mut self, change: &JobChange) {
+        self.initial_job.blocked = None;
+        let prepared = &mut self.restore_jobs.prepared;
+        prepared.take_if(|volume| volume.to_string() == change.uid);
+    }
+
+    /// Returns whether a restore needs another volume, because that of an ordinal was lost with its node.
+    pub(super) fn is_lost_for_restore(&self, ordinal: Ordinal) -> bool {
+        self.restore_jobs.tried && self.is_lost_with_node(&self.disks[&ordinal])
+    }
+
     /// Returns whether no pod uses replaced data.
     pub(crate) fn uses_recorded_data(&self) -> bool {
         let mut pods = self.pods.values();
@@ -47,6 +69,9 @@ impl World {
                 if self.restore_jobs.prepared.is_none() =>
             {
                 self.claim(0, self.storage);
+                if !self.mount_in_job(0) {
+                    return Err("the members are stopped for a Job that cannot start".into());
+                }
                 let disk = self.disks.get_mut(&0).unwrap();
                 disk.prepared = Some(*incarnation);
                 self.restore_jobs.prepared = Some(disk.volume);

@@ -3,7 +3,7 @@
 use metastore_plan::members::quorum::quorum_size;
 use metastore_plan::{Ordinal, Step};
 
-use super::{SimulatedPod, Violation, World};
+use super::{Disk, SimulatedPod, Violation, World};
 
 /// A template with which members must not share a node.
 pub(crate) const OWN_NODES: &str = "4";
@@ -78,6 +78,25 @@ impl World {
             .filter(|node| *node != name && self.nodes.contains_key(*node))
             .count()
             >= quorum_size(self.voters())
+    }
+
+    pub(super) fn is_lost_with_node(&self, disk: &Disk) -> bool {
+        let node = disk.node.as_ref();
+        node.is_some_and(|name| !self.nodes.contains_key(name))
+    }
+
+    /// Binds a new volume for the pod of a Job. Returns whether a node can run that pod.
+    pub(super) fn mount_in_job(&mut self, ordinal: Ordinal) -> bool {
+        let disk = self.disks.get_mut(&ordinal).unwrap();
+        let mut nodes = self.nodes.iter();
+        let Some((name, _)) = nodes.find(|(name, node)| {
+            let has_volume = disk.node.as_ref().is_none_or(|own| own == *name);
+            has_volume && !node.is_cordoned && node.down_since.is_none()
+        }) else {
+            return self.nodes.is_empty();
+        };
+        disk.node = Some(name.clone());
+        true
     }
 
     fn pods_on(&self, name: &str) -> Vec<Ordinal> {

@@ -1,6 +1,5 @@
 //! Members leave their nodes while the others have a quorum.
 
-use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
@@ -8,33 +7,16 @@ use anyhow::{Context as _, Result, ensure};
 use metastore_kubernetes_tests::{
     Cluster, NodeWatch, Pool, Worker, has_time_limits, kubectl, plugin, wait_until,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::{ZONES, start_apart, wait_for_message, wait_for_voters_on};
 use crate::TIMEOUT;
 
-const ZONES: [&str; 3] = ["a", "b", "c"];
 /// Maximum time on an idle machine until the status names a node that Kubernetes reports as not ready.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Starts a cluster with one member on each of three new nodes.
-fn start_apart(name: &str, pool: &Pool) -> Result<Cluster> {
-    pool.add_all(&ZONES)?;
-    let scheduling = pool.scheduling(json!({ "nodes": "Required" }));
-    Cluster::start(name, json!({ "scheduling": scheduling }))
-}
-
 fn allow_replacements(cluster: &Cluster) -> Result<()> {
     cluster.change(&json!({ "storage": { "replaceAfterSeconds": 10 } }))
-}
-
-/// Waits until the message of a condition contains a text, and returns the message.
-fn wait_for_message(cluster: &Cluster, type_: &str, text: &str) -> Result<String> {
-    let object = format!("metastorecluster/{}", cluster.name());
-    let output = format!("--output=jsonpath={{.status.conditions[?(@.type=='{type_}')].message}}");
-    let message = wait_until(&format!("{type_}: {text}"), TIMEOUT, || {
-        Ok(Some(kubectl(&["get", &object, &output])?).filter(|message| message.contains(text)))
-    });
-    message.with_context(|| cluster.description())
 }
 
 fn wait_until_named(cluster: &Cluster, worker: &Worker) -> Result<()> {
@@ -52,25 +34,6 @@ fn wait_until_named(cluster: &Cluster, worker: &Worker) -> Result<()> {
         "named after {delay:?}"
     );
     Ok(())
-}
-
-/// Waits until the status shows a voter on each of these nodes.
-fn wait_for_voters_on(cluster: &Cluster, workers: &[Worker]) -> Result<()> {
-    let result = wait_until(&format!("voters on {workers:?}"), TIMEOUT, || {
-        let object = cluster.object()?;
-        let members = object["status"]["members"].as_array().into_iter().flatten();
-        let votes = |member: &&Value| member["role"] == "Leader" || member["role"] == "Follower";
-        let nodes: BTreeSet<_> = members
-            .filter(votes)
-            .filter_map(|member| member["node"].as_str())
-            .collect();
-        Ok(workers
-            .iter()
-            .all(|worker| nodes.contains(worker.name()))
-            .then_some(()))
-    });
-    result.with_context(|| cluster.description())?;
-    cluster.wait_until_settled(3, TIMEOUT)
 }
 
 /// Waits until the status advises to replace a member, and runs that command.
