@@ -117,6 +117,7 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
         Step::DeleteIsolationPod { pod } => {
             recovery::delete_isolation_pod(pass, pod).await?;
         }
+        Step::StartSurvivor { survivor } => stateful_set::keep_only(pass, *survivor).await?,
         Step::Restore => restore::restore_initial_data(pass).await?,
         Step::ChangeJob { change } => {
             change_job(pass.client(), &cluster.namespace, change).await?;

@@ -307,7 +307,12 @@ fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
         .and_then(|metadata| metadata.annotations)
         .unwrap_or_default();
     let (storage, class) = volumes::template_size_and_class(set);
+    let first = spec
+        .ordinals
+        .and_then(|ordinals| ordinals.start)
+        .unwrap_or(0);
     StatefulSetState {
+        first,
         storage,
         class,
         records_class: volumes::records_class(set),
@@ -315,7 +320,7 @@ fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
         halted: annotations
             .get(HALTED_ANNOTATION)
             .and_then(|name| ordinal(name, &set.name_any())),
-        replicas: spec.replicas.unwrap_or(1),
+        replicas: first + spec.replicas.unwrap_or(1),
         incarnation: incarnation(&annotations),
         template: annotations
             .get(TEMPLATE_ANNOTATION)

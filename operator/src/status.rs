@@ -333,6 +333,7 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
         | Step::AssignVolume { ordinal, .. }
         | Step::AddLearner { ordinal }
         | Step::DeleteVolume { ordinal, .. }
+        | Step::StartSurvivor { survivor: ordinal }
         | Step::EvictPod { ordinal, .. }
         | Step::ForceDeletePod { ordinal, .. }
         | Step::Defragment { ordinal }

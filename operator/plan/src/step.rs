@@ -49,7 +49,7 @@ pub enum Step {
     ChangeIssuer { phase: Option<IssuerPhase> },
     /// Transfer leadership between the members with these IDs.
     TransferLeadership { from: u64, to: u64 },
-    /// Change the number of pods.
+    /// Change the number of pods. They start at the ordinal 0.
     Scale { from: i32, to: i32 },
     /// Delete the volume of an ordinal, and its pod if it has one.
     DeleteVolume { ordinal: Ordinal, claim: String },
@@ -81,6 +81,8 @@ pub enum Step {
     RecordRecovery { survivor: Ordinal },
     /// Delete the pod in which the survivor became the only member.
     DeleteIsolationPod { pod: String },
+    /// Let the StatefulSet create only the pod of the survivor.
+    StartSurvivor { survivor: Ordinal },
     /// Create the first member's claim, and the Job that restores or migrates data into it.
     Restore,
     /// Replace or stop a Job that restores or migrates data.
@@ -171,6 +173,7 @@ step_names! {
     StartIsolationPod => "StartAlone",
     RecordRecovery => "Settle",
     DeleteIsolationPod => "EndIsolation",
+    StartSurvivor => "StartSurvivor",
     Restore => "Restore",
     ChangeJob => "ChangeJob",
     RecordRestoredVolume => "Inherit",

@@ -25,7 +25,16 @@ pub(super) async fn create(pass: &Pass<'_>, replicas: i32) -> kube::Result<()> {
 }
 
 pub(super) async fn scale(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
-    patch(pass, json!({ "replicas": replicas })).await
+    patch(pass, json!({ "replicas": replicas, "ordinals": null })).await
+}
+
+/// Leaves the StatefulSet with the pod of one ordinal, until it is scaled.
+pub(super) async fn keep_only(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), Error> {
+    patch(
+        pass,
+        json!({ "replicas": 1, "ordinals": { "start": ordinal } }),
+    )
+    .await
 }
 
 /// Applies this template to the StatefulSet, or the one for the spec.
@@ -42,7 +51,7 @@ pub(super) fn with_template(
     template: Option<Value>,
 ) -> Value {
     let current = observed.set.as_ref();
-    let replicas = current.map_or(0, |set| set.replicas);
+    let replicas = current.map_or(0, |set| set.replicas - set.first);
     let mut desired = stateful_set(&observed.cluster, replicas);
     desired["metadata"]["resourceVersion"] = json!(set.resource_version());
     if let Some(template) = template {

@@ -31,9 +31,10 @@ fn changed_object(observation: &Observation, step: &Step) -> Option<(&'static st
     let cluster = &observation.observed.cluster;
     let task = || restore_task(&observation.tasks)?.0.uid();
     match step {
-        Step::CreateStatefulSet { .. } | Step::Scale { .. } | Step::SetTemplate { .. } => {
-            Some(("StatefulSet", cluster.name.clone()))
-        }
+        Step::CreateStatefulSet { .. }
+        | Step::Scale { .. }
+        | Step::StartSurvivor { .. }
+        | Step::SetTemplate { .. } => Some(("StatefulSet", cluster.name.clone())),
         Step::CreateIsolationPod { .. } => Some(("Pod", isolation_pod_name(cluster))),
         Step::Restore => Some(("Job", restore_name(cluster))),
         Step::TryRestore { .. } => Some(("Job", restore_trial_job_name(&task()?))),

@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 
+use crate::members::full_stop::stop_blocker;
 use crate::members::quorum::quorum_size;
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::observed::has_no_serving_member;
 use crate::{Claim, Damage, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
-/// Returns members whose data is lost: their pods found an unassigned empty volume, or unusable data.
+/// Returns members whose data is lost: their volumes are gone, or their pods found an unassigned empty volume, or unusable data.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let is_lost = move |ordinal: &Ordinal| {
         let recorded = observed.record.volumes.get(ordinal);
@@ -19,10 +20,18 @@ pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal>
                 VolumeContent::Blank(volume) => {
                     !pod.has_data() && recorded.is_none_or(|identity| identity.volume != *volume)
                 }
-                _ => false,
+                VolumeContent::Unknown => has_no_volume(observed, *ordinal),
+                VolumeContent::Member(_) | VolumeContent::Copied(_) => false,
             })
     };
     observed.record.members.iter().copied().filter(is_lost)
+}
+
+/// Returns whether a member's claim was replaced by one without a volume. No pod may ever report that: without the lost zone, the
+/// spec may allow no node for it. A deleted Node is not enough: if it returned, its members could form the former cluster again.
+fn has_no_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
+    let claim = observed.claims.get(&ordinal);
+    claim.is_some_and(Claim::lacks_volume)
 }
 
 /// Returns whether so many members lost their data that no quorum can return. Unreachable members may return.
@@ -37,9 +46,11 @@ pub(crate) fn members_with_unknown_volume(
     let is_unknown = move |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);
         pod.is_some_and(|pod| {
-            let is_node_unreachable = pod.unreachable_node.is_some() && pod.has_data();
-            let is_unmounted =
-                pod.volume == VolumeContent::Unknown && !waits_for_other_cause(observed, pod);
+            let is_node_unreachable =
+                (pod.is_node_down || pod.unreachable_node.is_some()) && pod.has_data();
+            let is_unmounted = pod.volume == VolumeContent::Unknown
+                && !has_no_volume(observed, *ordinal)
+                && !waits_for_other_cause(observed, pod);
             !pod.has_unusable_data() && (is_unmounted || is_node_unreachable)
         })
     };
@@ -83,7 +94,7 @@ fn possibly_with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordina
         let pod = observed.pods.get(ordinal);
         let has_no_data =
             pod.is_some_and(|pod| pod.has_corrupt_data || pod.damage.is_some() || is_blank(pod));
-        !has_no_data
+        !has_no_data && !has_no_volume(observed, *ordinal)
     };
     observed
         .record
@@ -93,7 +104,31 @@ fn possibly_with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordina
         .filter(may_have_data)
 }
 
-/// Returns those of them whose last log entry is unknown, for example because they are starting.
+/// Returns what a user can do if no member is known to have data. A restore is not advised while one may have.
+pub(crate) fn no_survivor_advice(observed: &ObservedCluster) -> String {
+    let restore = "restore a backup by a MetaStoreTask with `restore`";
+    let names = observed.names_of(possibly_with_data(observed));
+    if names.is_empty() {
+        return format!("no member has data: {restore}");
+    }
+    let is_placed = |(_, pod): &(&Ordinal, &Pod)| is_blank(pod) && !pod.is_terminating;
+    let empty = observed.pods.iter().filter(is_placed);
+    let empty = observed.names_of(empty.map(|(ordinal, _)| *ordinal));
+    let displacement = if empty.is_empty() {
+        String::new()
+    } else {
+        format!(
+            " (if a pod with an empty volume has taken its node or zone: `kubectl delete pod {}`)",
+            empty.join(" ")
+        )
+    };
+    format!(
+        "{} may still have data, so first let such a member start{displacement}; only if that data is permanently lost, {restore}",
+        names.join(", ")
+    )
+}
+
+/// Returns members that may have data and whose last log entry is unknown, for example because they are starting.
 pub(crate) fn members_without_log_id(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     possibly_with_data(observed).filter(move |ordinal| !observed.last_log_ids.contains_key(ordinal))
 }
@@ -148,6 +183,10 @@ pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option
         Some(format!(
             "the files of {name} are damaged or gone, so no member could join it"
         ))
+    } else if !has_data && possibly_with_data(observed).any(|ordinal| ordinal == survivor) {
+        Some(format!(
+            "it is unknown whether {name} has data, because its pod has not reported any"
+        ))
     } else if !has_data {
         Some(format!("{name} has no data of the cluster"))
     } else if observed.is_volume_terminating(survivor) {
@@ -155,6 +194,9 @@ pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option
             "the claim data-{name} is terminating, and the data of {name} will be deleted with its pod: save them (`etcdctl snapshot \
              save`), and restore them by a MetaStoreTask with `restore`"
         ))
+    } else if let Some(blocker) = stop_blocker(observed, survivor) {
+        let message = format!("the recovery has to stop all members, and {blocker}");
+        Some(append_unreachable_node(observed, message))
     } else {
         let mut pods = observed.pods.iter();
         let (ordinal, _) = pods.find(|(_, pod)| pod.damage == Some(Damage::Gone))?;
@@ -178,6 +220,6 @@ pub fn claims_to_retain(
         .map(|(ordinal, claim)| (*ordinal, claim));
     claims.filter(move |(ordinal, claim)| {
         let is_other = *ordinal != survivor && observed.record.members.contains(ordinal);
-        is_other && !claim.is_terminating && !is_blank(*ordinal)
+        is_other && !claim.is_terminating && !claim.lacks_volume() && !is_blank(*ordinal)
     })
 }

@@ -8,7 +8,10 @@ use crate::Ordinal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatefulSetState {
+    /// The ordinal after that of its last pod.
     pub replicas: i32,
+    /// The ordinal of its first pod. It is 0, except while the survivor of a recovery gets its node.
+    pub first: Ordinal,
     /// Hash of its pod template.
     pub template: String,
     /// Incarnation of the data that its pods use: see [`crate::RecordedState::incarnation`].

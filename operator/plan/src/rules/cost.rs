@@ -48,6 +48,7 @@ pub(crate) fn costs(step: &Step) -> &'static [Cost] {
         Step::RecordSurvivor { .. } => &[Data(safety::LOST_QUORUM)],
         Step::StartIsolationPod { .. } => &[Identity(safety::STOPPED_FOR_ISOLATION)],
         Step::RecordRecovery { .. } => &[Quorum(guards::ISOLATED_SURVIVOR)],
+        Step::StartSurvivor { .. } => &[Quorum(guards::ONLY_SURVIVOR)],
         Step::Restore => &[Data(safety::BOOTSTRAPS_ONCE)],
         Step::SwitchOver { .. } => &[Data(guards::STOPPED_CLIENTS)],
         Step::RecordRestoredVolume { .. } => &[Identity(safety::BOOTSTRAPS_ONCE)],

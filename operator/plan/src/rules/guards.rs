@@ -51,6 +51,14 @@ pub(super) const ISOLATED_SURVIVOR: Rule = Rule {
             .is_some_and(|pod| pod.is_ready)
     },
 };
+pub(super) const ONLY_SURVIVOR: Rule = Rule {
+    name: "the StatefulSet is limited to one pod only if that has the only member",
+    reason: Reason::Recovering,
+    allows: |observed, step| match step {
+        Step::StartSurvivor { survivor } => observed.record.members.iter().eq([survivor]),
+        _ => false,
+    },
+};
 pub(super) const STOPPED_CLIENTS: Rule = Rule {
     name: "a migration ends only after a user has stopped the clients of its source",
     reason: Reason::Migrating,

@@ -2,12 +2,12 @@
 //!
 //! All pods are deleted first. The survivor then starts in a separate pod that clients cannot reach, and becomes the
 //! only member. This is recorded, the pod is deleted, and the StatefulSet gets its pods back: the survivor restarts
-//! with its usual flags, and the others join as after any volume loss
+//! first, with its usual flags, and the others join as after any volume loss
 //! (docs/decisions/0031-recovery-from-one-member.md).
 
 use crate::members::recovery::claims_to_retain;
 use crate::proposals::{scale, wait_for_termination};
-use crate::{IsolationPod, ObservedCluster, Ordinal, Plan, Reason, Step};
+use crate::{IsolationPod, ObservedCluster, Ordinal, Plan, Reason, Step, VolumeContent};
 
 /// Recovers a cluster without a quorum from one member if a user requested it.
 pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
@@ -34,11 +34,17 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
                 .map(plan)
                 .into_iter()
                 .collect(),
-            None => observed
-                .requested_survivor
-                .map(|survivor| plan(record_survivor(observed, survivor)))
-                .into_iter()
-                .collect(),
+            None => {
+                let requested = observed.requested_survivor;
+                let record = requested.map(|survivor| record_survivor(observed, survivor));
+                // The recovery ends when the survivor serves, even if the other pods are still missing.
+                let set = observed.set.as_ref().filter(|set| set.first > 0);
+                let all = observed
+                    .desired_members()
+                    .max(observed.record.required_pods());
+                let steps = set.map(|set| scale(set, all)).into_iter().chain(record);
+                steps.map(plan).collect()
+            }
         },
     }
 }
@@ -64,9 +70,15 @@ fn stop_all_pods(observed: &ObservedCluster) -> Option<Step> {
     }
 }
 
-/// Creates all pods at the same time: the new members have no data to lose.
+/// Creates the survivor's pod, and the others when it has a node. If nodes or zones are lost, the spec may allow fewer pods than
+/// there are members, and one with an empty volume must not take the only place.
 fn restore_pods(observed: &ObservedCluster, survivor: Ordinal) -> Option<Step> {
-    let from = observed.set.as_ref()?.replicas;
+    let set = observed.set.as_ref()?;
+    if set.replicas <= survivor {
+        return Some(Step::StartSurvivor { survivor });
+    }
+    let pod = observed.pods.get(&survivor)?;
+    let has_node = pod.node.is_some() || pod.volume != VolumeContent::Unknown;
     let to = observed.desired_members().max(survivor + 1);
-    (from < to).then_some(Step::Scale { from, to })
+    (has_node && (set.first > 0 || set.replicas < to)).then(|| scale(set, to))
 }

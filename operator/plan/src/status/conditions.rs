@@ -10,7 +10,7 @@ use crate::members::damage::damage_message;
 use crate::members::quorum::quorum_size;
 use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
-    most_up_to_date, uncertain_survivor_reason, with_data,
+    most_up_to_date, no_survivor_advice, uncertain_survivor_reason, with_data,
 };
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
@@ -203,7 +203,7 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
     }
     let lost_names = observed.names_of(lost_members(observed));
     let solution = match most_up_to_date(observed, with_data(observed)) {
-        None => "no member has data: restore a backup by a MetaStoreTask with `restore`".to_owned(),
+        None => no_survivor_advice(observed),
         Some(survivor) => format!(
             "{}unless it has restarted since, {} can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from \
              it, create a MetaStoreTask with `recoverQuorum: {{survivor: {survivor}, confirm: {}}}`; add `dryRun: true` to see \
@@ -237,13 +237,13 @@ fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     let known = with_data(observed).filter(|ordinal| !unknown.contains(ordinal));
     let survivor = most_up_to_date(observed, known);
     let solution = match survivor {
-        None => "Otherwise restore a backup by a MetaStoreTask with `restore`".into(),
+        None => no_survivor_advice(observed),
         Some(survivor) => {
             let delete = |name: &String| format!("`kubectl delete pvc/data-{name} pod/{name}`");
             let commands: Vec<_> = names.iter().map(delete).collect();
             format!(
                 "If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: {}. When most \
-                 volumes are empty, this condition describes how to recover the cluster from {}",
+                 volumes are lost, this condition describes how to recover the cluster from {}",
                 commands.join(", "),
                 observed.name_of(survivor),
             )

@@ -76,6 +76,7 @@ impl Step {
             Self::StartIsolationPod { .. } => "starting the pod in which the survivor becomes the only member".into(),
             Self::RecordRecovery { survivor } => format!("recording that {} is the only member", name(survivor)),
             Self::DeleteIsolationPod { .. } => "deleting the pod in which the survivor became the only member".into(),
+            Self::StartSurvivor { survivor } => format!("starting {} before the other pods", name(survivor)),
             Self::Restore => format!("creating the Job that writes the initial data to the volume of {first}"),
             Self::ChangeJob { change } => change.description(),
             Self::SwitchOver { .. } => "finishing the migration, because the clients of its source are stopped".into(),

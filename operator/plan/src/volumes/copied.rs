@@ -62,7 +62,9 @@ pub(crate) fn avoids_copied_volume(observed: &ObservedCluster, step: &Step) -> b
         Step::CreateStatefulSet { replicas } | Step::StartOnRestoredData { replicas } => {
             0..*replicas
         }
-        Step::CreateIsolationPod { survivor } => *survivor..survivor + 1,
+        Step::CreateIsolationPod { survivor } | Step::StartSurvivor { survivor } => {
+            *survivor..survivor + 1
+        }
         _ => return true,
     };
     !copied_volumes(observed).any(|(ordinal, _)| created.contains(&ordinal))

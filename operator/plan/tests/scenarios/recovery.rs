@@ -7,7 +7,7 @@ use metastore_plan::LastLogId;
 use metastore_plan::build::isolation_pod;
 use metastore_plan::task::recover_quorum::{recovery_status, requested_survivor};
 
-use crate::checks::{check, check_observed, check_steps, find_condition, summary};
+use crate::checks::{check, check_observed, check_steps, check_table, find_condition, summary};
 use crate::common::new_task;
 use crate::tasks::describe_condition;
 use crate::text::observed;
@@ -28,14 +28,14 @@ fn the_loss_of_volumes_is_unknown_while_no_pod_can_mount_them() {
     check_lost(
         "replicas 3 bootstrapped no-quorum; 0 unknown unready; 1 unknown unready; 2 unready",
         expect![
-            "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0`, `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are empty, this condition describes how to recover the cluster from orders-2"
+            "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0`, `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are lost, this condition describes how to recover the cluster from orders-2"
         ],
     );
     // A user deleted the first claim; the second pod is still on a node that is shut down.
     check_lost(
         "replicas 3 bootstrapped no-quorum; 0 empty; 1 terminating overdue unready; 2 unready",
         expect![
-            "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are empty, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are lost, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
     check_lost(
@@ -49,13 +49,82 @@ fn the_message_never_suggests_deleting_all_volumes() {
     check_lost(
         "replicas 3 bootstrapped no-quorum; 0 unknown unready; 1 unknown unready; 2 unknown unready",
         expect![
-            "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. Otherwise restore a backup by a MetaStoreTask with `restore`"
+            "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. orders-0, orders-1, orders-2 may still have data, so first let such a member start; only if that data is permanently lost, restore a backup by a MetaStoreTask with `restore`"
         ],
     );
     // Members of a hibernated cluster have no pods, which is no failure.
     check_lost(
         "replicas 3 bootstrapped hibernated no-quorum set=0; 0 no-pod; 1 no-pod; 2 no-pod",
         expect!["Some(false) AsWanted: enough members have data for a quorum"],
+    );
+}
+
+#[test]
+fn the_loss_of_a_zone_is_known_without_a_node_for_new_pods() {
+    check_table(
+        |observed| summary(&find_condition(observed, ConditionType::QuorumLost)),
+        expect![[r#"
+            replicas 3 bootstrapped no-quorum; 0 unready node-down remote on=a1; 1 unready; 2 unready node-down remote on=a1
+                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0`, `kubectl delete pvc/data-orders-2 pod/orders-2`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+            // A user has deleted the claims.
+            replicas 3 bootstrapped no-quorum; 0 unknown unschedulable unbound; 1 unready; 2 unknown unschedulable unbound
+                => Some(true) VolumeLost: the volumes of orders-0, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-1 can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from it, create a MetaStoreTask with `recoverQuorum: {survivor: 1, confirm: 6f1c}`; add `dryRun: true` to see first what would be lost
+        "#]],
+    );
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped no-quorum recover=1; 0 unknown unschedulable unbound; 1 unready; 2 unknown unschedulable unbound
+            => Choose { survivor: 1, retained: [] } (Recovering)
+        // A deleted Node may have been a mistake.
+        replicas 3 bootstrapped no-quorum recover=1; 0 unknown unschedulable on=a1; 1 unready on=b1; 2 unknown unschedulable on=a2; node b1
+            => (VolumeStranded)
+    "#]]);
+}
+
+#[test]
+fn a_recovered_cluster_can_give_up_its_zones() {
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped changed; 0 unknown unschedulable unbound outdated; 1 voter leader outdated; 2 unknown unschedulable unbound outdated
+            => Retemplate { template: "new" } (Updating)
+        replicas 3 bootstrapped; 0 unknown unschedulable unbound outdated; 1 voter leader outdated; 2 unknown unschedulable unbound outdated
+            => Restart { ordinal: 0, pod: "pod-0" } (Updating)
+    "#]]);
+}
+
+#[test]
+fn no_restore_is_advised_while_a_member_may_have_data() {
+    let displaced = "replicas 3 bootstrapped no-quorum; 0 empty; 1 unknown unschedulable; 2 empty";
+    check_lost(
+        displaced,
+        expect![
+            "Some(true) VolumeLost: the volumes of orders-0, orders-2 are lost: the cluster rejects writes, and no member is replaced; orders-1 may still have data, so first let such a member start (if a pod with an empty volume has taken its node or zone: `kubectl delete pod orders-0 orders-2`); only if that data is permanently lost, restore a backup by a MetaStoreTask with `restore`"
+        ],
+    );
+    check_request(
+        displaced,
+        "recoverQuorum: {survivor: 1, confirm: 6f1c}",
+        expect![
+            "Some(false) Refused: it is unknown whether orders-1 has data, because its pod has not reported any"
+        ],
+    );
+    check_lost(
+        "replicas 3 bootstrapped no-quorum; 0 empty; 1 unknown unschedulable unbound; 2 empty",
+        expect![
+            "Some(true) VolumeLost: the volumes of orders-0, orders-1, orders-2 are lost: the cluster rejects writes, and no member is replaced; no member has data: restore a backup by a MetaStoreTask with `restore`"
+        ],
+    );
+}
+
+#[test]
+fn a_recovery_stops_no_survivor_that_could_not_start_again() {
+    let recover = new_task("recoverQuorum: {survivor: 1, confirm: 6f1c}");
+    check_table(
+        |observed| describe_condition(observed, &recover),
+        expect![[r#"
+            replicas 3 bootstrapped no-quorum; 0 empty; 1 unready on=b1; 2 empty; node b1 cordoned
+                => Some(false) Refused: the recovery has to stop all members, and the volume of orders-1 is on the node b1, which accepts no pods
+            replicas 3 bootstrapped no-quorum; 0 empty node-down remote on=a1; 1 unready; 2 empty
+                => Some(false) Refused: the recovery has to stop all members, and the node of orders-0 does not seem to respond; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+        "#]],
     );
 }
 
@@ -240,7 +309,14 @@ fn other_members_rejoin_after_the_recovery() {
         replicas 3 bootstrapped no-quorum survivor=2 recovered isolation=terminating set=0; 0 no-pod; 1 no-pod; 2 no-pod
             => (Recovering)
         replicas 3 bootstrapped no-quorum survivor=2 recovered set=0; 0 no-pod; 1 no-pod; 2 no-pod
-            => Scale { from: 0, to: 3 } (Recovering)
+            => StartSurvivor { survivor: 2 } (Recovering)
+        // No other pod may take its place.
+        replicas 3 bootstrapped no-quorum survivor=2 recovered set=3 first=2; 0 no-pod; 1 no-pod; 2 unknown unready
+            => (NoQuorum)
+        replicas 3 bootstrapped no-quorum survivor=2 recovered set=3 first=2; 0 no-pod; 1 no-pod; 2 unknown unready on=b1
+            => Scale { from: 3, to: 3 } (Recovering)
+        replicas 3 bootstrapped set=3 first=2; 0 no-pod; 1 no-pod; 2 voter leader
+            => Scale { from: 3, to: 3 } (Recovering)
         replicas 3 bootstrapped no-quorum survivor=2 recovered; 0 empty; 1 empty; 2 unready
             => (NoQuorum)
         replicas 3 bootstrapped survivor=2; 0 empty; 1 empty; 2 voter leader

@@ -9,7 +9,7 @@
 //!                              `backup=running`, `backup=failed`, `backup=done`; for a rollout `unrecorded` (no template is recorded),
 //!                              `failed` (the requested template is recorded as failed), `supervised`, `approval=<value>`;
 //!                              `halt=<ordinal>` (the spec names that member), `halted=<ordinal>` (the StatefulSet names that pod);
-//!                              `leader-zones` (the leader should be in zone `a`, or else in `b`).
+//!                              `leader-zones` (the leader should be in zone `a`, or else in `b`); `first=<ordinal>` (of the StatefulSet).
 //! 0 voter leader               An ordinal: `voter` or `learner`, `leader`, `unreachable`, `lagging`. Its pod runs on a volume with the
 //! 2 voter unreachable empty    member's data unless it is `no-pod`, `terminating`, `unready`, `outdated` (former template), `empty` (empty
 //!                              volume), `unknown` (unknown volume) or `foreign` (data of another member). An empty volume is recorded if
@@ -105,6 +105,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     let template = if has("changed") { "former" } else { "new" };
     observed.set = (!has("no-set")).then(|| StatefulSetState {
         replicas,
+        first: number("first=").unwrap_or(0),
         template: template.into(),
         incarnation: 0,
         storage: STORAGE,

@@ -108,6 +108,11 @@ fn a_restore_stops_members_only_if_it_can_finish_without_the_failed_nodes() {
     assert_rescues(rescues::restore_after_node_failures);
 }
 
+#[test]
+fn a_cluster_is_recovered_in_the_remaining_one_of_two_zones() {
+    assert_rescues(rescues::recover_without_a_zone);
+}
+
 fn assert_rescues(run: fn(Conditions, u64) -> Result<(), String>) {
     for conditions in [
         Conditions::Exact,

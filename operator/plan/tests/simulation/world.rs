@@ -250,7 +250,7 @@ impl World {
         self.has_orphaned_pods = false;
         self.pods.retain(|ordinal, _| *ordinal < set.replicas);
         self.schedule_waiting_pods();
-        for ordinal in 0..set.replicas {
+        for ordinal in set.first..set.replicas {
             let uid = self.number();
             if self.is_claim_refused(ordinal) {
                 continue;
@@ -431,6 +431,7 @@ impl World {
             | Step::DeleteIsolationPod { .. } => self.recover(step),
             Step::CreateStatefulSet { .. }
             | Step::Scale { .. }
+            | Step::StartSurvivor { .. }
             | Step::SetTemplate { .. }
             | Step::StartOnRestoredData { .. }
             | Step::SetHaltedMember { .. }

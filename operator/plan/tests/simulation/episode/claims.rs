@@ -11,11 +11,14 @@ use crate::world::claims::REFUSED_SIZE;
 impl Episode<'_> {
     pub(super) fn observe_claims(&mut self) {
         let world = &self.world;
+        // A local volume is created when its first pod gets a node.
+        let has_volume =
+            |disk: &Disk| disk.is_bound() && (world.nodes.is_empty() || disk.node.is_some());
         let claim = |disk: &Disk| Claim {
             uid: disk.claim.to_string(),
             is_terminating: world.is_terminating(disk),
             requested: disk.size,
-            capacity: if disk.is_bound() { disk.size } else { 0 },
+            capacity: if has_volume(disk) { disk.size } else { 0 },
             recorded_size: disk.recorded_size,
             class: disk.class.clone(),
             records_class: disk.class.is_some(),

@@ -1,5 +1,6 @@
 //! Episodes on local volumes in which a user rescues the cluster with a task after nodes have failed.
 
+use metastore_plan::members::recovery::is_quorum_lost;
 use rand::RngExt as _;
 
 use super::{Conditions, Episode, MAX_PASSES};
@@ -22,6 +23,14 @@ pub(crate) fn restore_after_node_failures(
         2 => episode.restore_beside_failed_node(),
         _ => episode.lose_restored_volume(),
     });
+    result.map_err(|violation| episode.describe(&violation))
+}
+
+pub(crate) fn recover_without_a_zone(conditions: Conditions, seed: u64) -> Result<(), Violation> {
+    let mut episode = Episode::new(&[], conditions, seed);
+    episode.world.node_policy.needs_even_zones = true;
+    let result = episode.start_in_zones(&["a", "b"]);
+    let result = result.and_then(|()| episode.lose_larger_zone(seed.is_multiple_of(2)));
     result.map_err(|violation| episode.describe(&violation))
 }
 
@@ -93,6 +102,35 @@ impl Episode<'_> {
         }
         self.world.power_on(&name);
         self.finish_restore()
+    }
+
+    /// The user follows the runbook. The remaining zone has room for one member.
+    fn lose_larger_zone(&mut self, is_node_deleted: bool) -> Result<(), Violation> {
+        let (lost, survivor) = ([0, 2], 1);
+        let name = self.node_of_volume(lost[0]);
+        assert_eq!(name, self.node_of_volume(lost[1]));
+        self.world.power_off(&name);
+        if is_node_deleted {
+            self.world.delete_node(&name);
+        }
+        self.observed.requested_survivor = Some(survivor);
+        for _ in 0..FAILURE_PASSES {
+            self.reconcile()?;
+        }
+        if self.world.record.survivor.is_some() {
+            return Err("a recovery starts while the zone may return".into());
+        }
+        self.observed.requested_survivor = None;
+        for ordinal in lost {
+            self.world.lose_volume(ordinal);
+        }
+        self.reconcile_until("the report of the loss", |episode| {
+            is_quorum_lost(&episode.observed)
+        })?;
+        self.observed.requested_survivor = Some(survivor);
+        self.reconcile_until("the recovery", |episode| episode.world.serves())?;
+        self.world.add_node("a");
+        self.wait_until_stable()
     }
 
     fn lose_restored_volume(&mut self) -> Result<(), Violation> {

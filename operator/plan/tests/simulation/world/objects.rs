@@ -15,6 +15,7 @@ impl World {
                 let incarnation = self.pods.values().map(|pod| pod.incarnation).min();
                 self.set.get_or_insert(StatefulSetState {
                     replicas: *replicas,
+                    first: 0,
                     template,
                     incarnation: incarnation.unwrap_or(self.record.incarnation),
                     storage: self.storage,
@@ -25,11 +26,8 @@ impl World {
                 });
                 self.set_version += 1;
             }
-            Step::Scale { to, .. } => {
-                self.set.as_mut().unwrap().replicas = *to;
-                self.set_version += 1;
-                self.pods.retain(|ordinal, _| ordinal < to);
-            }
+            Step::Scale { to, .. } => self.scale(0, *to),
+            Step::StartSurvivor { survivor } => self.scale(*survivor, survivor + 1),
             Step::SetTemplate { template } => {
                 if !self.guarded && self.changes_too_early(template) {
                     return Err(
@@ -79,6 +77,14 @@ impl World {
             _ => unreachable!("{step:?} changes no objects"),
         }
         Ok(())
+    }
+
+    fn scale(&mut self, first: i32, end: i32) {
+        let set = self.set.as_mut().unwrap();
+        (set.first, set.replicas) = (first, end);
+        self.set_version += 1;
+        self.pods
+            .retain(|ordinal, _| (first..end).contains(ordinal));
     }
 
     fn record_initial_volumes(&mut self, volumes: &[String]) {

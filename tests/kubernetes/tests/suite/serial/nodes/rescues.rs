@@ -1,10 +1,12 @@
 //! Tasks rescue a cluster whose nodes are lost.
 
 use anyhow::{Result, ensure};
-use metastore_kubernetes_tests::{Cluster, NodeWatch, Pool, Worker, get, wait_until};
+use metastore_kubernetes_tests::{
+    Cluster, NodeWatch, Pool, Worker, get, kubectl, plugin, wait_until,
+};
 use serde_json::json;
 
-use super::{ZONES, start_apart, wait_for_voters_on};
+use super::{ZONES, start_apart, wait_for_message, wait_for_voters_on};
 use crate::TIMEOUT;
 
 fn ensure_greeting(cluster: &Cluster) -> Result<()> {
@@ -53,5 +55,43 @@ fn a_backup_is_restored_without_the_first_node_and_on_new_nodes() -> Result<()> 
     let result = cluster.run_task("all", &restore, 2 * TIMEOUT)?;
     ensure!(result.succeeded, "{}", result.message);
     wait_for_voters_on(&cluster, &workers)?;
+    ensure_greeting(&cluster)
+}
+
+#[test]
+#[ignore = "needs the lab's workers"]
+fn a_cluster_is_recovered_in_the_remaining_one_of_two_zones() -> Result<()> {
+    let pool = Pool::new("halved");
+    pool.add_all(&ZONES[..2])?;
+    let scheduling = pool.scheduling(json!({ "zones": "Required" }));
+    let cluster = Cluster::start("halved", json!({ "replicas": 2, "scheduling": scheduling }))?;
+    cluster.etcdctl(&["put", "greeting", "hello"])?;
+    // The survivor is not the first pod that its StatefulSet creates.
+    let (lost, remaining) = (Worker::of_pod("halved-0")?, Worker::of_pod("halved-1")?);
+    remaining.cordon()?;
+    cluster.scale(3)?;
+    cluster.wait_until_settled(3, TIMEOUT)?;
+    remaining.uncordon()?;
+    let label = "--output=jsonpath={.metadata.labels.topology\\.kubernetes\\.io/zone}";
+    let zone = kubectl(&["get", "node", lost.name(), label])?;
+
+    lost.power_off()?;
+    let message = wait_for_message(&cluster, "QuorumLost", "`kubectl taint")?;
+    // The commands are in backticks. The pods cannot terminate before the last one.
+    for command in message.split('`').skip(1).step_by(2) {
+        let mut arguments: Vec<_> = command.split(' ').skip(1).collect();
+        arguments.extend(command.contains("delete").then_some("--wait=false"));
+        kubectl(&arguments)?;
+    }
+    wait_for_message(&cluster, "QuorumLost", "recoverQuorum: {survivor: 1,")?;
+    plugin(&["recover", "halved", "halved-1"])?;
+    let uid = &cluster.object()?["metadata"]["uid"];
+    let recover = json!({ "recoverQuorum": { "survivor": 1, "confirm": uid } });
+    let result = cluster.run_task("recover", &recover, TIMEOUT)?;
+    ensure!(result.succeeded, "{}", result.message);
+    ensure_greeting(&cluster)?;
+    cluster.etcdctl(&["put", "farewell", "goodbye"])?;
+
+    wait_for_voters_on(&cluster, &[remaining, pool.add(&zone)?])?;
     ensure_greeting(&cluster)
 }
