@@ -6,7 +6,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use metastore_crd::{BackupStatus, MetaStoreBackup, MetaStoreBackupSchedule, MetaStoreCluster};
 use metastore_plan::backup::change_archive::{
-    ChangeArchive, archive_condition, archive_ended_condition, succeeding_backup,
+    ChangeArchive, archive_condition, archive_ended_condition, needs_new_job, succeeding_backup,
 };
 use metastore_plan::backup::job::AfterFailure;
 use metastore_plan::backup::{BackupPhase, ScheduledBackup, has_succeeded, is_recreated};
@@ -102,7 +102,7 @@ pub(crate) async fn reconcile_change_archive(
     let members = object.as_ref().map(reachable_members).unwrap_or_default();
     match (state, object) {
         (Some(state), Some(object)) if !members.is_empty() => {
-            delete_outdated_job(client, &object, &name).await?;
+            delete_outdated_job(client, &object, &state).await?;
             Ok(Some(archive_condition(&state)))
         }
         (None, Some(object)) if !members.is_empty() => {
@@ -123,17 +123,19 @@ pub(crate) async fn reconcile_change_archive(
     }
 }
 
-/// Deletes the Job if it uses Secrets of another issuer than the current one, or of a change that was cancelled. The next pass creates
-/// another one, which continues the archive: the volumes of a Job cannot be changed.
+/// Deletes the Job if it has lost its pod, or uses Secrets of another issuer than the current one or of a change that was cancelled: the
+/// volumes of a Job cannot be changed. The next pass creates another one, which continues the archive. It does not wait for the
+/// former pod, whose node may never confirm its end.
 async fn delete_outdated_job(
     client: Client,
     object: &MetaStoreCluster,
-    name: &str,
+    state: &BackupJob,
 ) -> kube::Result<()> {
-    let cluster = cluster(object, "");
+    let (cluster, name) = (cluster(object, ""), &state.name);
     let jobs: Api<Job> = Api::namespaced(client, &cluster.namespace);
     let job = jobs.get_opt(name).await?;
-    let Some(job) = job.filter(|job| has_former_certificate(&cluster, job)) else {
+    let Some(job) = job.filter(|job| needs_new_job(state) || has_former_certificate(&cluster, job))
+    else {
         return Ok(());
     };
     let parameters = DeleteParams {

@@ -26,10 +26,10 @@ use crate::metastore;
 
 /// Subdirectory of the scratch directory for `metastore follow`.
 const WORK_DIR: &str = "following";
-/// File in the scratch directory that is written whenever all changes are archived.
+/// File in the scratch directory that is written whenever all changes are archived. It contains the seconds until the next time.
 const HEARTBEAT_FILE: &str = "stored";
-/// Maximum age of that file: more than the longest `every`.
-const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(120);
+/// Time by which that may be late, for example because a member restarts.
+const MAX_HEARTBEAT_DELAY: Duration = Duration::from_secs(20);
 /// Timeout for the upload of a file, including retries. A broken connection fails much earlier.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time after SIGTERM for the upload of the changes that were already received.
@@ -89,15 +89,17 @@ pub(crate) async fn archive_changes(
 
 /// Checks whether all changes were archived a moment ago.
 pub(crate) fn check(scratch: &Path) -> anyhow::Result<String> {
-    let heartbeat =
-        fs::metadata(scratch.join(HEARTBEAT_FILE)).context("no changes are archived yet")?;
-    let age = heartbeat
+    let path = scratch.join(HEARTBEAT_FILE);
+    let every = fs::read_to_string(&path).context("no changes are archived yet")?;
+    // The file is empty while it is written.
+    let every = every.parse::<u64>().unwrap_or_default();
+    let age = fs::metadata(path)?
         .modified()?
         .elapsed()
         .unwrap_or_default()
         .as_secs();
     ensure!(
-        age <= MAX_HEARTBEAT_AGE.as_secs(),
+        age <= every + MAX_HEARTBEAT_DELAY.as_secs(),
         "the last changes were archived {age} seconds ago"
     );
     Ok("changes are archived".into())
@@ -149,7 +151,7 @@ pub(crate) async fn store(
         }
         // The line contains only the revision when the cluster has no newer changes.
         if revision == line {
-            fs::write(scratch.join(HEARTBEAT_FILE), line)?;
+            fs::write(scratch.join(HEARTBEAT_FILE), every.to_string())?;
         }
     }
     if is_stopped && child.wait().await?.success() {
@@ -231,11 +233,12 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         assert!(check(scratch.path()).is_err());
         let heartbeat = scratch.path().join(HEARTBEAT_FILE);
-        fs::write(&heartbeat, "7").unwrap();
-        check(scratch.path()).unwrap();
-        let long_ago = std::time::SystemTime::now() - 2 * MAX_HEARTBEAT_AGE;
-        let file = fs::File::options().write(true).open(heartbeat).unwrap();
-        file.set_modified(long_ago).unwrap();
-        assert!(check(scratch.path()).is_err());
+        let earlier = std::time::SystemTime::now() - 2 * MAX_HEARTBEAT_DELAY;
+        for (every, is_recent) in [("3600", true), ("10", false)] {
+            fs::write(&heartbeat, every).unwrap();
+            let file = fs::File::options().write(true).open(&heartbeat).unwrap();
+            file.set_modified(earlier).unwrap();
+            assert_eq!(check(scratch.path()).is_ok(), is_recent, "{every}");
+        }
     }
 }

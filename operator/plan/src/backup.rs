@@ -447,11 +447,13 @@ pub fn cluster_backup_condition(schedules: &[(String, Option<bool>)]) -> Option<
         (!names.is_empty()).then(|| names.join(", "))
     };
     if let Some(names) = schedules_with(Some(false)) {
-        let message = format!("the last backup failed or is stalled: {names}");
+        let message =
+            format!("the last backup failed or is stalled, or changes are not archived: {names}");
         return Some(backup_condition(Some(false), Reason::BackupFailed, message));
     }
     if let Some(names) = schedules_with(None) {
-        let message = format!("no backup has finished yet: {names}");
+        let message =
+            format!("no backup has finished yet, or the change archive is behind: {names}");
         return Some(backup_condition(None, Reason::BackingUp, message));
     }
     let names = schedules_with(Some(true))?;

@@ -48,6 +48,7 @@ pub use observed::{
     Member, MigrationPod, MigrationReport, Node, Nodes, ObjectConflict, ObservedCluster, Ordinal,
     PeerScheme, Pod, PodProblem, RecordedState, RestoreProgress, RevisionAt, StatefulSetState,
     Task, TaskKind, TaskPriority, TemplateRevision, TlsRollout, VolumeContent, VolumeIdentity,
+    is_node_down,
 };
 pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;

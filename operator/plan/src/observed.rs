@@ -22,7 +22,7 @@ pub(crate) use maintenance::is_stable_member;
 pub use maintenance::{
     Alarm, AlarmKind, DataHash, DatabaseSize, DiskUsage, MaintenanceState, RevisionAt,
 };
-pub use node::{Node, Nodes};
+pub use node::{Node, Nodes, is_node_down};
 pub use pod::{Claim, Damage, IsolationPod, Pod, PodProblem, StatefulSetState, VolumeContent};
 pub(crate) use restore::is_data_being_replaced;
 pub use restore::{

@@ -3,8 +3,8 @@
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodCondition};
 use k8s_openapi::jiff::Timestamp;
-use metastore_plan::PodProblem;
 use metastore_plan::names::MEMBER_CONTAINER;
+use metastore_plan::{PodProblem, is_node_down};
 
 /// Seconds for which a pod must be ready before it counts as stable: some members crash shortly after they become
 /// ready.
@@ -44,16 +44,6 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
 /// Returns whether it has been ready for so long that it is unlikely to crash soon.
 pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
     is_ready(pod) && readiness_age(pod, now) >= MIN_READY_SECONDS
-}
-
-/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet would also have changed
-/// `ContainersReady`, or named a readiness gate.
-pub(crate) fn is_node_down(pod: &Pod) -> bool {
-    let is_overridden = |ready: &PodCondition| {
-        ready.status == "False" && ready.reason.as_deref() != Some("ReadinessGatesNotReady")
-    };
-    condition(pod, "Ready").is_some_and(is_overridden)
-        && condition(pod, "ContainersReady").is_some_and(|containers| containers.status == "True")
 }
 
 /// Returns the node of a pod that should have terminated long ago, or cannot because the node is down.

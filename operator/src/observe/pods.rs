@@ -10,7 +10,7 @@ use metastore_plan::build::{
     VERSION_LABEL,
 };
 use metastore_plan::names::ZONE_LABEL;
-use metastore_plan::{ClusterObject, IsolationPod, Ordinal, VolumeContent};
+use metastore_plan::{ClusterObject, IsolationPod, Ordinal, VolumeContent, is_node_down};
 use metastore_proto::etcdserverpb::StatusResponse;
 
 use super::cluster::{created, incarnation, ordinal};
@@ -63,7 +63,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         damage: None,
         unreachable_node: kubelet::unreachable_node(pod, now),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
-        is_node_down: kubelet::is_node_down(pod),
+        is_node_down: is_node_down(pod),
         zone: pod.labels().get(ZONE_LABEL).cloned(),
         version: pod.labels().get(VERSION_LABEL).cloned().unwrap_or_default(),
         volume,

@@ -10,8 +10,9 @@ use crate::{BackupJob, ConditionUpdate, Reason};
 /// Name of the container that archives changes.
 pub const ARCHIVE_CONTAINER: &str = "follow";
 
-/// Time for which an archive may be interrupted before a warning is due, for example because its pod moves to another
-/// node.
+/// Time for which an archive may be behind before its schedule is unhealthy. Its pod moves to another node in less.
+const MAX_DELAY: i64 = 60;
+/// Time for which an archive may be interrupted before a later backup takes over without it.
 const GRACE_PERIOD: i64 = 5 * 60;
 /// Minimum time between two backups that replace one whose archive cannot continue. It doubles with each replacement
 /// that did not help, up to [`RECOVERABLE_BACKOFF`].
@@ -112,6 +113,12 @@ pub fn archive_condition(job: &BackupJob) -> ConditionUpdate {
     continuous_condition(status, reason, message)
 }
 
+/// Returns whether a new Job has to continue the archive. Kubernetes would wait twice as long after each pod that a Job loses.
+/// The former pod may still run: a restore accepts files that overlap, and compares them.
+pub fn needs_new_job(job: &BackupJob) -> bool {
+    job.has_lost_pod && job.result.is_none()
+}
+
 /// Returns the condition of a backup whose change archive is no longer needed.
 pub fn archive_ended_condition(message: String) -> ConditionUpdate {
     continuous_condition(Some(false), Reason::AsWanted, message)
@@ -201,27 +208,34 @@ fn last_finished_at(backups: &[ScheduledBackup]) -> Option<i64> {
         .map(ScheduledBackup::finished_at)
 }
 
-/// Returns the condition of a schedule whose changes are not archived, with the time of the next backup.
+/// Returns the condition of a schedule whose changes are not archived: unknown at first, and then false, with the time of the
+/// next backup.
 pub fn archive_warning(backups: &[ScheduledBackup], now: i64) -> Option<ConditionUpdate> {
     let newest = newest(backups)?;
-    let is_missing = match newest.changes {
-        ChangeArchive::Running | ChangeArchive::Disabled => false,
-        ChangeArchive::Pending { since } => now - since >= GRACE_PERIOD,
-        ChangeArchive::Ended => true,
+    let name = &newest.name;
+    let fact = match newest.changes {
+        ChangeArchive::Running | ChangeArchive::Disabled => return None,
+        ChangeArchive::Pending { since } => {
+            let time = format_time(since)?;
+            let fact = format!("the change archive of {name} has been behind since {time}");
+            if now - since < MAX_DELAY {
+                return Some(backup_condition(None, Reason::BackingUp, fact));
+            }
+            fact
+        }
+        ChangeArchive::Ended => format!("changes since {name} are not archived"),
     };
-    is_missing.then(|| {
-        let next = replacement_due_at(backups).and_then(|next| Timestamp::from_second(next).ok());
-        let next = next.map(|next| {
-            let due = next.strftime("; the next backup is due by %Y-%m-%d %H:%M UTC");
-            due.to_string()
-        });
-        let message = format!(
-            "changes since {} are not archived; see its conditions{}",
-            newest.name,
-            next.unwrap_or_default()
-        );
-        backup_condition(Some(false), Reason::ChangesLost, message)
-    })
+    let next = replacement_due_at(backups).and_then(format_time);
+    let next = next.map_or_else(String::new, |time| {
+        format!("; the next backup is due by {time}")
+    });
+    let message = format!("{fact}; see its conditions{next}");
+    Some(backup_condition(Some(false), Reason::ChangesLost, message))
+}
+
+fn format_time(time: i64) -> Option<String> {
+    let time = Timestamp::from_second(time).ok()?;
+    Some(time.strftime("%Y-%m-%d %H:%M UTC").to_string())
 }
 
 /// Returns the newest backup whose changes are archived, or else the newest successful backup.

@@ -22,6 +22,8 @@ pub struct BackupJob {
     pub is_working: bool,
     /// Whether its container is ready, for a Job that runs continuously.
     pub is_ready: bool,
+    /// Whether its pod is on a node that is down, or is being deleted and has no successor yet.
+    pub has_lost_pod: bool,
     /// A pod that only a sidecar keeps running.
     pub lingering_pod: Option<String>,
     /// What prevents it from starting, if known, and what the user can do.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Pod;
+
 use crate::{ObservedCluster, Ordinal};
 
 /// All nodes, and how the StatefulSet's current pod template spreads the members over them.
@@ -32,6 +34,19 @@ impl Node {
     pub fn accepts_pods(&self) -> bool {
         self.is_selected && !self.is_cordoned && self.not_ready_since.is_none()
     }
+}
+
+/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet would also have changed
+/// `ContainersReady`, or named a readiness gate.
+pub fn is_node_down(pod: &Pod) -> bool {
+    let condition = |type_: &str| {
+        let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+        conditions.find(|condition| condition.type_ == type_)
+    };
+    let is_overridden = condition("Ready").is_some_and(|ready| {
+        ready.status == "False" && ready.reason.as_deref() != Some("ReadinessGatesNotReady")
+    });
+    is_overridden && condition("ContainersReady").is_some_and(|ready| ready.status == "True")
 }
 
 impl ObservedCluster {

@@ -278,8 +278,6 @@ fn a_new_backup_starts_when_changes_cannot_be_archived() {
     );
     // The pod is moving to another node, or the bucket is unavailable.
     let pending = backup(ChangeArchive::Pending { since: 4 * HOUR });
-    assert_eq!(state(&pending, 4 * HOUR + MINUTE), (false, false));
-    assert_eq!(state(&pending, 4 * HOUR + 5 * MINUTE), (false, true));
     assert_eq!(state(&pending, 27 * HOUR), (false, true));
     assert_eq!(state(&pending, 28 * HOUR), (true, true));
     // No backup has succeeded, and a failed one does not displace another.
@@ -291,6 +289,29 @@ fn a_new_backup_starts_when_changes_cannot_be_archived() {
     running.succeeded = None;
     let both = [successful_backup("a", HOUR, ChangeArchive::Ended), running];
     assert_eq!(state(&both, 9 * HOUR), (false, true));
+}
+
+#[test]
+fn the_health_of_a_schedule_follows_the_delay_of_its_archive() {
+    let behind = ChangeArchive::Pending { since: 4 * HOUR };
+    let backups = [successful_backup("a", HOUR, behind)];
+    let after = |seconds| summary(&archive_warning(&backups, 4 * HOUR + seconds).unwrap());
+    expect!["None BackingUp: the change archive of a has been behind since 1970-01-01 04:00 UTC"]
+        .assert_eq(&after(0));
+    expect!["Some(false) ChangesLost: the change archive of a has been behind since 1970-01-01 04:00 UTC; see its conditions; the next backup is due by 1970-01-02 04:00 UTC"].assert_eq(&after(MINUTE));
+}
+
+#[test]
+fn the_pod_leaves_a_failed_node_whatever_the_members_tolerate() {
+    let cluster = cluster("{version: 1.0.0, scheduling: {tolerations: [{operator: Exists}]}}");
+    let job = change_archive_job(&cluster, &backup(&json!({})), &["orders-0".into()], 812);
+    check_round_trip::<Job>(&job);
+    let tolerations = job["spec"]["template"]["spec"]["tolerations"].as_array();
+    let lines: Vec<_> = tolerations.unwrap().iter().map(Value::to_string).collect();
+    expect![[r#"
+        {"effect":"NoExecute","key":"node.kubernetes.io/not-ready","operator":"Exists","tolerationSeconds":10}
+        {"effect":"NoExecute","key":"node.kubernetes.io/unreachable","operator":"Exists","tolerationSeconds":10}
+        {"operator":"Exists"}"#]].assert_eq(&lines.join("\n"));
 }
 
 /// Returns the start times of backups within this number of minutes. Each takes `duration`, and its change archive ends

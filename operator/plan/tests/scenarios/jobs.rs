@@ -4,6 +4,7 @@ use expect_test::expect;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use metastore_crd::MetaStoreBackup;
+use metastore_plan::backup::change_archive::{archive_condition, needs_new_job};
 use metastore_plan::backup::job::{AfterFailure, RESULTS_ANNOTATION};
 use metastore_plan::backup::{conditions, is_restorable, status_for_spec};
 use metastore_plan::build::backup_jobs::{
@@ -112,6 +113,38 @@ fn blocked(job: &Value) -> BackupJob {
 
 fn action(job: &BackupJob, desired: &JobInputs) -> Option<JobAction> {
     Some(job.next_change(desired, AfterFailure::Keep)?.action)
+}
+
+#[test]
+fn a_new_job_continues_the_archive_when_the_node_of_its_pod_fails() {
+    let (cluster, members) = (cluster(RESTORED), ["orders-0".to_owned()]);
+    let job = change_archive_job(&cluster, &backup(1, &Value::Null), &members, 7);
+    let with_readiness = |status: &str, reason: Option<&str>| {
+        let conditions = json!([
+            { "type": "Ready", "status": status, "reason": reason },
+            { "type": "ContainersReady", "status": "True" },
+        ]);
+        let mut pod = pod(&job, &running(), false);
+        pod.status.as_mut().unwrap().conditions = serde_json::from_value(conditions).unwrap();
+        pod
+    };
+    let ready = with_readiness("True", None);
+    let gated = with_readiness("False", Some("ReadinessGatesNotReady"));
+    let mut evicted = gated.clone();
+    evicted.metadata.deletion_timestamp = serde_yaml::from_str("'1970-01-01T01:00:00Z'").unwrap();
+    for (pods, is_continuous, is_replaced) in [
+        (vec![], None, false),
+        (vec![ready.clone()], Some(true), false),
+        (vec![gated], Some(true), false),
+        (vec![with_readiness("False", None)], None, true),
+        (vec![evicted.clone()], None, true),
+        (vec![evicted.clone(), ready], Some(true), false),
+    ] {
+        let state = state(&job, &pods);
+        assert_eq!(archive_condition(&state).status, is_continuous, "{state:?}");
+        assert_eq!(needs_new_job(&state), is_replaced, "{state:?}");
+    }
+    assert!(!needs_new_job(&state(&ended(&job, "Complete"), &[evicted])));
 }
 
 #[test]

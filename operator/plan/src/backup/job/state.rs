@@ -12,7 +12,7 @@ use crate::backup::{
     VERIFY_CONTAINER,
 };
 use crate::names::VOLUME_CONTAINER;
-use crate::{BackupJob, ContainerResult, JobInputs};
+use crate::{BackupJob, ContainerResult, JobInputs, is_node_down};
 
 /// Annotation of a Job that has succeeded and was suspended, with the results of its containers as JSON.
 pub const RESULTS_ANNOTATION: &str = "metastore.io/results";
@@ -71,11 +71,16 @@ impl BackupJob {
             .find(|results| !results.is_empty())
             .unwrap_or_default();
         let Some(pod) = Self::active_pod(pods) else {
+            self.has_lost_pod = pods
+                .iter()
+                .any(|pod| pod.metadata.deletion_timestamp.is_some());
             return;
         };
         self.is_working = is_working(pod);
-        // The pod itself may never be ready: it can have a readiness gate or a sidecar.
-        self.is_ready = main_container(pod).is_some_and(|container| container.ready);
+        self.has_lost_pod = is_node_down(pod);
+        // The pod itself may never be ready: it can have a readiness gate or a sidecar. Only its kubelet updates the containers.
+        self.is_ready =
+            !self.has_lost_pod && main_container(pod).is_some_and(|container| container.ready);
         self.lingering_pod = pod
             .metadata
             .name

@@ -11,6 +11,13 @@ use crate::ClusterObject;
 use crate::backup::change_archive::ARCHIVE_CONTAINER;
 use crate::names::secrets;
 
+/// Taints with which Kubernetes evicts the pods of a failed node, by default after five minutes.
+const FAILURE_TAINTS: [&str; 2] = [
+    "node.kubernetes.io/not-ready",
+    "node.kubernetes.io/unreachable",
+];
+const EVICTION_SECONDS: u32 = 10;
+
 /// Returns the name of the Job that archives the changes since the backup with this UID.
 pub fn change_archive_job_name(uid: &str) -> String {
     format!("changes-{uid}")
@@ -41,12 +48,23 @@ pub fn change_archive_job(
     });
     let mut pod = pod(cluster, &[], &main_container, &access);
     pod["spec"]["restartPolicy"] = json!("OnFailure");
+    pod["spec"]["tolerations"] = tolerations(&pod["spec"]["tolerations"]);
     let mut job = job(cluster, &change_archive_job_name(&uid_of(backup)), &pod);
     job["spec"]["backoffLimit"] = json!(i32::MAX);
     if let Some(spec) = job["spec"].as_object_mut() {
         spec.remove("activeDeadlineSeconds");
     }
     owned_job("MetaStoreBackup", &backup.metadata, job)
+}
+
+/// Returns the tolerations of the `members` after those with which the pod leaves a failed node: the first match counts. Only
+/// its eviction shows the failure in a pod that is never ready.
+fn tolerations(members: &Value) -> Value {
+    let own = FAILURE_TAINTS.map(|taint| {
+        json!({ "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": EVICTION_SECONDS })
+    });
+    let members = members.as_array().into_iter().flatten().cloned();
+    own.into_iter().chain(members).collect()
 }
 
 /// Returns whether a Job connects to the members with the certificate of a former issuer, or needs the CAs of both although the cluster

@@ -1,5 +1,6 @@
 //! Clusters on local volumes, whose nodes are drained, cut off, powered off and deleted.
 
+mod change_archive;
 mod members;
 mod rescues;
 
