@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Pod;
+
 use crate::{ObservedCluster, Ordinal};
 
 /// All nodes, and how the StatefulSet's current pod template spreads the members over them.
@@ -12,6 +14,8 @@ pub struct Nodes {
     pub needs_own_node: bool,
     /// Whether members must be distributed evenly over at least two zones.
     pub needs_even_zones: bool,
+    /// Name of the only node that can mount the backup of an in-place restore, if that is on a local volume.
+    pub of_backup: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +34,19 @@ impl Node {
     pub fn accepts_pods(&self) -> bool {
         self.is_selected && !self.is_cordoned && self.not_ready_since.is_none()
     }
+}
+
+/// Returns whether Kubernetes has marked a pod as not ready because its node is not. The kubelet would also have changed
+/// `ContainersReady`, or named a readiness gate.
+pub fn is_node_down(pod: &Pod) -> bool {
+    let condition = |type_: &str| {
+        let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+        conditions.find(|condition| condition.type_ == type_)
+    };
+    let is_overridden = condition("Ready").is_some_and(|ready| {
+        ready.status == "False" && ready.reason.as_deref() != Some("ReadinessGatesNotReady")
+    });
+    is_overridden && condition("ContainersReady").is_some_and(|ready| ready.status == "True")
 }
 
 impl ObservedCluster {
@@ -65,6 +82,11 @@ impl ObservedCluster {
     pub fn is_volume_gone(&self, ordinal: Ordinal) -> bool {
         let name = self.node_of_volume(ordinal);
         self.nodes.is_some() && name.is_some_and(|name| self.node(name).is_none())
+    }
+
+    /// Returns whether Kubernetes has also deleted the pod there, which it does when the kubelet has not registered again.
+    pub(crate) fn is_volume_lost_with_node(&self, ordinal: Ordinal) -> bool {
+        self.is_volume_gone(ordinal) && self.node_of_pod(ordinal).is_none()
     }
 
     /// Returns whether the volume of an ordinal is known to be on a node that is deleted, or accepts no pods.

@@ -8,7 +8,10 @@ use crate::Ordinal;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatefulSetState {
+    /// The ordinal after that of its last pod.
     pub replicas: i32,
+    /// The ordinal of its first pod. It is 0, except while the survivor of a recovery gets its node.
+    pub first: Ordinal,
     /// Hash of its pod template.
     pub template: String,
     /// Incarnation of the data that its pods use: see [`crate::RecordedState::incarnation`].
@@ -158,6 +161,13 @@ pub struct Claim {
     pub host: Option<String>,
     /// Name of the only node that can mount its volume, if the volume is local and the operator may read nodes.
     pub node: Option<String>,
+}
+
+impl Claim {
+    /// Returns whether it is not bound yet, and will get an empty volume.
+    pub(crate) fn lacks_volume(&self) -> bool {
+        self.capacity == 0 && !self.has_source
+    }
 }
 
 /// What prevents a pod from running. A text is the message of Kubernetes, or the last one of a container.

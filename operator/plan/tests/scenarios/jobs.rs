@@ -4,6 +4,7 @@ use expect_test::expect;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
 use metastore_crd::MetaStoreBackup;
+use metastore_plan::backup::change_archive::{archive_condition, needs_new_job};
 use metastore_plan::backup::job::{AfterFailure, RESULTS_ANNOTATION};
 use metastore_plan::backup::{conditions, is_restorable, status_for_spec};
 use metastore_plan::build::backup_jobs::{
@@ -112,6 +113,38 @@ fn blocked(job: &Value) -> BackupJob {
 
 fn action(job: &BackupJob, desired: &JobInputs) -> Option<JobAction> {
     Some(job.next_change(desired, AfterFailure::Keep)?.action)
+}
+
+#[test]
+fn a_new_job_continues_the_archive_when_the_node_of_its_pod_fails() {
+    let (cluster, members) = (cluster(RESTORED), ["orders-0".to_owned()]);
+    let job = change_archive_job(&cluster, &backup(1, &Value::Null), &members, 7);
+    let with_readiness = |status: &str, reason: Option<&str>| {
+        let conditions = json!([
+            { "type": "Ready", "status": status, "reason": reason },
+            { "type": "ContainersReady", "status": "True" },
+        ]);
+        let mut pod = pod(&job, &running(), false);
+        pod.status.as_mut().unwrap().conditions = serde_json::from_value(conditions).unwrap();
+        pod
+    };
+    let ready = with_readiness("True", None);
+    let gated = with_readiness("False", Some("ReadinessGatesNotReady"));
+    let mut evicted = gated.clone();
+    evicted.metadata.deletion_timestamp = serde_yaml::from_str("'1970-01-01T01:00:00Z'").unwrap();
+    for (pods, is_continuous, is_replaced) in [
+        (vec![], None, false),
+        (vec![ready.clone()], Some(true), false),
+        (vec![gated], Some(true), false),
+        (vec![with_readiness("False", None)], None, true),
+        (vec![evicted.clone()], None, true),
+        (vec![evicted.clone(), ready], Some(true), false),
+    ] {
+        let state = state(&job, &pods);
+        assert_eq!(archive_condition(&state).status, is_continuous, "{state:?}");
+        assert_eq!(needs_new_job(&state), is_replaced, "{state:?}");
+    }
+    assert!(!needs_new_job(&state(&ended(&job, "Complete"), &[evicted])));
 }
 
 #[test]
@@ -282,7 +315,7 @@ fn a_waiting_restore_names_the_cause() {
         ]],
     );
     in_place.cluster.spec.image = Some("corrected".into());
-    expect!["replacing the Job trial-1, because the spec has changed"]
+    expect!["replacing the Job trial-1, because the spec or a volume has changed"]
         .assert_eq(&describe(&in_place));
 }
 
@@ -290,7 +323,7 @@ fn a_waiting_restore_names_the_cause() {
 fn a_restore_starts_again_when_its_source_is_corrected() {
     let failed = || restoring("failed", |job| state(&ended(job, "Failed"), &[]));
     let done = restoring("done", |job| state(&ended(job, "Complete"), &[]));
-    let replaced = "replacing the Job orders-restore, because the spec has changed";
+    let replaced = "replacing the Job orders-restore, because the spec or a volume has changed";
     for mut observed in [restoring("running", blocked), failed(), done] {
         let former = restore_job(&observed.cluster);
         assert_ne!(describe(&observed), replaced);
@@ -315,7 +348,7 @@ fn a_restore_starts_again_when_its_source_is_corrected() {
 fn a_restore_starts_again_when_its_claim_was_deleted_for_a_corrected_class() {
     let mut observed = restoring("running", blocked);
     observed.claims.clear();
-    expect!["replacing the Job orders-restore, because the spec has changed"]
+    expect!["replacing the Job orders-restore, because the spec or a volume has changed"]
         .assert_eq(&describe(&observed));
 }
 

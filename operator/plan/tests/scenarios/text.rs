@@ -9,7 +9,7 @@
 //!                              `backup=running`, `backup=failed`, `backup=done`; for a rollout `unrecorded` (no template is recorded),
 //!                              `failed` (the requested template is recorded as failed), `supervised`, `approval=<value>`;
 //!                              `halt=<ordinal>` (the spec names that member), `halted=<ordinal>` (the StatefulSet names that pod);
-//!                              `leader-zones` (the leader should be in zone `a`, or else in `b`).
+//!                              `leader-zones` (the leader should be in zone `a`, or else in `b`); `first=<ordinal>` (of the StatefulSet).
 //! 0 voter leader               An ordinal: `voter` or `learner`, `leader`, `unreachable`, `lagging`. Its pod runs on a volume with the
 //! 2 voter unreachable empty    member's data unless it is `no-pod`, `terminating`, `unready`, `outdated` (former template), `empty` (empty
 //!                              volume), `unknown` (unknown volume) or `foreign` (data of another member). An empty volume is recorded if
@@ -19,6 +19,7 @@
 //!                              node is unreachable, `corrupt` if it crashes on corrupt data, and `halted` if it does not start its
 //!                              member, `unschedulable` if no node can run it; `zone=<zone>` is that of its node. The annotation of a
 //!                              claim names its own host, unless it is `unmarked` or a `copied-claim`; a pod reports `copied-data`.
+//!                              A claim without a volume is `unbound`.
 //!                              A member reports that its files are `damaged` or `gone`, or exits because it has `diverged`.
 //! node a1 cordoned             A node, whose zone is its first letter; it can be `cordoned`, `unselected` or `down`. Without any, the
 //!                              operator may not read nodes. An ordinal is `on=<node>` with its volume, unless that is `remote`, and its
@@ -104,6 +105,7 @@ pub(crate) fn observed(text: &str) -> ObservedCluster {
     let template = if has("changed") { "former" } else { "new" };
     observed.set = (!has("no-set")).then(|| StatefulSetState {
         replicas,
+        first: number("first=").unwrap_or(0),
         template: template.into(),
         incarnation: 0,
         storage: STORAGE,
@@ -210,7 +212,7 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         uid,
         is_terminating: has("deleted"),
         requested: STORAGE,
-        capacity: STORAGE,
+        capacity: if has("unbound") { 0 } else { STORAGE },
         host: claim_host(&observed.cluster, ordinal, words),
         node: node.filter(|_| !has("remote")).map(str::to_owned),
         ..Claim::default()

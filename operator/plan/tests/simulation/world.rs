@@ -250,7 +250,7 @@ impl World {
         self.has_orphaned_pods = false;
         self.pods.retain(|ordinal, _| *ordinal < set.replicas);
         self.schedule_waiting_pods();
-        for ordinal in 0..set.replicas {
+        for ordinal in set.first..set.replicas {
             let uid = self.number();
             if self.is_claim_refused(ordinal) {
                 continue;
@@ -417,7 +417,7 @@ impl World {
             step if step.changes_record() && observed_at.record_version != self.record_version => {}
             Step::ChangeIssuer { phase } => self.change_issuer(*phase),
             Step::Restore => self.restore(),
-            Step::ChangeJob { .. } => self.initial_job.blocked = None,
+            Step::ChangeJob { change } => self.delete_job(change),
             Step::DetachVolumes => self.detach_volumes(usize::MAX),
             Step::SwitchOver { .. } => self.fill_first_volume(),
             Step::RecordRestoredVolume { volume } => self.record_restored_volume(volume),
@@ -431,6 +431,7 @@ impl World {
             | Step::DeleteIsolationPod { .. } => self.recover(step),
             Step::CreateStatefulSet { .. }
             | Step::Scale { .. }
+            | Step::StartSurvivor { .. }
             | Step::SetTemplate { .. }
             | Step::StartOnRestoredData { .. }
             | Step::SetHaltedMember { .. }
