@@ -25,8 +25,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use metastore_crd::{Engine, GROUP, MetaStoreClusterSpec, VERSION, VolumeRetention};
 use serde_json::{Value, json};
 
+use crate::budget::min_available;
 use crate::hash::hash_of;
-use crate::members::budget::min_available;
 use crate::names::{CLUSTER_LABEL, peer_domain};
 use crate::{ClusterObject, ObservedCluster, Ordinal, PlanInput};
 

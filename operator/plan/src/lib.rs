@@ -18,6 +18,7 @@
 
 pub mod access;
 pub mod backup;
+pub mod budget;
 pub mod build;
 mod cause;
 pub mod certificates;
@@ -29,6 +30,7 @@ pub mod names;
 pub mod object_conflict;
 mod observed;
 mod proposals;
+pub mod quorum;
 pub mod restore;
 pub mod rollout;
 pub mod rules;

@@ -1,13 +1,11 @@
 //! What the state of the members permits: their quorum, disruptions, alarms, compactions and recovery.
 
 pub(crate) mod alarm;
-pub mod budget;
 pub(crate) mod damage;
 pub(crate) mod full_stop;
 pub(crate) mod halted_member;
 pub mod history_retention;
 pub mod placement;
-pub mod quorum;
 pub mod recovery;
 pub(crate) mod stranded;
 pub(crate) mod unreachable_node;

@@ -4,7 +4,6 @@ pub mod copied;
 pub(crate) mod leftover;
 pub(crate) mod terminating;
 
-use crate::members::placement::{can_place_new_member, no_node_message};
 use crate::{
     Claim, ClusterObject, ObservedCluster, Ordinal, PodProblem, RestoreProgress, StatefulSetState,
     VolumeContent,
@@ -206,13 +205,6 @@ pub(crate) fn volumes_to_replace(
     claims_in_use(observed).filter(|(_, claim)| {
         !is_of_class(observed, claim.class.as_ref()) || is_oversized(observed, claim)
     })
-}
-
-/// Returns which member keeps its former volume because no node could run its successor.
-pub(crate) fn unplaceable_message(observed: &ObservedCluster) -> Option<String> {
-    let (ordinal, _) = volumes_to_replace(observed)
-        .find(|(ordinal, _)| !can_place_new_member(observed, *ordinal))?;
-    Some(no_node_message(observed, ordinal))
 }
 
 /// Returns whether a storage class matches the spec. Any class does if the spec names none.

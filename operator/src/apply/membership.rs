@@ -6,8 +6,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
 use metastore_plan::Ordinal;
+use metastore_plan::budget::other_pods;
 use metastore_plan::build::{budget_after_removal, peer_url, secure_peer_url};
-use metastore_plan::members::budget::other_pods;
 use metastore_plan::names::CLUSTER_LABEL;
 
 use super::Error;

@@ -11,7 +11,7 @@ use super::password_port::PASSWORD_PORT;
 use super::{
     CLIENT_PORT, METRICS_PORT, NAME_LABEL, PEER_PORT, PLAINTEXT_PORT, cluster_object, selector,
 };
-use crate::members::budget::min_available;
+use crate::budget::min_available;
 use crate::names::peer_service;
 use crate::{ClusterObject, ObservedCluster};
 

@@ -1,7 +1,7 @@
 //! Alarms of the members: which member has inconsistent data, and whether the cause of an alarm still exists.
 
-use crate::members::quorum::quorum_size;
 use crate::members::recovery::lost_members;
+use crate::quorum::quorum_size;
 use crate::{
     Alarm, AlarmKind, DataHash, DatabaseSize, Health, Member, ObservedCluster, PodProblem, Step,
 };

@@ -1,7 +1,7 @@
 //! A member that does not run because a user wants to inspect its volume (`haltedMember`): the rules for it, and its
 //! condition message. Its steps are in `stage/halt.rs`.
 
-use crate::members::quorum::{quorum_size, reachable_peers};
+use crate::quorum::{quorum_size, reachable_peers};
 use crate::{ObservedCluster, Ordinal, Step};
 
 /// Rule: a member is halted only if all others are stable and form a quorum without it.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::volumes::volumes_to_replace;
 use crate::{Node, Nodes, ObservedCluster, Ordinal};
 
 /// Returns whether some node can run the next pod of an ordinal, if it gets a new volume.
@@ -19,6 +20,13 @@ pub(crate) fn no_node_message(observed: &ObservedCluster, ordinal: Ordinal) -> S
         "{} is not replaced, because no node could run the new member: add or uncordon a node, or correct `scheduling`",
         observed.name_of(ordinal)
     )
+}
+
+/// Returns which member keeps its former volume because no node could run its successor.
+pub(crate) fn unplaceable_message(observed: &ObservedCluster) -> Option<String> {
+    let (ordinal, _) = volumes_to_replace(observed)
+        .find(|(ordinal, _)| !can_place_new_member(observed, *ordinal))?;
+    Some(no_node_message(observed, ordinal))
 }
 
 /// Returns whether the next pod of an ordinal can run where its volume is.

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use crate::members::full_stop::stop_blocker;
-use crate::members::quorum::quorum_size;
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::observed::has_no_serving_member;
+use crate::quorum::quorum_size;
 use crate::{Claim, Damage, ObservedCluster, Ordinal, Pod, PodProblem, VolumeContent};
 
 /// Returns members whose data is lost: their volumes are gone, or their pods found an unassigned empty volume, or unusable data.

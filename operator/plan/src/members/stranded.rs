@@ -3,8 +3,8 @@
 
 use crate::members::damage::is_replacing;
 use crate::members::placement::{can_place_new_member, fits_node_of_volume};
-use crate::members::quorum::quorum_size;
 use crate::observed::is_stable_member;
+use crate::quorum::quorum_size;
 use crate::rollout::{awaits_approval, outdated_pods};
 use crate::{Health, Member, ObservedCluster, Ordinal, Pod, Reason};
 

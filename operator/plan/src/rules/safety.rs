@@ -1,10 +1,10 @@
 //! The rules of `cost.rs` on which the stages rely. The simulation fails if any of them is removed.
 
 use crate::members::alarm::is_corrupt_member;
-use crate::members::quorum::{quorum_size, reachable_or_terminating_peers, reachable_peers};
 use crate::members::recovery::{lost_members, recovery_blocker};
 use crate::members::zones::is_on_leaving_node;
 use crate::observed::{is_data_being_replaced, is_stable_member};
+use crate::quorum::{quorum_size, reachable_or_terminating_peers, reachable_peers};
 use crate::rules::Rule;
 use crate::volumes::copied::is_copy;
 use crate::volumes::has_no_data;

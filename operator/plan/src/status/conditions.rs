@@ -7,13 +7,13 @@ use metastore_crd::ConditionType;
 
 use crate::cause::append_cause;
 use crate::members::damage::damage_message;
-use crate::members::quorum::quorum_size;
 use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
     most_up_to_date, no_survivor_advice, uncertain_survivor_reason, with_data,
 };
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
+use crate::quorum::quorum_size;
 use crate::rollout::rejected_change;
 use crate::status::details::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;

@@ -8,6 +8,7 @@ use crate::cause::first_cause;
 use crate::certificates::tls_rollout;
 use crate::members::damage::damage_message;
 use crate::members::halted_member;
+use crate::members::placement::unplaceable_message;
 use crate::members::stranded::stranded_members;
 use crate::members::unreachable_node::unreachable_node_message;
 use crate::restore::{blocked_message, migration, retry_message, skipped_files_note};
@@ -39,7 +40,7 @@ pub fn reason_details<'a>(input: impl Into<PlanInput<'a>>, reason: Reason) -> Op
         Reason::NodeUnreachable => unreachable_node_message(observed),
         Reason::RolloutFailed => rejected_change(observed).map(failed_rollout_message),
         Reason::VolumeTooSmall => volumes::too_small_message(observed),
-        Reason::ReplacingVolumes => volumes::unplaceable_message(observed),
+        Reason::ReplacingVolumes => unplaceable_message(observed),
         Reason::VolumeStranded => stranded_members(observed)
             .min_by_key(|stranded| stranded.is_misplaced())
             .map(|stranded| stranded.describe().1),

@@ -1,7 +1,7 @@
 //! The disruption budget while members are added and removed.
 
+use metastore_plan::budget::{min_available, other_pods};
 use metastore_plan::build::budget_after_removal;
-use metastore_plan::members::budget::{min_available, other_pods};
 use metastore_plan::{ConflictCause, PlanInput, Rejections};
 
 use crate::fixtures::{STABLE, conflict};

@@ -12,9 +12,9 @@ pub(crate) mod rescues;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use metastore_plan::budget::min_available;
 use metastore_plan::build::backup_jobs::restore_name;
-use metastore_plan::members::budget::min_available;
-use metastore_plan::members::quorum::quorum_size;
+use metastore_plan::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
     BackupJob, DataHash, Health, IsolationPod, MaintenanceState, Member, ObservedCluster, Ordinal,

@@ -14,7 +14,7 @@ mod tls_rollout;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metastore_plan::members::quorum::quorum_size;
+use metastore_plan::quorum::quorum_size;
 use metastore_plan::{
     Alarm, Ordinal, PeerScheme, RecordedState, RevisionAt, StartMode, StatefulSetState, Step,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use metastore_crd::ConditionType;
 
 use crate::cause::append_cause;
-use crate::members::quorum::quorum_size;
+use crate::quorum::quorum_size;
 use crate::{ConditionUpdate, Health, ObservedCluster, Ordinal, Reason};
 
 pub(super) fn fault_tolerant(observed: &ObservedCluster) -> ConditionUpdate {

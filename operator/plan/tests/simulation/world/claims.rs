@@ -1,7 +1,7 @@
 //! Claims and their volumes. A deleted claim exists as long as a pod uses it.
 
 use metastore_plan::Ordinal;
-use metastore_plan::members::quorum::quorum_size;
+use metastore_plan::quorum::quorum_size;
 
 use super::{Disk, Moment, SimulatedMember, Violation, World};
 

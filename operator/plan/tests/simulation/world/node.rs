@@ -1,6 +1,6 @@
 //! Nodes, zones and the scheduler. The pods of a node that is shut down do not terminate, and no other pod can have their names.
 
-use metastore_plan::members::quorum::quorum_size;
+use metastore_plan::quorum::quorum_size;
 use metastore_plan::{Ordinal, Step};
 
 use super::{Disk, SimulatedPod, Violation, World};

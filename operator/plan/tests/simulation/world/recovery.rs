@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use metastore_plan::Step;
-use metastore_plan::members::quorum::quorum_size;
+use metastore_plan::quorum::quorum_size;
 
 use super::{Isolation, SimulatedMember, Violation, World};
 

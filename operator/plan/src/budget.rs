@@ -6,7 +6,7 @@
 //! counts for a while, and the remaining voters tolerate fewer failures. The budget is therefore raised before the
 //! removal.
 
-use crate::members::quorum::quorum_size;
+use crate::quorum::quorum_size;
 use crate::{ObservedCluster, Ordinal, Pod, VolumeContent};
 
 /// Returns the number of pods that must stay available until the next reconcile pass. `removed` is a member that will
