@@ -86,7 +86,7 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::PodNotStarted
         | Reason::OutOfMemory
         | Reason::MemberCrashing => observed.record.had_operation && resolves_itself(),
-Reason::NodeDown | Reason::VolumeStranded => stranded_members(observed).any(Stranded::will_leave),
+        Reason::NodeDown | Reason::VolumeStranded => stranded_members(observed).any(Stranded::will_leave),
         Reason::DataUnreadable => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.
         Reason::VolumeLeaving => observed.desired_members() > 1 && resolves_itself(),
