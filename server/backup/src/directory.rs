@@ -7,8 +7,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use metastore_data_dir::BACKUPS_MARKER;
 use metastore_data_dir::change_archive::{ArchiveDirectory, disk_bytes};
+use metastore_data_dir::{BACKUPS_MARKER, Location};
 use metastore_engine::sync_parent;
 
 use crate::layout::{self, Backup, Name};
@@ -144,15 +144,15 @@ impl BackupDirectory {
         Ok(())
     }
 
-    /// `others` are the directories of the member's data and log.
-    pub(crate) fn disk(&self, others: &[PathBuf]) -> io::Result<Disk> {
+    pub(crate) fn disk(&self, member: &Location) -> io::Result<Disk> {
         let status = rustix::fs::fstatvfs(&self.marker)?;
         let device = self.device()?;
         let is_on_it = |path: &PathBuf| path.metadata().is_ok_and(|other| other.dev() == device);
+        let mut others = member.log_directory.iter().chain([&member.directory]);
         Ok(Disk {
             bytes: status.f_blocks.saturating_mul(status.f_frsize),
             free_bytes: status.f_bavail.saturating_mul(status.f_frsize),
-            is_shared: others.iter().any(is_on_it),
+            is_shared: others.any(is_on_it),
         })
     }
 

@@ -27,6 +27,8 @@ fn use_directory(
     errors: &mut ErrorLog,
 ) -> anyhow::Result<()> {
     let path = &context.options.directory;
+    let place = context.options.member.check_backup_directory(path);
+    place.map_err(|advice| anyhow::anyhow!("a link leads to the member's files: {advice}"))?;
     match *device {
         None => BackupDirectory::create(path).context("create the directory")?,
         // It may have been unmounted, or deleted together with the member's files.

@@ -7,9 +7,11 @@ use std::io::Write;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use metastore_data_dir::Location;
+use metastore_data_dir::change_archive::unix_time;
 use metastore_engine::sync_parent;
 use metastore_node::Node;
 use metastore_snapshot::{Integrity, SnapshotFile, read_auth};
@@ -42,8 +44,7 @@ const SYNC_BYTES: usize = 8 << 20;
 pub struct Options {
     pub directory: PathBuf,
     pub limits: Limits,
-    /// The directories of the member's data and log.
-    pub member_directories: Vec<PathBuf>,
+    pub member: Location,
 }
 
 pub(crate) struct Context {
@@ -165,7 +166,7 @@ impl<'c> BackupWriter<'c> {
         Ok(Situation {
             limits: options.limits,
             backups: self.directory.backups.values().copied().collect(),
-            disk: self.directory.disk(&options.member_directories)?,
+            disk: self.directory.disk(&options.member)?,
             unix_time: unix_time(),
             is_newest_continued: self.continued == self.directory.newest(),
         })
@@ -320,9 +321,4 @@ impl<'c> BackupWriter<'c> {
             }
         }
     }
-}
-
-fn unix_time() -> u64 {
-    let elapsed = SystemTime::UNIX_EPOCH.elapsed();
-    elapsed.unwrap_or_default().as_secs()
 }

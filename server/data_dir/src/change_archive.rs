@@ -28,4 +28,4 @@ pub use replay::{RecoveryTarget, Replayed};
 pub(crate) use replay::{compact_replayed, replay};
 pub use source::{ChangeSource, ChangeWatch};
 pub use timeline::ReachedTime;
-pub use timestamp::{format_time, parse_time, unix_millis};
+pub use timestamp::{format_time, parse_time, unix_millis, unix_time};

@@ -11,6 +11,7 @@
 //! Guarantees that a directory of etcd, of another engine or of a later format is rejected before anything in it is
 //! changed.
 
+mod backups;
 mod error;
 pub(crate) mod import_layout;
 mod log_path;
@@ -28,6 +29,8 @@ use metastore_engine::{Kind, parent_directory};
 use crate::checked_json;
 use crate::file_lock::FileLock;
 use crate::identity;
+pub use backups::BACKUPS_MARKER;
+pub(crate) use backups::has_backups;
 pub use error::Error;
 use marker::{MARKER, Marker, read_marker, read_matching};
 
@@ -36,8 +39,6 @@ const LOCK: &str = "LOCK";
 pub(crate) const WRITE_TEST_FILE: &str = ".touch";
 /// The directory with the files that repairs have replaced.
 pub(crate) const DAMAGED_DIR: &str = "damaged";
-/// The file by which a directory of `--backup-dir` is recognized, so that it may be beside `member`.
-pub const BACKUPS_MARKER: &str = "METASTORE-BACKUPS";
 const PRIVATE_DIR_MODE: u32 = 0o700;
 
 /// Where a member stores its data.
@@ -357,10 +358,6 @@ pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
         Err(TryLockError::WouldBlock) => Err(Error::InUse(member.to_owned())),
         Err(TryLockError::Error(error)) => Err(failure("lock", &path)(error)),
     }
-}
-
-pub(crate) fn has_backups(directory: &Path) -> bool {
-    directory.join(BACKUPS_MARKER).exists()
 }
 
 /// As in etcd, unexpected files are logged and otherwise ignored.

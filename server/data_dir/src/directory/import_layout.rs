@@ -28,7 +28,7 @@ const MARK: &str = "metastore.imported";
 const LINK_TARGET: &str = "member/metastore";
 /// etcd refuses a data directory that has this name beside `member` (`identifyDataDirOrDie` in `server/etcdmain/etcd.go`). Its
 /// v2 proxy has a directory here, and the fence is a file.
-const FENCE: &str = "proxy";
+pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
 ";
