@@ -49,6 +49,7 @@ pub const STAGES: &[Stage] = &[
     bootstrap::bootstrap_cluster,
     bootstrap::assign_volumes,
     scale::restore_missing_pods,
+    leave_nodes::make_room_for_members,
     // Must run before the stage that would replace the member's volume.
     halt::halt_member,
     replace::replace_lost_members,

@@ -36,6 +36,20 @@ pub fn fits_node_of_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool
     })
 }
 
+/// Returns whether the pending pod of an ordinal can return to its volume only when the pod of `other` has left.
+pub(crate) fn is_displaced_by(
+    observed: &ObservedCluster,
+    ordinal: Ordinal,
+    other: Ordinal,
+) -> bool {
+    let is_pending = observed.node_of_pod(ordinal).is_none();
+    let fits_afterwards = || {
+        let placement = Placement::without(observed, &[ordinal, other])?;
+        Some(placement.fits(observed.node_of_volume(ordinal)?))
+    };
+    is_pending && !fits_node_of_volume(observed, ordinal) && fits_afterwards() == Some(true)
+}
+
 /// The nodes, without the pod that is to be placed.
 struct Placement<'a> {
     nodes: &'a Nodes,
@@ -47,8 +61,15 @@ struct Placement<'a> {
 
 impl<'a> Placement<'a> {
     fn new(observed: &'a ObservedCluster, ordinal: Ordinal) -> Option<Self> {
+        Self::without(observed, &[ordinal])
+    }
+
+    fn without(observed: &'a ObservedCluster, ordinals: &[Ordinal]) -> Option<Self> {
         let nodes = observed.nodes.as_ref()?;
-        let others = observed.pods.iter().filter(|(other, _)| **other != ordinal);
+        let others = observed
+            .pods
+            .iter()
+            .filter(|(other, _)| !ordinals.contains(other));
         Some(Self {
             nodes,
             occupied: others.filter_map(|(_, pod)| pod.node.as_deref()).collect(),

@@ -149,7 +149,7 @@ pub(crate) fn uncertain_survivor_reason(observed: &ObservedCluster) -> Option<St
 }
 
 /// Returns whether no member has ever used a pod's volume.
-fn is_blank(pod: &Pod) -> bool {
+pub(crate) fn is_blank(pod: &Pod) -> bool {
     matches!(pod.volume, VolumeContent::Blank(_)) && !pod.has_data()
 }
 

@@ -1,11 +1,13 @@
 //! Takes leadership and members away from nodes that are about to go, or cannot run them. A stranded member is removed, and its
 //! volume deleted. The rest is the same as after a volume loss (`stage/replace.rs`).
 
+use crate::members::placement::is_displaced_by;
+use crate::members::recovery::is_blank;
 use crate::members::stranded::{Stranded, is_abandoned, stranded_members};
 use crate::members::zones::{is_on_leaving_node, leader_zone_rank};
 use crate::observed::is_stable_member;
 use crate::proposals::remove;
-use crate::{ObservedCluster, Plan, Reason, Step};
+use crate::{ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 
 const REASON: Reason = Reason::MovingMembers;
 
@@ -36,6 +38,32 @@ fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<
         Step::DeleteVolume { ordinal, claim }
     };
     Some(Plan::new(step, REASON))
+}
+
+/// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone of a member. The scheduler then places the
+/// member's pod first, because that has waited longer.
+pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
+    let can_vote = |ordinal: &Ordinal| {
+        observed.record.members.contains(ordinal)
+            && !observed.pods.get(ordinal).is_some_and(is_blank)
+    };
+    let is_in_the_way = |(other, pod): &(&Ordinal, &Pod)| {
+        let mut members = observed.pods.keys().filter(|ordinal| can_vote(ordinal));
+        observed.members.is_none()
+            && !pod.is_terminating
+            && !can_vote(other)
+            && members.any(|ordinal| is_displaced_by(observed, *ordinal, **other))
+    };
+    let evict = |(ordinal, pod): (&Ordinal, &Pod)| {
+        let (ordinal, pod) = (*ordinal, pod.uid.clone());
+        Plan::new(Step::EvictPod { ordinal, pod }, Reason::NoQuorum)
+    };
+    observed
+        .pods
+        .iter()
+        .filter(is_in_the_way)
+        .map(evict)
+        .collect()
 }
 
 /// Transfers leadership from a node that is about to be drained.

@@ -4,7 +4,9 @@
 
 use crate::members::stranded::is_misplaced;
 use crate::proposals::transfer_leadership;
-use crate::rollout::{awaits_approval, forbids_interruption, outdated_pods, revert_target};
+use crate::rollout::{
+    awaits_approval, forbids_interruption, outdated_pods, revert_target, was_removed,
+};
 use crate::{Health, Member, ObservedCluster, Ordinal, Plan, Pod, Reason, Step};
 
 /// Reverts a change with which a member fails, before it reaches the others.
@@ -53,6 +55,8 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
             !awaits_approval(observed, *ordinal)
                 && !forbids_interruption(observed, pod)
                 && !is_misplaced(observed, *ordinal)
+                // The volume of a removed member is about to be deleted, and the next pod might not reach it.
+                && (observed.members.is_none() || !was_removed(observed, *ordinal, pod))
         })
         .flat_map(|(ordinal, pod)| restart_pod(observed, ordinal, pod, Reason::Updating));
     steps.extend(restarts);

@@ -96,6 +96,18 @@ fn a_member_that_could_not_return_to_its_volume_keeps_running_until_it_moves() {
 }
 
 #[test]
+fn without_a_quorum_an_empty_pod_leaves_the_node_of_a_member() {
+    check_steps(expect![[r#"
+        replicas 3 bootstrapped own-nodes no-quorum; 0 voter unready on=a1; 1 voter unknown unschedulable on=b1; 2 empty on=b1; node a1; node b1
+            => Restart { ordinal: 2, pod: "pod-2" } (NoQuorum)
+        replicas 3 bootstrapped even-zones no-quorum; 0 voter unready on=a1; 1 voter unknown unschedulable on=b1; 2 empty on=b2; node a1; node b1; node b2; node c1 down
+            => Restart { ordinal: 2, pod: "pod-2" } (NoQuorum)
+        replicas 3 bootstrapped own-nodes no-quorum; 0 voter unready on=a1; 1 voter unknown unschedulable on=b1; 2 empty on=b1; node a1; node b1 cordoned
+            => (VolumeStranded)
+    "#]]);
+}
+
+#[test]
 fn the_leader_leaves_a_cordoned_node() {
     check_steps(expect![[r#"
         replicas 3 bootstrapped; 0 voter leader on=a1; 1 voter on=b1; 2 voter on=c1; node a1 cordoned; node b1 cordoned; node c1

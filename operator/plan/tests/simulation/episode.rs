@@ -390,7 +390,8 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     let disk = world.disks.get(&ordinal);
     let is_corrupt = disk.is_some_and(|disk| world.corrupt_volumes.contains(&disk.volume));
     // A halted pod does not crash.
-    let crashes = !running.is_halted && (running.fails() || world.is_removed(ordinal));
+    let exits = world.is_removed(ordinal) && !world.is_pending(running);
+    let crashes = !running.is_halted && (running.fails() || exits);
     let mounted = disk.filter(|disk| {
         disk.is_bound() && !running.is_unschedulable() && !world.is_pending(running)
     });

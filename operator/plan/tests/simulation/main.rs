@@ -89,7 +89,6 @@ fn the_operator_can_crash_at_any_point_of_a_step() {
 }
 
 #[test]
-#[ignore = "a pod without a member can take the node that a quorum needs"]
 fn members_on_local_volumes_outlast_their_nodes() {
     for conditions in [
         Conditions::Exact,

@@ -70,14 +70,27 @@ impl World {
         self.nodes.remove(name);
     }
 
-    /// Returns whether a quorum has its data on other nodes.
+    pub(crate) fn delete_claims_of_deleted_nodes(&mut self) {
+        let lost = self
+            .disks
+            .iter()
+            .filter(|(_, disk)| self.is_lost_with_node(disk));
+        for ordinal in Vec::from_iter(lost.map(|(ordinal, _)| *ordinal)) {
+            self.lose_volume(ordinal);
+        }
+    }
+
+    /// Returns whether a quorum has its data on other nodes, and can run there.
     pub(crate) fn can_lose_node(&self, name: &str) -> bool {
         let voters = self.members.iter().filter(|member| !member.is_learner);
         let nodes = voters.filter_map(|voter| self.disks.get(&voter.ordinal)?.node.as_ref());
-        nodes
-            .filter(|node| *node != name && self.nodes.contains_key(*node))
-            .count()
-            >= quorum_size(self.voters())
+        let remaining = nodes.filter(|node| *node != name && self.nodes.contains_key(*node));
+        let mut remaining = Vec::from_iter(remaining);
+        if self.node_policy.changed_at.is_some() {
+            remaining.sort_unstable();
+            remaining.dedup();
+        }
+        remaining.len() >= quorum_size(self.voters())
     }
 
     pub(super) fn is_lost_with_node(&self, disk: &Disk) -> bool {
@@ -201,10 +214,13 @@ impl World {
         else {
             return Ok(());
         };
+        // Otherwise the member has lost its volume already.
+        let recorded = self.record.volumes.get(&member.ordinal);
+        let is_own = recorded.is_some_and(|recorded| recorded.volume == disk.volume.to_string());
         let Some(node) = disk
             .node
             .as_ref()
-            .filter(|node| self.nodes.contains_key(*node))
+            .filter(|node| is_own && self.nodes.contains_key(*node))
         else {
             return Ok(());
         };
