@@ -108,7 +108,7 @@ impl EtcdDirectory {
                 }
                 if directory == layout.inside {
                     // `start` reports an error.
-                    let _ = layout.create_link();
+                    let _ = layout.create_placeholder();
                 }
             }
             State::Diverged | State::Unverified { .. } | State::Lost => {
@@ -179,7 +179,7 @@ impl EtcdDirectory {
         let removed = waiting::remove_discarded(&self.layout).and(self.layout.remove_leftovers());
         removed.context("delete what an earlier import has left")?;
         // `start` reports an error.
-        let _ = self.layout.create_link();
+        let _ = self.layout.create_placeholder();
         let imported = state.import(&self.location, observe);
         let imported = imported.inspect_err(|_| drop(self.layout.remove_leftovers()))?;
         if waiting::has_record(&self.layout) {

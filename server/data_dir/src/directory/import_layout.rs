@@ -3,7 +3,7 @@
 //! ```text
 //! <data-dir>/member/metastore           the data directory of MetaStore, complete
 //! <data-dir>/member/metastore.imported  empty; prevents a second import if that directory is deleted
-//! <data-dir>/metastore                  a link to it, for earlier versions, which have the directory here
+//! <data-dir>/metastore                  a placeholder for earlier versions, which have the directory here
 //! <data-dir>/metastore.imported         the mark of earlier versions
 //! <data-dir>/proxy                      the fence that stays if `member` is replaced
 //! ```
@@ -32,6 +32,7 @@ pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
 ";
+const PLACEHOLDER_TEXT: &str = "The data is in member/metastore. This file keeps early versions of MetaStore from importing etcd's data again.\n";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
@@ -39,7 +40,7 @@ pub(crate) struct Layout {
     pub(crate) member: PathBuf,
     /// The imported data.
     pub(crate) inside: PathBuf,
-    /// The link, or the data that an earlier version has imported.
+    /// The placeholder, or the data that an earlier version has imported.
     pub(crate) outside: PathBuf,
 }
 
@@ -63,8 +64,9 @@ impl Layout {
         }
     }
 
-    pub(crate) fn has_link(&self) -> bool {
-        fs::read_link(&self.outside).is_ok_and(|target| target == Path::new(LINK_TARGET))
+    pub(crate) fn has_placeholder(&self) -> bool {
+        self.outside.is_file()
+            || fs::read_link(&self.outside).is_ok_and(|target| target == Path::new(LINK_TARGET))
     }
 
     fn has_data_outside(&self) -> bool {
@@ -100,7 +102,7 @@ impl Layout {
 
     /// Returns whether a name in the data directory is left over from a `member` that no longer exists.
     pub(crate) fn is_leftover(&self, name: &Path) -> bool {
-        (name == Path::new(SUBDIRECTORY) && self.has_link())
+        (name == Path::new(SUBDIRECTORY) && self.has_placeholder())
             || (name == Path::new(FENCE) && self.has_fence())
             || name == Path::new(MARK)
     }
@@ -132,12 +134,17 @@ impl Layout {
         Ok(&self.inside)
     }
 
-    /// Creates the link, without which an earlier version would import etcd's files again.
-    pub(crate) fn create_link(&self) -> io::Result<()> {
-        if self.outside.is_symlink() {
+    /// Creates the placeholder, without which an earlier version would import etcd's files again. Where such a version has run,
+    /// it is a link, so that a rollback finds the data. Elsewhere it is a file, because `kubeadm upgrade` cannot copy the link.
+    pub(crate) fn create_placeholder(&self) -> io::Result<()> {
+        if self.outside.is_symlink() || self.outside.is_file() {
             return Ok(());
         }
-        symlink(LINK_TARGET, &self.outside)?;
+        if self.has_earlier_mark() {
+            symlink(LINK_TARGET, &self.outside)?;
+        } else {
+            fs::write(&self.outside, PLACEHOLDER_TEXT)?;
+        }
         File::open(&self.data_dir)?.sync_all()
     }
 
@@ -146,7 +153,7 @@ impl Layout {
         let mark = self.member.join(MARK);
         let create_mark = || replace_file(&mark, &mark.with_extension("new"), b"");
         let marked = if mark.exists() { Ok(()) } else { create_mark() };
-        let completed = marked.and(self.create_link());
+        let completed = marked.and(self.create_placeholder());
         if let Err(error) = completed.and_then(|()| remove_file(&self.data_dir.join(MARK))) {
             tracing::warn!(%error, "failed to mark the import; an earlier version of MetaStore must not be started here");
         }
@@ -158,7 +165,7 @@ impl Layout {
             set_aside(&self.outside)?;
         }
         remove_file(&self.data_dir.join(MARK))?;
-        if self.has_link() {
+        if self.has_placeholder() {
             remove_file(&self.outside)?;
         }
         if self.has_fence() {
@@ -167,7 +174,7 @@ impl Layout {
         Ok(())
     }
 
-    /// Removes the marks, the link and the fence, so that etcd's files can be imported again.
+    /// Removes the marks, the placeholder and the fence, so that etcd's files can be imported again.
     pub(crate) fn forget_import(&self) -> io::Result<()> {
         remove_file(&self.member.join(MARK))?;
         self.remove_leftovers()

@@ -11,7 +11,7 @@ pub(super) struct Facts {
     pub(super) has_mark: bool,
     /// The mark of earlier versions, beside `member`.
     pub(super) has_earlier_mark: bool,
-    pub(super) has_link: bool,
+    pub(super) has_placeholder: bool,
     /// The fence in etcd's log.
     pub(super) has_log_fence: bool,
     /// The fence beside `member`.
@@ -77,8 +77,8 @@ impl Facts {
             _ if self.has_mark || self.has_log_fence => State::Lost,
             // As in etcd, deleting `member` deletes the member.
             EtcdData::Missing => State::Empty,
-            // Beside the link, that mark may belong to another `member`.
-            _ if self.has_earlier_mark && !self.has_link => State::Lost,
+            // Beside the placeholder, that mark may belong to another `member`.
+            _ if self.has_earlier_mark && !self.has_placeholder => State::Lost,
             EtcdData::Restored => State::Etcd,
             _ if self.has_outer_fence => State::Lost,
             _ => State::Etcd,
@@ -143,7 +143,7 @@ mod tests {
                 has_wait_record: is_set(2),
                 has_mark: is_set(3),
                 has_earlier_mark: is_set(4),
-                has_link: is_set(5),
+                has_placeholder: is_set(5),
                 has_log_fence: is_set(6),
                 has_outer_fence: is_set(7),
                 etcd: Missing,

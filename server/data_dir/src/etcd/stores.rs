@@ -49,7 +49,7 @@ impl Stores {
             has_wait_record: waiting::has_record(&layout),
             has_mark: layout.has_mark(),
             has_earlier_mark: layout.has_earlier_mark(),
-            has_link: layout.has_link(),
+            has_placeholder: layout.has_placeholder(),
             has_log_fence: files.has_fence(),
             has_outer_fence: layout.has_fence(),
             etcd: *etcd.as_ref().unwrap_or(&EtcdData::Unreadable),
