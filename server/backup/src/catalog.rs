@@ -97,7 +97,7 @@ impl Catalog {
             RecoveryTarget::End if is_highest => "the newest state cannot be restored: name a time with --until-time".to_owned(),
             RecoveryTarget::End => "an older backup has a higher revision than the newest, so the member has started with other or no data: name a time with --until-time".to_owned(),
             RecoveryTarget::Revision(revision) => format!("no backup has revision {revision}"),
-            RecoveryTarget::Time(time) => format!("no backup has the state at {}: name another time, or use the directory of another member", format_time(time)),
+            RecoveryTarget::Time(time) => format!("no backup has the state at {}: name another time, or use the directory of another member; a running member records idle time once a minute", format_time(time)),
         };
         bail!("{cause}{}", describe_choices(&rejected))
     }

@@ -129,7 +129,8 @@ impl Replica {
         let request = self.hello_request();
         let call = tokio::time::timeout(self.timeouts.call_timeout, links.calls.hello(request));
         let response = call.await.ok()?.ok()?.into_inner();
-        (self.check_hello(id, &response).is_ok() || response.asker_removed).then_some(response)
+        let is_removed = response.asker_removed && !self.is_restored_without(response.origin);
+        (self.check_hello(id, &response).is_ok() || is_removed).then_some(response)
     }
 
     /// Returns the other voters whose response to a Hello request passes `filter`.

@@ -18,6 +18,8 @@ use crate::{id, is_recent};
 
 /// The same reason is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// Followers cannot know why the leader waits, so their reasons are not logged for this long after its call.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_LOGGED_REASONS: usize = 16;
 
 #[derive(Clone)]
@@ -40,6 +42,8 @@ pub(crate) struct Service {
     pub(crate) is_expected: AtomicBool,
     /// The offer with which the member may join.
     replaced: watch::Sender<Option<OfferRequest>>,
+    /// When a leader has last called.
+    leader_called: Mutex<Option<Instant>>,
     logged: Mutex<BTreeMap<String, Instant>>,
 }
 
@@ -53,6 +57,7 @@ impl Service {
             is_expected: AtomicBool::new(false),
             was_called: AtomicBool::new(false),
             replaced: watch::Sender::default(),
+            leader_called: Mutex::default(),
             logged: Mutex::default(),
         }
     }
@@ -122,6 +127,7 @@ impl Service {
             return Ok(false);
         };
         self.was_called.store(true, Relaxed);
+        let is_beside_leader = self.is_beside_leader(&offer);
         let receiver = Receiver {
             peer_urls: &self.peer_urls,
             engine: self.location.engine.name(),
@@ -135,6 +141,7 @@ impl Service {
         }
         match answer {
             Answer::Refuse(reason) => anyhow::bail!(reason),
+            Answer::Wait(_) if is_beside_leader => {}
             Answer::Wait(reason) => self.log_wait(&reason),
             Answer::Join => drop(self.replaced.send_replace(Some(offer))),
             Answer::Consent => {
@@ -146,6 +153,15 @@ impl Service {
             }
         }
         Ok(false)
+    }
+
+    /// Returns whether the offer is a follower's, while a leader calls, too.
+    fn is_beside_leader(&self, offer: &OfferRequest) -> bool {
+        let mut called = self.leader_called.lock();
+        if offer.is_settled {
+            *called = Some(Instant::now());
+        }
+        !offer.is_settled && called.is_some_and(|time| time.elapsed() < LEADER_TIMEOUT)
     }
 
     pub(crate) fn log_wait(&self, reason: &str) {

@@ -118,10 +118,10 @@ impl Replacer {
         self.replica.shared.members().get(new_id).is_some()
     }
 
-    /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request reaches it. A sole voter is
-    /// judged by its history, because an administrator may have restored it.
+    /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request reaches it. A member that an
+    /// administrator has restored, or may have because it is the sole voter, is judged by its history.
     pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
-        if self.replica.is_sole_voter() {
+        if self.replica.is_sole_voter() || self.replica.is_restored_without(history.origin) {
             history.members.push(self.replica.shared.member_id);
             // The check itself stops the member.
             let _ = self.replica.check_report(sender, None, history);

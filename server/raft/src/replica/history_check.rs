@@ -157,6 +157,13 @@ impl Replica {
         self.check_completeness(&self.history.recorder.report())
     }
 
+    /// Returns whether this member was restored, and another member's data is not from that restore. The ids of a restored cluster
+    /// can be ones that the former cluster has removed, so such a member cannot remove this one.
+    pub(crate) fn is_restored_without(&self, origin: Option<u64>) -> bool {
+        let own_origin = self.history.recorder.report().origin;
+        !is_same_origin(own_origin.filter(|origin| *origin != 0), origin)
+    }
+
     /// Checks another member's response to a Hello request.
     pub(crate) fn check_hello(&self, id: u64, response: &HelloResponse) -> Checked {
         if self.is_newly_restored() {

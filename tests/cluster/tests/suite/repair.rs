@@ -11,11 +11,12 @@ use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::faults::{expect_failed_start, transfer_leadership};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{finish_and_verify, same_hashes, urls};
-use metastore_harness::{Cluster, Engine, Exit, Member, Metrics, Spec, Target};
+use metastore_harness::{Cluster, Engine, Exit, Member, Metrics, Spec, Target, metastore_binary};
 
 use crate::cluster::files;
 use crate::corrupt_files::damage::replace_directory;
 use crate::damage_while_running::{etcdctl, flip, settle_table, wait_for_metric, write_value};
+use crate::runbooks::{back_up, restore};
 
 const WAIT: Duration = Duration::from_secs(90);
 const FLAG: &str = "--auto-repair";
@@ -172,6 +173,37 @@ async fn two_members_with_a_bad_block_are_repaired_in_turn() -> Result<()> {
         wait_repaired(&mut cluster, index).await?;
     }
     same_hashes(&urls(&cluster)).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forgotten_member_does_not_remove_restored_ones_whose_ids_it_has_replaced() -> Result<()>
+{
+    let mut cluster = Cluster::start(&spec(Engine::RocksDb, 3)).await?;
+    let file = back_up(&cluster, "backup").await?;
+    for index in 0..2 {
+        cluster.member(index).stop().await?;
+        corrupt(cluster.member(index))?;
+        cluster.member(index).launch()?;
+        wait_repaired(&mut cluster, index).await?;
+    }
+    same_hashes(&urls(&cluster)).await?;
+    for index in 0..3 {
+        cluster.member(index).stop().await?;
+    }
+    for index in 0..2 {
+        restore(&cluster, index, &metastore_binary()?, &file, None)?;
+    }
+    cluster.start_members(0..2).await?;
+    cluster.member(2).launch()?;
+    for index in 0..2 {
+        wait_for_log(
+            cluster.member(index),
+            "a member does not belong to this cluster",
+        )
+        .await?;
+    }
+    write(cluster.member(0).client_url(), "key", "restored").await?;
+    same_hashes(&urls(&cluster)[..2]).await.map(drop)
 }
 
 /// Starts three members as kubeadm does: the first one names only itself.

@@ -54,7 +54,7 @@ async fn expect_value(member: &Member, expected: Option<&str>) -> Result<()> {
 }
 
 /// Writes a value, and saves a snapshot with it.
-async fn back_up(cluster: &Cluster, value: &str) -> Result<PathBuf> {
+pub(crate) async fn back_up(cluster: &Cluster, value: &str) -> Result<PathBuf> {
     let (member, file) = (&cluster.members()[0], cluster.directory().join(value));
     write(member, value).await?;
     let arguments = ["--endpoints", member.client_url(), "snapshot", "save"];
@@ -63,7 +63,7 @@ async fn back_up(cluster: &Cluster, value: &str) -> Result<PathBuf> {
 }
 
 /// Restores a member with the flags of its cluster beside its data directory, and replaces `member` by the result.
-fn restore(
+pub(crate) fn restore(
     cluster: &Cluster,
     index: usize,
     binary: &Path,
