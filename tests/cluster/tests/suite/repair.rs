@@ -195,13 +195,7 @@ async fn a_forgotten_member_does_not_remove_restored_ones_whose_ids_it_has_repla
     }
     cluster.start_members(0..2).await?;
     cluster.member(2).launch()?;
-    for index in 0..2 {
-        wait_for_log(
-            cluster.member(index),
-            "a member does not belong to this cluster",
-        )
-        .await?;
-    }
+    ensure!(cluster.member(2).process()?.wait(WAIT).await? == Exit::Code(1));
     write(cluster.member(0).client_url(), "key", "restored").await?;
     same_hashes(&urls(&cluster)[..2]).await.map(drop)
 }

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use metastore_cluster_tests::verify::verify_writes;
 use metastore_harness::released_binary;
+use metastore_history::Writes;
 
 use super::*;
 use crate::corrupt_files::damage::{Damage, used_bytes};
@@ -33,7 +34,13 @@ struct Case<'a> {
 }
 
 /// Returns whether the member has needed a repair; none if the damage does not apply to this kind of file.
-async fn heal(cluster: &mut Cluster, index: usize, case: Case<'_>) -> Result<Option<bool>> {
+/// `writes` are those of all cases in this cluster.
+async fn heal(
+    cluster: &mut Cluster,
+    index: usize,
+    case: Case<'_>,
+    writes: &mut Writes,
+) -> Result<Option<bool>> {
     let (older, all) = (cluster.directory().join("older"), urls(cluster));
     let member = cluster.member(index);
     let directory = member.data_dir().join("member");
@@ -48,7 +55,9 @@ async fn heal(cluster: &mut Cluster, index: usize, case: Case<'_>) -> Result<Opt
         &LoadOptions::light(),
     )?;
     load.progress(10, WAIT).await?;
-    let writes = load.finish().await?;
+    let earlier = std::mem::replace(writes, load.finish().await?);
+    writes.acknowledged.extend(earlier.acknowledged);
+    writes.unknown.extend(earlier.unknown);
     if case.is_running {
         member.pause()?;
     } else {
@@ -69,7 +78,7 @@ async fn heal(cluster: &mut Cluster, index: usize, case: Case<'_>) -> Result<Opt
     }
     cluster.member(index).launch()?;
     wait_healthy(cluster, index).await?;
-    verify_writes(&all, &writes).await?;
+    verify_writes(&all, writes).await?;
     Ok(is_damaged.then_some(cluster.member(index).id() != old_id))
 }
 
@@ -91,6 +100,7 @@ async fn damage_every_file(engine: Engine, size: usize) -> Result<()> {
     settle_table(cluster.member(0)).await?;
     let kinds = kinds_of_files(&cluster.member(0).data_dir().join("member"))?;
     let (mut healed, mut repaired, mut failed, mut index) = (0, 0, 0, 0);
+    let mut writes = Writes::default();
     for kind in kinds.keys() {
         for (damage, is_running) in Damage::ALL
             .into_iter()
@@ -102,7 +112,7 @@ async fn damage_every_file(engine: Engine, size: usize) -> Result<()> {
                 is_running,
             };
             index = (index + 1) % size;
-            match heal(&mut cluster, index, case).await {
+            match heal(&mut cluster, index, case, &mut writes).await {
                 Ok(None) => {}
                 Ok(Some(is_repaired)) => {
                     eprintln!("{engine:?} {size} {case:?}: repaired {is_repaired}");
@@ -113,6 +123,7 @@ async fn damage_every_file(engine: Engine, size: usize) -> Result<()> {
                     eprintln!("{engine:?} {size} {case:?} failed: {error:#}");
                     failed += 1;
                     cluster = Cluster::start(&spec(engine, size)).await?;
+                    writes = Writes::default();
                 }
             }
         }
