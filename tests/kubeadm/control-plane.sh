@@ -10,14 +10,20 @@ CERTIFICATE_KEY="$(printf %064d 1)"
 
 kubectl() { on worker kubectl --kubeconfig=admin.conf --request-timeout=30s "$@"; }
 
-# install_release RELEASE: gives all machines its binaries and images. RELEASE is a version in conda-forge, or a directory.
+# build_release MINOR: compiles the Kubernetes that v<MINOR>/go.mod pins, in about 15 CPU minutes, and prints its directory.
+build_release() {
+  local modules="$root/tests/kubeadm/v$1" cache="$STATE/releases/$1" binary
+  mkdir -p "$cache"
+  for binary in kubeadm kubelet kube-apiserver kube-controller-manager kube-scheduler; do
+    build_go "$modules" "$binary" "k8s.io/kubernetes/cmd/$binary" "$(kubernetes_flags "v$(module_version "$modules" k8s.io/kubernetes)")"
+  done
+  echo "$cache"
+}
+
+# install_release RELEASE: gives all machines its binaries and images. RELEASE is a minor version, or a directory.
 install_release() {
   local directory="$1" name component image
-  if [ ! -d "$directory" ]; then
-    has_conda || die "Kubernetes $1 needs micromamba; or name a directory with its binaries instead of the version"
-    install_conda kubernetes-server "$1"
-    directory="$METASTORE_CACHE/conda/kubernetes-server-$1/bin"
-  fi
+  [ -d "$directory" ] || directory="$(build_release "$1")"
   for name in "${!NUMBER[@]}"; do ln -sf "$(realpath "$directory")"/{kubeadm,kubelet} "$STATE/machines/$name/bin/"; done
   for component in kube-apiserver kube-controller-manager kube-scheduler; do
     image="registry.k8s.io/$component:$(installed_version)"
@@ -31,12 +37,6 @@ installed_version() { on cp1 kubeadm version --output=short; }
 pull() {
   local name
   for name in "${CONTROL_PLANES[@]}"; do on "$name" crictl pull "$1"; done
-}
-
-pack_etcd() {
-  ln -sf "$root/tests/kubeadm/node/etcd.sh" "$IMAGES/etcd"
-  ln -sf "$METASTORE_CACHE/reference/etcd" "$IMAGES/etcd-reference"
-  pack "$ETCD_IMAGE" "$IMAGES"/{etcd,etcd-reference} /bin/bash
 }
 
 # pack_metastore BINARY: creates its image, and the binary of the machines.

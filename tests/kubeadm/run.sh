@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Switches three control-plane nodes of the real kubeadm to MetaStore and back, with the commands of docs/en/control-planes.md.
-# Needs root.
+# Switches three control-plane nodes of the real kubeadm to MetaStore and back, and repairs and restores them, with the commands
+# of docs/en/control-planes.md. Needs root.
 #   tests/kubeadm/run.sh                       runs all steps, and deletes the machines
 #   tests/kubeadm/run.sh STEP...               runs these steps, and keeps the machines until the step `delete`
 #   tests/kubeadm/run.sh on NAME COMMAND...    runs a command on cp1, cp2, cp3 or worker
-#   KUBEADM_FROM, KUBEADM_TO   Kubernetes before and after the upgrade: a version in conda-forge, or a directory with kubeadm,
+#   KUBEADM_FROM, KUBEADM_TO   Kubernetes before and after the upgrade: by default 1.36 and 1.37, or a directory with kubeadm,
 #                              kubelet, kube-apiserver, kube-controller-manager and kube-scheduler
 #   METASTORE_BIN              the metastore binary; built if unset
 set -euo pipefail
 . "$(dirname "$0")/control-plane.sh"
 . "$root/tests/kubeadm/workload.sh"
-STEPS=(build create undo_first switch upgrade rejoin return_to_etcd rollback)
+STEPS=(build create undo_first switch set_variables repair restore upgrade rejoin return_to_etcd rollback recover)
+FROM="${KUBEADM_FROM:-1.36}" TO="${KUBEADM_TO:-1.37}"
 PAGE="$root/docs/en/control-planes.md"
 
 main() {
@@ -29,12 +30,16 @@ main() {
   done
 }
 
-step_build() { pack_metastore "${METASTORE_BIN:-$(make --silent --directory="$root" build)}"; }
+step_build() {
+  local release
+  for release in "$FROM" "$TO"; do [ -d "$release" ] || build_release "$release" >/dev/null; done
+  pack_metastore "${METASTORE_BIN:-$(make --silent --directory="$root" build)}"
+}
 
 step_create() {
   create_machines
-  install_release "${KUBEADM_FROM:-1.33.4}"
-  pack_etcd
+  install_release "$FROM"
+  pack "$ETCD_IMAGE" "$METASTORE_CACHE/reference/etcd"
   create_control_plane "$ETCD_IMAGE"
   start_workload
   verify etcd
@@ -56,8 +61,50 @@ step_switch() {
   verify metastore
 }
 
+# Turns on repairs and backups. The manual does this with `kubectl edit`.
+step_set_variables() {
+  local variables='[{ name: ETCD_AUTO_REPAIR, value: "true" }, { name: ETCD_BACKUP_DIR, value: /var/lib/etcd/backups }]'
+  kubectl get configmap kubeadm-config --namespace=kube-system --output=yaml |
+    sed -E "s|^( {6})local:|&\n\1  extraEnvs: $variables|" | kubectl replace --filename=-
+  upgrade_nodes
+  verify metastore
+}
+
+# Damages the files of the first node, whose flags name no other member.
+step_repair() {
+  local before
+  before="$(member_id cp1)"
+  # shellcheck disable=SC2016 # the machine's shell expands it
+  on cp1 sh -ec 'pkill -STOP -x etcd
+    for file in $(find /var/lib/etcd/ -name CURRENT); do echo damaged >"$file"; done
+    pkill -KILL -x etcd'
+  eventually "cp1 to repair itself" grep -rq 'this member is repaired' "$STATE/log/cp1/pods"
+  [ "$(member_id cp1)" != "$before" ] || die "cp1 has kept its ID"
+  verify metastore
+}
+
+step_restore() {
+  local time uid
+  kubectl create namespace orders
+  uid="$(kubectl create secret generic key --namespace=orders --output=jsonpath='{.metadata.uid}')"
+  wait_for_writes
+  time="$EPOCHSECONDS"
+  eventually "a minute to pass" has_passed "$((time + 60))"
+  kubectl delete namespace orders
+  etcdctl cp1 compact "$(etcdctl cp1 get none --write-out=fields | sed -n 's/"Revision" : //p')"
+
+  manual stop cp1 cp2 cp3
+  restored_time="$(date --utc --date="@$time" +%FT%TZ)" manual select-time cp1
+  copy_saved_state
+  manual restore-time cp1 cp2 cp3
+  undo_writes "$time"
+  manual resume cp1 cp2 cp3
+  verify metastore
+  [ "$(kubectl get secret key --namespace=orders --output=jsonpath='{.metadata.uid}')" = "$uid" ] || die "the Secret is not restored"
+}
+
 step_upgrade() {
-  install_release "${KUBEADM_TO:-1.34.3}"
+  install_release "$TO"
   upgrade_nodes
   verify metastore
 }
@@ -71,27 +118,30 @@ step_rejoin() {
 }
 
 step_return_to_etcd() {
-  local name
   manual stop cp1 cp2 cp3
   manual save cp1
-  for name in cp2 cp3; do cp "$(home_of cp1)"/{final.db,members} "$(home_of "$name")"; done
+  copy_saved_state
   manual restore cp1 cp2 cp3
   manual "etcd-image start" cp1 cp2 cp3
   manual "etcd-image configure" cp1
   verify etcd
 }
 
-# The route that the manual warns of, and its ways out.
+# The route that the manual warns of.
 step_rollback() {
   manual prepare cp1 cp2 cp3
   manual "configure switch" cp1
   expect_store metastore cp1
   balance disable cp1 cp2
   upgrade_configuration 90s >"$(home_of cp2)/upgrade.yaml"
-  on cp2 sh -c "kubeadm upgrade node --config=upgrade.yaml >'$STATE/log/cp2/rollback.log' 2>&1 & echo \$! >kubeadm.pid"
+  on cp2 sh -c "kubeadm upgrade node --config=upgrade.yaml >'$STATE/log/cp2/rollback.log' 2>&1 &"
   eventually "etcd to stop at the fence" grep -rq 'both member and proxy directories exist' "$STATE/log/cp2/pods"
-  on cp2 kill "$(cat "$(home_of cp2)/kubeadm.pid")"
+  on cp2 sh -c 'pkill -x kubeadm || true'
   balance enable cp1 cp2
+}
+
+# The manual's ways out of that.
+step_recover() {
   manual switch cp2
   expect_store metastore cp1 cp2
   wait_for_writes
@@ -106,7 +156,7 @@ step_rollback() {
 
 step_delete() { delete_machines; }
 
-# Does what the rollback of kubeadm 1.35.12, 1.36.8 and 1.37.3 does, with the backup that kubeadm has made.
+# Does what kubeadm does with its backup if the store no longer responds after the rollback. That depends on the kubelet's timing.
 replace_member_by_backup() {
   manual undo "$1"
   eventually "the member to stop" on "$1" sh -c '! pgrep -x etcd'
@@ -115,9 +165,17 @@ replace_member_by_backup() {
     cp -r "$(find /etc/kubernetes/tmp/kubeadm-backup-etcd-* -name member -prune | sort | tail -n 1)" /var/lib/etcd/'
 }
 
+has_passed() { [ "$EPOCHSECONDS" -ge "$1" ]; }
+member_id() { etcdctl "$1" endpoint status | cut -d, -f2; }
+
+copy_saved_state() {
+  local name
+  for name in cp2 cp3; do cp "$(home_of cp1)"/{final.db,members} "$(home_of "$name")"; done
+}
+
 # manual "BLOCK..." NAME...: runs the code blocks that follow the comments `<!-- kubeadm: BLOCK -->`, on one machine after another.
 manual() {
-  local block commands script="" name
+  local block commands script="time=${restored_time:-}"$'\n' name
   for block in variables $1; do
     commands="$(sed -n "/<!-- kubeadm: $block -->/,/\`\`\`\$/p" "$PAGE" | sed '1,2d;$d')"
     [ -n "$commands" ] || die "$PAGE has no block $block"

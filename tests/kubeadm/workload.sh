@@ -2,6 +2,8 @@
 # shellcheck disable=SC2154 # environment.sh sets root
 WRITES="$STATE/log/worker/writer.log"
 CONTAINERS="$STATE/machines/containers"
+# The writes that a restore may undo, and those that it must.
+UNCERTAIN="$STATE/machines/uncertain" UNDONE="$STATE/machines/undone"
 
 start_workload() {
   kubectl create serviceaccount writer
@@ -9,12 +11,19 @@ start_workload() {
   kubectl create deployment workload --image=lab/init:1 --replicas=0
   with worker start writer env --ignore-environment "$root/tests/kubeadm/node/writer.sh" "https://$ENDPOINT" \
     "$(kubectl create token writer --duration=24h)"
-  : >"$CONTAINERS"
+  touch "$CONTAINERS" "$UNCERTAIN" "$UNDONE"
 }
 
-acknowledged_writes() { awk '$2 == 201 { print "configmap/" $3 }' "$WRITES" | sort; }
+writes_since() { awk -v since="$1" '$2 == 201 && $1 >= since { print "configmap/" $3 }' "$WRITES" | sort; }
+acknowledged_writes() { writes_since 0 | comm -23 - "$UNCERTAIN"; }
 has_more_writes() { [ "$(acknowledged_writes | wc -l)" -gt "$1" ]; }
 wait_for_writes() { eventually "new writes" has_more_writes "$(($(acknowledged_writes | wc -l) + 5))"; }
+
+# undo_writes TIME: expects the writes so far to end at this Unix time. A request takes up to five seconds.
+undo_writes() {
+  writes_since "$(($1 - 1))" >"$UNCERTAIN"
+  writes_since "$(($1 + 6))" >"$UNDONE"
+}
 
 # Checks that writes succeed, and that the API server of each node has all acknowledged ones.
 verify_writes() {
@@ -25,6 +34,7 @@ verify_writes() {
     stored="$(kubectl --server="https://$NETWORK.${NUMBER[$name]}:6443" get configmaps --output=name | sort)"
     lost="$(comm -23 <(echo "$acknowledged") <(echo "$stored"))"
     [ -z "$lost" ] || die "$name lacks acknowledged writes: $lost"
+    [ -z "$(comm -12 "$UNDONE" - <<<"$stored")" ] || die "$name has writes from after the restored time"
   done
 }
 
