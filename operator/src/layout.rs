@@ -3,35 +3,37 @@
 use std::path::{Path, PathBuf};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
-/// Methods of `kube::Api` that write.
-const WRITES: [&str; 7] = [
-    ".patch(",
-    ".patch_status(",
+/// Beginnings of the methods of `kube::Api` that write.
+const WRITES: [&str; 8] = [
+    ".patch",
     ".create(",
+    ".create_",
     ".delete(",
+    ".delete_",
     ".replace(",
-    ".replace_status(",
+    ".replace_",
     ".evict(",
 ];
 
 /// Returns the source files of a module, without the tests at their ends.
 fn sources(path: &Path, files: &mut Vec<(PathBuf, String)>) {
-    for entry in std::fs::read_dir(path).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            sources(&path, files);
-        } else if !path.ends_with("layout.rs") && !path.ends_with("tests.rs") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
-            files.push((path, code.to_owned()));
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path).unwrap() {
+            sources(&entry.unwrap().path(), files);
         }
+    } else if !path.ends_with("tests.rs") {
+        let text = std::fs::read_to_string(path).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
+        files.push((path.to_owned(), code.to_owned()));
     }
 }
 
 #[test]
 fn what_observes_does_not_write() {
     let mut files = Vec::new();
-    sources(&Path::new(SOURCES).join("observe"), &mut files);
+    for module in ["observe", "observe.rs"] {
+        sources(&Path::new(SOURCES).join(module), &mut files);
+    }
     assert!(files.len() > 10);
     for (path, code) in files {
         let written = WRITES.iter().find(|write| code.contains(**write));

@@ -17,6 +17,7 @@ const DURATION_SECONDS: u16 = 15;
 /// Time after the start of the last successful renewal at which the holder gives up. Other operators wait for the whole
 /// duration from that start, so two operators never run at the same time.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
+const _: () = assert!(RENEW_DEADLINE.as_secs() + 5 <= DURATION_SECONDS as u64);
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 pub(crate) struct Election {
@@ -249,9 +250,6 @@ mod tests {
                 "unresponsive: {is_unresponsive}"
             );
         }
-        assert!(
-            RENEW_DEADLINE + Duration::from_secs(5) <= Duration::from_secs(DURATION_SECONDS.into())
-        );
     }
 
     #[tokio::test(start_paused = true)]

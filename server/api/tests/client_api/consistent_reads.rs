@@ -1,5 +1,7 @@
 //! Sends the requests of kube-apiserver's consistent reads. The rules for early notifications are tested in the crate `watch`.
 
+use std::time::Duration;
+
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::watch_client::WatchClient;
 use metastore_proto::etcdserverpb::watch_request::RequestUnion;
@@ -17,6 +19,8 @@ use crate::fixture::TestServer;
 const PODS: &str = "/registry/pods";
 const POD: &str = "/registry/pods/default/a";
 const LEASE: &str = "/registry/leases/kube-node-lease/a";
+/// Far less than the interval of periodic notifications, which would hide a missing one.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The client of one resource, whose ranges and watch share a connection.
 struct Cache {
@@ -63,7 +67,8 @@ impl Cache {
     }
 
     async fn next(&mut self) -> WatchResponse {
-        let response = self.responses.message().await.expect("no error");
+        let response = tokio::time::timeout(TIMEOUT, self.responses.message()).await;
+        let response = response.expect("a response").expect("no error");
         response.expect("the stream is open")
     }
 

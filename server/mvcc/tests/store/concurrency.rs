@@ -93,7 +93,8 @@ fn read(store: &Store, random: &mut SmallRng) -> Result<(), Error> {
     Ok(())
 }
 
-fn run(options: Options) {
+/// Writes until at least `min_compacted_reads` reads have met a compaction.
+fn run(options: Options, min_compacted_reads: u64) {
     let directory = tempfile::tempdir().unwrap();
     let (store, mut writer) = open_store(&directory, options);
     let stop = Arc::new(AtomicBool::new(false));
@@ -131,7 +132,11 @@ fn run(options: Options) {
         .collect();
     // On a busy machine the readers may need longer than the transactions.
     let deadline = Instant::now() + TIMEOUT;
-    let needs_reads = || reads.load(Ordering::Relaxed) <= 10 && Instant::now() < deadline;
+    let has_enough_reads = || {
+        reads.load(Ordering::Relaxed) > 10
+            && compacted_reads.load(Ordering::Relaxed) >= min_compacted_reads
+    };
+    let needs_reads = || !has_enough_reads() && Instant::now() < deadline;
     for revision in (3..).take_while(|revision| *revision < TRANSACTIONS || needs_reads()) {
         write(&mut writer, revision);
         if revision % 50 == 0 {
@@ -142,27 +147,29 @@ fn run(options: Options) {
     for reader in readers {
         reader.join().unwrap();
     }
-    assert!(reads.load(Ordering::Relaxed) > 10);
+    assert!(has_enough_reads(), "{reads:?}, {compacted_reads:?}");
 }
 
 #[test]
 fn concurrent_readers_see_one_revision() {
-    run(Options {
+    let options = Options {
         recent_bytes: 100_000,
         value_cache_bytes: 10_000,
         persist_delay: Duration::from_millis(1),
         ..Options::default()
-    });
+    };
+    run(options, 0);
 }
 
 #[test]
 fn reads_fail_instead_of_returning_compacted_data() {
-    run(Options {
+    let options = Options {
         recent_bytes: 0,
         value_cache_bytes: 0,
         persist_delay: Duration::ZERO,
         compaction_pause: Duration::ZERO,
         pin_timeout: Duration::ZERO,
         ..Options::default()
-    });
+    };
+    run(options, 1);
 }
