@@ -3,7 +3,7 @@
 //! ```text
 //! <data-dir>/member/metastore           the data directory of MetaStore, complete
 //! <data-dir>/member/metastore.imported  empty; prevents a second import if that directory is deleted
-//! <data-dir>/metastore                  a placeholder for earlier versions, which have the directory here
+//! <data-dir>/metastore                  a placeholder for earlier versions, which have the directory here: a link, or a file
 //! <data-dir>/metastore.imported         the mark of earlier versions
 //! <data-dir>/proxy                      the fence that stays if `member` is replaced
 //! ```
@@ -32,7 +32,6 @@ pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
 ";
-const PLACEHOLDER_TEXT: &str = "The data is in member/metastore. This file keeps early versions of MetaStore from importing etcd's data again.\n";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
@@ -134,17 +133,13 @@ impl Layout {
         Ok(&self.inside)
     }
 
-    /// Creates the placeholder, without which an earlier version would import etcd's files again. Where such a version has run,
-    /// it is a link, so that a rollback finds the data. Elsewhere it is a file, because `kubeadm upgrade` cannot copy the link.
+    /// Creates the link, without which an earlier version would import etcd's files again. A file in its place stays: it makes
+    /// such a version fail, and `kubeadm upgrade` can copy it.
     pub(crate) fn create_placeholder(&self) -> io::Result<()> {
         if self.outside.is_symlink() || self.outside.is_file() {
             return Ok(());
         }
-        if self.has_earlier_mark() {
-            symlink(LINK_TARGET, &self.outside)?;
-        } else {
-            fs::write(&self.outside, PLACEHOLDER_TEXT)?;
-        }
+        symlink(LINK_TARGET, &self.outside)?;
         File::open(&self.data_dir)?.sync_all()
     }
 

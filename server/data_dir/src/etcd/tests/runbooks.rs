@@ -11,7 +11,7 @@ fn imported(root: &TempDir, is_earlier: bool) -> Location {
     let location = etcd(root);
     start(&location);
     let path = |name: &str| location.directory.join(name);
-    fs::write(path("member/metastore/written"), "").expect("written");
+    fs::write(path("metastore/written"), "").expect("written through the link");
     if is_earlier {
         stores(&location).files.remove_fence().expect("deleted");
         fs::remove_file(path("proxy")).expect("deleted");
@@ -30,24 +30,13 @@ fn continues(location: &Location) -> Option<bool> {
         directory.start().expect("started");
         assert!(stores(location).facts.has_outer_fence);
     }
-    Some(directory.location().directory.join("written").exists())
-}
-
-#[test]
-fn only_the_import_of_an_earlier_version_gets_a_link() {
-    for is_earlier in [false, true] {
-        let root = tempfile::tempdir().expect("a directory");
-        let location = imported(&root, is_earlier);
-        assert_eq!(continues(&location), Some(true));
-        let placeholder = location.directory.join("metastore");
-        assert_eq!(placeholder.join("written").exists(), is_earlier);
-        assert_eq!(placeholder.is_file(), !is_earlier);
-
-        // An administrator deletes the link for `kubeadm upgrade`.
-        fs::remove_file(&placeholder).expect("deleted");
-        assert_eq!(continues(&location), Some(true));
-        assert!(placeholder.is_file());
-    }
+    let has_writes = directory.location().directory.join("written").exists();
+    // Earlier versions look for the data here.
+    assert_eq!(
+        location.directory.join("metastore/written").exists(),
+        has_writes
+    );
+    Some(has_writes)
 }
 
 #[test]
@@ -104,10 +93,23 @@ fn an_earlier_import_does_not_return_after_member_was_replaced_by_one_of_metasto
 }
 
 #[test]
+fn a_file_in_place_of_the_link_stays_until_member_is_deleted() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, false);
+    let placeholder = location.directory.join("metastore");
+    fs::remove_file(&placeholder).expect("deleted");
+    fs::write(&placeholder, "").expect("written");
+    start(&location);
+    assert!(placeholder.is_file());
+    fs::remove_dir_all(location.directory.join("member")).expect("deleted");
+    assert_eq!(continues(&location), None);
+    assert_eq!(names(&location.directory).expect("read"), [""; 0]);
+}
+
+#[test]
 fn a_copy_that_has_followed_the_link_is_rejected() {
     let root = tempfile::tempdir().expect("a directory");
-    let mut location = imported(&root, true);
-    start(&location);
+    let mut location = imported(&root, false);
     location.directory = copy(&location.directory, "--dereference");
     assert!(import_error(&location).contains("both hold data"));
 }
