@@ -1,7 +1,7 @@
 # `make help` lists the targets: it prints the comments that begin with `##`.
 
 CARGO := scripts/cargo.sh
-E2E_CASES := tls:: nodes::members::a_dead_leader scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
+E2E_CASES := tls:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
 	quorum_recovery:: charts::the_
 CONFORMANCE_ROCKSDB := METASTORE_TARGETS=rocksdb METASTORE_SIZES=1 tests/conformance/run.sh
 # These cases need user namespaces, which some systems allow only to root.
