@@ -3,7 +3,7 @@
 //! ```text
 //! <data-dir>/member/metastore           the data directory of MetaStore, complete
 //! <data-dir>/member/metastore.imported  empty; prevents a second import if that directory is deleted
-//! <data-dir>/metastore                  a placeholder for earlier versions, which have the directory here: a link, or a file
+//! <data-dir>/metastore                  a placeholder for earlier versions, which have the directory here: a link, or an empty file
 //! <data-dir>/metastore.imported         the mark of earlier versions
 //! <data-dir>/proxy                      the fence that stays if `member` is replaced
 //! ```
@@ -64,7 +64,8 @@ impl Layout {
     }
 
     pub(crate) fn has_placeholder(&self) -> bool {
-        self.outside.is_file()
+        // A file with content is a user's, and must not be deleted as a leftover.
+        fs::metadata(&self.outside).is_ok_and(|file| file.is_file() && file.len() == 0)
             || fs::read_link(&self.outside).is_ok_and(|target| target == Path::new(LINK_TARGET))
     }
 
