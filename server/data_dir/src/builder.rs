@@ -254,9 +254,15 @@ fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
                 || log.as_ref().is_some_and(|log| *log == directory.join(name))
         })
     });
+    // A user who deletes the whole directory instead would lose the backups in it.
+    let advice = if directory.join("member").exists() {
+        ": stop the member, and move only its folder `member` out of that directory"
+    } else {
+        ""
+    };
     ensure!(
         empty,
-        "data-dir {directory:?} not empty or could not be read"
+        "data-dir {directory:?} not empty or could not be read{advice}"
     );
     Ok(())
 }

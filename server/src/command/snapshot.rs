@@ -168,6 +168,7 @@ impl Restore {
             );
             return backups::select(path, target, self.bump_revision, seen, progress);
         }
+        reject_directory(path)?;
         let by = self.bump_revision.filter(|by| *by > 0);
         Ok(Recovery {
             snapshot: path.clone(),
@@ -223,7 +224,18 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Rejects a directory without backups, which is usually the data directory around them.
+fn reject_directory(path: &Path) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !path.is_dir(),
+        "{} is a directory without backups: name a snapshot file, or the --backup-dir of a member",
+        path.display()
+    );
+    Ok(())
+}
+
 fn status(path: &Path) -> anyhow::Result<Status> {
+    reject_directory(path)?;
     let progress = ProgressPrinter::install()?;
     let reading = progress.file_read_callback(path);
     let source = snapshot_file::open(path, Integrity::IfPresent, &reading)?;

@@ -117,6 +117,10 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
         ensure!(entry?.metadata()?.permissions().mode() & 0o077 == 0);
     }
 
+    let data = cluster.member(0).data_dir().to_owned();
+    expect_error(snapshot(&data, "status DIR"), "without backups")?;
+    let over_the_member = format!("restore DIR --data-dir={}", data.display());
+    expect_error(snapshot(&backups, &over_the_member), "only its folder")?;
     restore(cluster.member(0), " --bump-revision=0")?;
     cluster.member(0).start().await?;
     ensure!(same_hashes(&urls).await?.hash == before.hash);

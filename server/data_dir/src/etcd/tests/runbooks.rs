@@ -107,6 +107,19 @@ fn a_file_in_place_of_the_link_stays_until_member_is_deleted() {
 }
 
 #[test]
+fn a_file_with_content_in_place_of_the_link_is_never_deleted() {
+    let root = tempfile::tempdir().expect("a directory");
+    let location = imported(&root, false);
+    let file = location.directory.join("metastore");
+    fs::remove_file(&file).expect("deleted");
+    fs::write(&file, "notes").expect("written");
+    start(&location);
+    fs::remove_dir_all(location.directory.join("member")).expect("deleted");
+    assert_eq!(continues(&location), None);
+    assert_eq!(fs::read_to_string(file).expect("read"), "notes");
+}
+
+#[test]
 fn a_copy_that_has_followed_the_link_is_rejected() {
     let root = tempfile::tempdir().expect("a directory");
     let mut location = imported(&root, false);
