@@ -112,7 +112,9 @@ pack_images() {
   local images="$scratch/images" version binary companions=("$CARGO_TARGET_DIR"/debug/metastore-{volume,archive})
   version="$(sed -n 's/^appVersion: //p' "$root/charts/metastore-operator/Chart.yaml")"
   pack() { "$here/lab/pack.sh" "$images/$1.tar" "$2" "${@:3}"; }
-  pack members "metastore:$version" "$METASTORE_BIN" "${companions[@]}"
+  # The image keeps the names of the files, and METASTORE_BIN can have any.
+  ln -s "$(realpath "$METASTORE_BIN")" "$scratch/metastore"
+  pack members "metastore:$version" "$scratch/metastore" "${companions[@]}"
   E2E_NEXT_VERSION="$(next_version "$version")"
   export E2E_NEXT_VERSION
   "$here/lab/members.sh" "$images" "$version" "$E2E_NEXT_VERSION" "$METASTORE_BIN" "${companions[@]}"

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::address::Address;
 use crate::checks::metrics;
@@ -172,9 +172,7 @@ impl Member {
                 .map_or_else(Cause::of, |_| Some(Cause::Rejected))
         };
         let serve = |routes| async move {
-            let stop = CancellationToken::new();
-            let _open = stop.clone().drop_guard();
-            serve_members(network, self.address, routes, Handle::current(), stop);
+            let _connections = serve_members(network, self.address, routes, Handle::current());
             std::future::pending().await
         };
         match repairer.run(member, cause_of, serve).await? {
@@ -208,13 +206,8 @@ impl Member {
         if let Some(repairer) = repairer {
             routes = routes.merge(repairer.attach(&node));
         }
-        serve_members(
-            network,
-            self.address,
-            routes,
-            node.peer_runtime().clone(),
-            CancellationToken::new(),
-        );
+        let runtime = node.peer_runtime().clone();
+        let _connections = serve_members(network, self.address, routes, runtime);
         let serve = async {
             node.wait_ready(&name, &client_urls).await;
             self.serve(network, &node, config).await
@@ -268,14 +261,15 @@ fn use_stored_identity(options: &mut Options, directory: &Path) -> Result<()> {
     Ok(identity.save(directory)?)
 }
 
-/// Serves connections of other members until `stop`.
+/// Serves connections of other members. Dropping the guard closes them, as the binary does when its member ends.
 fn serve_members(
     network: &Network,
     address: Address,
     routes: Router,
     runtime: Handle,
-    stop: CancellationToken,
-) {
+) -> DropGuard {
+    let stop = CancellationToken::new();
+    let guard = stop.clone().drop_guard();
     let accept = move |stream: Stream| {
         let service = TowerToHyperService::new(routes.clone());
         let stop = stop.clone();
@@ -288,6 +282,7 @@ fn serve_members(
         });
     };
     network.listen(&peer_url(address), address, Arc::new(accept));
+    guard
 }
 
 /// Serves connections of clients on the current runtime.

@@ -70,6 +70,8 @@ fn lost_data() {
 fn repairs() {
     simulate(1, 3, 2, "repair:25");
     simulate(2, 5, 2, "repair:10");
+    // The leader has a connection to a member that then finds its files rolled back.
+    simulate(21, 3, 2, "repair:2");
 }
 
 #[test]
