@@ -16,6 +16,7 @@ Examples:
   kubectl metastore backup orders                   to the destination of its schedule
   kubectl metastore recover orders orders-2         shows what would be lost; --yes recovers the cluster
   kubectl metastore restore orders monday --yes
+  kubectl metastore restore orders monday --until all --yes
   kubectl metastore restore orders monday --until 2026-12-18T09:59:00Z --yes
   kubectl metastore restore orders s3://backups/orders --secret backups --newest --yes
   kubectl metastore approve orders

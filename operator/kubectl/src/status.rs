@@ -104,7 +104,9 @@ fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> String {
         ("at work", operation),
     ];
     let summary = summary.map(|(name, value)| vec![name.to_owned(), or_dash(value)]);
-    let members = status.members.iter().map(|member| row(member, now));
+    let has_quorum = ConditionType::Available.is_true_in(&status.conditions) != Some(false);
+    let members = status.members.iter();
+    let members = members.map(|member| row(member, has_quorum, now));
     let conditions = status.conditions.iter().map(|condition| {
         let since = age(Some(&condition.last_transition_time), now);
         let fields = [
@@ -176,11 +178,13 @@ fn is_alarm(condition: &Condition) -> bool {
     condition.type_ == ConditionType::Degraded.name() && alarms.contains(&condition.reason.as_str())
 }
 
-fn row(member: &MemberStatus, now: Timestamp) -> Vec<String> {
+fn row(member: &MemberStatus, has_quorum: bool, now: Timestamp) -> Vec<String> {
+    // Without a quorum, the status has no role for a member that runs, either.
+    let no_role = if has_quorum { "unreachable" } else { "unknown" };
     let role = member.role.map(|role| format!("{role:?}"));
     vec![
         member.name.clone(),
-        role.unwrap_or_else(|| "unreachable".into()),
+        role.unwrap_or_else(|| no_role.into()),
         or_dash(member.version.clone()),
         or_dash(member.db_size_bytes.map(size)),
         or_dash(member.lag.map(|entries| entries.to_string())),
@@ -290,9 +294,9 @@ mod tests {
             alarm       NOSPACE
             at work     for 45s: The data has reached the quota, so writes are rejected.
 
-            MEMBER     ROLE          VERSION   SIZE       BEHIND   DEFRAGMENTED   NODE       ZONE
-            orders-0   Leader        1.0.0     24.1 MiB   0        2h             worker-7   north
-            orders-1   unreachable   1.0.0     -          -        -              -          -
+            MEMBER     ROLE      VERSION   SIZE       BEHIND   DEFRAGMENTED   NODE       ZONE
+            orders-0   Leader    1.0.0     24.1 MiB   0        2h             worker-7   north
+            orders-1   unknown   1.0.0     -          -        -              -          -
 
             CONDITION     STATUS   SINCE   MESSAGE
             Available     False    3d      no quorum of members answers
@@ -307,6 +311,16 @@ mod tests {
             &orders,
             "2026-12-04T03:00:00Z".parse().unwrap(),
         ));
+    }
+
+    #[test]
+    fn beside_a_quorum_a_member_without_a_role_is_unreachable() {
+        let orders = cluster(json!({
+            "members": [{ "name": "orders-1" }],
+            "conditions": [condition("Available", "True", "AsWanted", "2 of 3 serve")],
+        }));
+        let text = format_cluster(&orders, Timestamp::UNIX_EPOCH);
+        assert!(text.contains("orders-1   unreachable"), "{text}");
     }
 
     #[test]

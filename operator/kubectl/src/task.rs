@@ -86,7 +86,7 @@ pub(crate) enum TaskCommand {
         /// Like --newest, but ignore backups that were taken after a time such as 2026-12-18T09:59:00Z.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         before: Option<Time>,
-        /// Also restore changes since the backup, up to a time such as 2026-12-18T09:59:00Z or to a revision.
+        /// Also restore changes since the backup: `all`, or up to a time such as 2026-12-18T09:59:00Z or to a revision.
         #[arg(long, value_name = "MOMENT", value_parser = parse_recovery_target)]
         until: Option<RecoveryTarget>,
         /// Replace all data. The cluster is unavailable meanwhile.
@@ -260,6 +260,9 @@ fn parse_time(text: &str) -> anyhow::Result<Time> {
 
 /// Parses a time with its zone, or a revision.
 fn parse_recovery_target(text: &str) -> anyhow::Result<RecoveryTarget> {
+    if text == "all" {
+        return Ok(RecoveryTarget::default());
+    }
     if let Ok(revision) = text.parse::<i64>() {
         return Ok(RecoveryTarget {
             time: None,
@@ -267,7 +270,8 @@ fn parse_recovery_target(text: &str) -> anyhow::Result<RecoveryTarget> {
         });
     }
     let time = text.parse::<Timestamp>().ok();
-    let time = time.context("neither a revision nor a time such as 2026-12-18T09:59:00Z")?;
+    let time =
+        time.context("neither `all`, nor a revision, nor a time such as 2026-12-18T09:59:00Z")?;
     Ok(RecoveryTarget {
         time: Some(Time(time)),
         revision: None,
@@ -440,10 +444,12 @@ mod tests {
             &[
                 "restore orders monday --until 2026-12-18T11:59:00+02:00 --yes",
                 "restore orders monday --until 81234 --yes",
+                "restore orders monday --until all --yes",
             ],
             expect![[r#"
                 {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"time":"2026-12-18T09:59:00Z"}}}}
-                {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"revision":81234}}}}"#]],
+                {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{"revision":81234}}}}
+                {"restore":{"confirm":"6f1c","source":{"backupName":"monday","revisionBump":1000000000,"until":{}}}}"#]],
         );
         // A time without a zone is ambiguous.
         for text in ["monday", "2026-12-18T09:59:00"] {

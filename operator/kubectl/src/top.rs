@@ -82,7 +82,8 @@ pub(crate) async fn run_top(
             Some(_) => "with the common name of the members' certificate",
             None => "with the name of the cluster",
         };
-        message += &format!("; if that asks for the role root, give it to a MetaStoreUser {user}");
+        message +=
+            &format!("; with authentication, it needs a MetaStoreUser {user} and the role root");
     }
     bail!(message)
 }

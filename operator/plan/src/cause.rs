@@ -1,6 +1,7 @@
 //! Why members do not run: the first cause that Kubernetes or a member reports, and what the user can do about it. A cause
 //! changes the reason and the message of a wait, never a step.
 
+use crate::members::recovery::is_quorum_lost;
 use crate::members::stranded::{Stranded, delete_command, replace_command, stranded_members};
 use crate::rollout::was_removed;
 use crate::{ObservedCluster, Ordinal, Plan, Pod, PodProblem, Reason, Step};
@@ -72,9 +73,23 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
             .or_else(|| Some(problem.describe(&observed.name_of(*ordinal))))
     };
     let mut stranded = stranded_members(observed).filter(|stranded| !stranded.is_misplaced());
-    wrong_domain(observed)
+    let (reason, message) = wrong_domain(observed)
         .or_else(|| stranded.next().map(Stranded::describe))
-        .or_else(|| pods.find_map(describe))
+        .or_else(|| pods.find_map(describe))?;
+    Some((reason, format!("{}{message}", quorum_advice(observed))))
+}
+
+/// Returns the text that precedes a cause whose remedy may not bring the cluster back.
+fn quorum_advice(observed: &ObservedCluster) -> &'static str {
+    if observed.task.is_some() {
+        ""
+    } else if is_quorum_lost(observed) {
+        "the quorum is lost, so first follow the condition QuorumLost; "
+    } else if observed.members.is_none() && observed.pods.values().any(|pod| pod.is_node_down) {
+        "the cluster has no quorum, so also read the condition QuorumLost; "
+    } else {
+        ""
+    }
 }
 
 /// Describes a pending member that has a volume. Another node does not help if that is bound to a node or zone.

@@ -171,6 +171,8 @@ pub fn recovery_blocker(observed: &ObservedCluster, survivor: Ordinal) -> Option
     let has_data = with_data(observed).any(|ordinal| ordinal == survivor);
     if observed.record.survivor.is_some() {
         Some("the cluster is already being recovered".into())
+    } else if !observed.record.members.contains(&survivor) {
+        Some(format!("{name} is not a member"))
     } else if !is_quorum_lost(observed) {
         let message = "enough members have data for a quorum, or may have: if a volume is permanently lost, delete its claim and \
             pod first, so that the next pod gets an empty one";

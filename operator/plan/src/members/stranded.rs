@@ -73,11 +73,12 @@ pub(crate) fn replace_command(observed: &ObservedCluster, ordinal: Ordinal) -> O
     })
 }
 
-/// Returns the command after which the next pod of an ordinal gets an empty volume.
+/// Returns the command after which the next pod of an ordinal gets an empty volume. It must not wait, because a pod on a dead node does
+/// not terminate.
 pub(crate) fn delete_command(observed: &ObservedCluster, ordinal: Ordinal) -> String {
     let name = observed.name_of(ordinal);
     format!(
-        "kubectl delete pvc/data-{name} pod/{name} -n {}",
+        "kubectl delete pvc/data-{name} pod/{name} -n {} --wait=false",
         observed.cluster.namespace
     )
 }

@@ -1,26 +1,33 @@
 //! What a user can do about a pod that cannot terminate because its node is unreachable.
 
-use crate::observed::is_data_being_replaced;
-use crate::{ObservedCluster, Pod, TaskPriority};
+use std::collections::BTreeSet;
 
-pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<String> {
-    let mut pods = observed.pods.iter();
+use crate::observed::is_data_being_replaced;
+use crate::{ObservedCluster, Ordinal, Pod, TaskPriority};
+
+/// Returns the pods that have to terminate and cannot, with their nodes.
+fn stuck_pods(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal, &str)> {
     let is_unfenced = |pod: &Pod| observed.fenced.as_ref() != Some(&pod.uid);
     // Without a quorum, a recovery or a restore will have to stop all pods.
     let must_stop = observed.members.is_none() || is_data_being_replaced(observed);
-    let (ordinal, node) = pods.find_map(|(ordinal, pod)| {
+    observed.pods.iter().filter_map(move |(ordinal, pod)| {
         let down = pod.node.as_ref().filter(|_| pod.is_node_down && must_stop);
-        let node = pod
-            .unreachable_node
-            .as_ref()
-            .or(down)
-            .filter(|_| is_unfenced(pod))?;
-        Some((*ordinal, node))
-    })?;
+        let node = pod.unreachable_node.as_ref().or(down)?;
+        is_unfenced(pod).then_some((*ordinal, node.as_str()))
+    })
+}
+
+fn taint_command(node: &str) -> String {
+    format!("`kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`")
+}
+
+pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<String> {
+    let (ordinal, node) = stuck_pods(observed).next()?;
     let mut message = format!(
-        "the unreachable node {node} prevents the pod of {} from terminating. If the node is permanently shut down, `kubectl taint \
-         node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume",
+        "the unreachable node {node} prevents the pod of {} from terminating. If the node is permanently shut down, {} deletes the \
+         pod and releases its volume",
         observed.name_of(ordinal),
+        taint_command(node),
     );
     // A task for a removed member would fail, and one behind a task that waits for this pod would never start.
     let can_start = observed
@@ -31,6 +38,10 @@ pub(crate) fn unreachable_node_message(observed: &ObservedCluster) -> Option<Str
         message += &format!(
             ", and a MetaStoreTask with `replaceMember: {{ordinal: {ordinal}, fenced: true}}` creates a new member"
         );
+    }
+    let others: BTreeSet<_> = stuck_pods(observed).map(|(_, other)| other).collect();
+    for other in others.into_iter().filter(|other| *other != node) {
+        message += &format!("; likewise for {other}, {}", taint_command(other));
     }
     Some(message)
 }

@@ -11,6 +11,7 @@ use crate::members::recovery::{
     is_quorum_lost, is_quorum_possibly_lost, lost_members, members_with_unknown_volume,
     most_up_to_date, no_survivor_advice, uncertain_survivor_reason, with_data,
 };
+use crate::members::stranded::delete_command;
 use crate::members::unreachable_node::append_unreachable_node;
 use crate::members::zones;
 use crate::quorum::quorum_size;
@@ -18,7 +19,7 @@ use crate::rollout::rejected_change;
 use crate::status::details::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;
 use crate::{
-    ConditionUpdate, Health, ObservedCluster, Plan, PlanInput, Pod, Reason, Step,
+    ConditionUpdate, Health, ObservedCluster, Ordinal, Plan, PlanInput, Pod, Reason, Step,
     low_limit_message, reason_details, volumes,
 };
 
@@ -205,13 +206,15 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
     let solution = match most_up_to_date(observed, with_data(observed)) {
         None => no_survivor_advice(observed),
         Some(survivor) => format!(
-            "{}unless it has restarted since, {} can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from \
-             it, create a MetaStoreTask with `recoverQuorum: {{survivor: {survivor}, confirm: {}}}`; add `dryRun: true` to see \
-             first what would be lost",
+            "{}unless it has restarted since, {name} can still provide a snapshot (`etcdctl snapshot save`); `kubectl metastore \
+             recover {} {name} -n {}` shows what a recovery from it would lose; to recover, add `--yes`, or create a MetaStoreTask with \
+             `recoverQuorum: {{survivor: {survivor}, confirm: {}}}`",
             uncertain_survivor_reason(observed)
                 .map_or_else(String::new, |uncertainty| format!("{uncertainty}; ")),
-            observed.name_of(survivor),
+            observed.cluster.name,
+            observed.cluster.namespace,
             observed.cluster.uid,
+            name = observed.name_of(survivor),
         ),
     };
     let state = match members_with_corrupt_data(observed).next() {
@@ -239,8 +242,8 @@ fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     let solution = match survivor {
         None => no_survivor_advice(observed),
         Some(survivor) => {
-            let delete = |name: &String| format!("`kubectl delete pvc/data-{name} pod/{name}`");
-            let commands: Vec<_> = names.iter().map(delete).collect();
+            let delete = |ordinal: &Ordinal| format!("`{}`", delete_command(observed, *ordinal));
+            let commands: Vec<_> = unknown.iter().map(delete).collect();
             format!(
                 "If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: {}. When most \
                  volumes are lost, this condition describes how to recover the cluster from {}",

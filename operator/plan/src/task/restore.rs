@@ -44,7 +44,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
             in_progress("members restart on the restored data", Vec::new())
         }
         Ordering::Equal => State::succeeded(format!(
-            "{cluster} uses the restored data{}; the former data remains as data.before-{incarnation} on each volume{}",
+            "{cluster} uses the restored data{}; the former data remains as data.before-{incarnation} on each volume that had it{}",
             selected_backup(observed, " of "),
             skipped_files_note(observed),
         )),
@@ -93,7 +93,7 @@ fn selected_backup(observed: &ObservedCluster, prefix: &str) -> String {
 
 fn trial_running(observed: &ObservedCluster, steps: Vec<Plan>) -> State {
     let message = format!(
-        "a Job tests whether the backup{} can be restored; the cluster remains available",
+        "a Job tests whether the backup{} can be restored; no member is stopped for that",
         selected_backup(observed, " "),
     );
     in_progress(&message, steps)

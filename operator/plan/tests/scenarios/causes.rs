@@ -24,6 +24,24 @@ fn check(observed: &ObservedCluster, types: &[ConditionType], expected: Expect) 
 }
 
 #[test]
+fn without_a_quorum_a_cause_refers_to_the_condition_with_the_remedy() {
+    for (members, advice) in [
+        (
+            "0 unknown unschedulable unbound; 1 unready; 2 unknown unschedulable unbound",
+            "the quorum is lost, so first follow the condition QuorumLost; no node can run orders-0",
+        ),
+        (
+            "0 unready node-down remote on=a1; 1 unready; 2 unready node-down remote on=a2",
+            "the cluster has no quorum, so also read the condition QuorumLost; the node a1",
+        ),
+    ] {
+        let observed = observed(&format!("replicas 3 bootstrapped no-quorum; {members}"));
+        let message = find_condition(&observed, ConditionType::Progressing).message;
+        assert!(message.starts_with(advice), "{message}");
+    }
+}
+
+#[test]
 fn a_new_cluster_names_the_problem_of_its_first_pod() {
     let problems = [
         PodProblem::Unschedulable("0/3 nodes are available".into()),

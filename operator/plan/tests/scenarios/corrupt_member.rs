@@ -70,7 +70,7 @@ fn corrupt_data_on_most_members_count_as_a_lost_quorum_and_are_kept() {
     );
     check(&text(0), expect!["(NoQuorum)"]);
     expect![
-        "the volumes of orders-0, orders-1 are lost or corrupt: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-2 can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from it, create a MetaStoreTask with `recoverQuorum: {survivor: 2, confirm: 6f1c}`; add `dryRun: true` to see first what would be lost"
+        "the volumes of orders-0, orders-1 are lost or corrupt: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-2 can still provide a snapshot (`etcdctl snapshot save`); `kubectl metastore recover orders orders-2 -n shop` shows what a recovery from it would lose; to recover, add `--yes`, or create a MetaStoreTask with `recoverQuorum: {survivor: 2, confirm: 6f1c}`"
     ]
     .assert_eq(&find_condition(&observed(&text(0)), ConditionType::QuorumLost).message);
 }

@@ -102,7 +102,7 @@ fn only_an_intact_member_is_a_survivor() {
         .map(|(ordinal, index)| (ordinal, LastLogId { term: 2, index }))
         .into();
     check_observed(&observed, expect!["(NoQuorum)"]);
-    expect!["Some(true) VolumeLost: the volumes of orders-0, orders-1, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-4 can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from it, create a MetaStoreTask with `recoverQuorum: {survivor: 4, confirm: 6f1c}`; add `dryRun: true` to see first what would be lost; the files of orders-3 are damaged; the files of orders-2 are gone, and only until its pod restarts does such a member provide a snapshot (`etcdctl snapshot save`): no member is replaced without a quorum and an intact member; if none is intact, restore a backup"].assert_eq(&summary(&find_condition(
+    expect!["Some(true) VolumeLost: the volumes of orders-0, orders-1, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-4 can still provide a snapshot (`etcdctl snapshot save`); `kubectl metastore recover orders orders-4 -n shop` shows what a recovery from it would lose; to recover, add `--yes`, or create a MetaStoreTask with `recoverQuorum: {survivor: 4, confirm: 6f1c}`; the files of orders-3 are damaged; the files of orders-2 are gone, and only until its pod restarts does such a member provide a snapshot (`etcdctl snapshot save`): no member is replaced without a quorum and an intact member; if none is intact, restore a backup"].assert_eq(&summary(&find_condition(
         &observed,
         ConditionType::QuorumLost,
     )));

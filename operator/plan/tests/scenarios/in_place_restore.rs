@@ -45,7 +45,7 @@ fn with_recorded_data(text: &str) -> ObservedCluster {
 
 fn trial_running() -> Expect {
     expect![
-        "None Restoring: a Job tests whether the backup can be restored; the cluster remains available"
+        "None Restoring: a Job tests whether the backup can be restored; no member is stopped for that"
     ]
 }
 
@@ -72,7 +72,7 @@ fn a_task_reports_which_backup_was_found() {
         &tried,
         expect!["(AsWanted)"],
         expect![
-            "None Restoring: a Job tests whether the backup claim://backups/monday-6f1c2a3b.db.gz can be restored; the cluster remains available"
+            "None Restoring: a Job tests whether the backup claim://backups/monday-6f1c2a3b.db.gz can be restored; no member is stopped for that"
         ],
     );
     let mut restored =
@@ -81,7 +81,7 @@ fn a_task_reports_which_backup_was_found() {
     restored.selected_backup = Some(backup.into());
     let condition = describe_condition(&restored, restored.task.as_ref().unwrap());
     expect![
-        "Some(true) AsWanted: orders uses the restored data of claim://backups/monday-6f1c2a3b.db.gz; the former data remains as data.before-10000 on each volume"
+        "Some(true) AsWanted: orders uses the restored data of claim://backups/monday-6f1c2a3b.db.gz; the former data remains as data.before-10000 on each volume that had it"
     ]
     .assert_eq(&condition);
 }
@@ -210,9 +210,9 @@ fn no_member_is_stopped_until_the_cluster_could_start_again() {
         expect![[r#"
             // The operator may not read nodes.
             replicas 3 bootstrapped; 0 voter unreachable unknown unschedulable; 1 voter leader; 2 voter
-                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
             replicas 3 bootstrapped no-quorum; 0 unknown unschedulable; 1 unknown unschedulable; 2 unready
-                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+                => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
             replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable node-down remote on=b1; 2 voter
                 => (NodeDown); None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node b1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node b1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
             replicas 3 bootstrapped; 0 voter on=a1; 1 voter leader on=b1; 2 voter on=c1; node a1 cordoned; node b1; node c1
@@ -252,9 +252,9 @@ fn a_first_volume_that_was_lost_with_its_node_is_replaced_before_members_are_sto
         |observed| step_and_message(observed, "ready"),
         expect![[r#"
             replicas 3 bootstrapped; 0 voter unreachable unknown unschedulable on=a1; 1 voter leader on=b1; 2 voter on=c1; node b1; node c1
-                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
             replicas 3 bootstrapped no-quorum; 0 unknown unschedulable on=a1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
-                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop` replaces it with an empty one
+                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
             replicas 3 bootstrapped no-quorum; 0 empty on=d1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
                 => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
             // The kubelet may register again.
@@ -336,7 +336,7 @@ fn the_first_member_starts_with_the_new_data_and_the_others_join() {
         &observed,
         expect![[r#"Adopt { ordinal: 1, volume: "new-1" } (ScalingOut)"#]],
         expect![
-            "Some(true) AsWanted: orders uses the restored data; the former data remains as data.before-10000 on each volume"
+            "Some(true) AsWanted: orders uses the restored data; the former data remains as data.before-10000 on each volume that had it"
         ],
     );
 }

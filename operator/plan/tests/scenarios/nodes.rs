@@ -71,7 +71,7 @@ fn without_the_permission_the_status_names_the_command() {
                 => Some(false) Unschedulable: no node can run orders-2 with its volume (0/3 nodes are available): if the volume is bound to a node or zone that will not run it again, `kubectl metastore replace-member orders 2 -n shop` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node
             // After a restore or a recovery.
             replicas 3 bootstrapped; 0 voter leader; 1 unknown unschedulable; 2 unknown unschedulable
-                => Some(false) Unschedulable: no node can run orders-1 with its volume (0/3 nodes are available): if the volume is bound to a node or zone that will not run it again, `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node
+                => Some(false) Unschedulable: no node can run orders-1 with its volume (0/3 nodes are available): if the volume is bound to a node or zone that will not run it again, `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop --wait=false` rebuilds the member elsewhere; otherwise correct `scheduling` or `resources`, or provide a node
             replicas 3 bootstrapped replace-after=60 now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable node-down remote on=c1
                 => Some(false) NodeDown: the node c1 of orders-2 is not ready: if the node is permanently shut down, `kubectl metastore replace-member orders 2 -n shop --fenced` rebuilds the member on another node
         "#]],

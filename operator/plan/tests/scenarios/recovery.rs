@@ -28,14 +28,14 @@ fn the_loss_of_volumes_is_unknown_while_no_pod_can_mount_them() {
     check_lost(
         "replicas 3 bootstrapped no-quorum; 0 unknown unready; 1 unknown unready; 2 unready",
         expect![
-            "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0`, `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are lost, this condition describes how to recover the cluster from orders-2"
+            "None WaitingForPods: it is unknown whether the volumes of orders-0, orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-2"
         ],
     );
     // A user deleted the first claim; the second pod is still on a node that is shut down.
     check_lost(
         "replicas 3 bootstrapped no-quorum; 0 empty; 1 terminating overdue unready; 2 unready",
         expect![
-            "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1`. When most volumes are lost, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
+            "None WaitingForPods: it is unknown whether the volumes of orders-1 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-1 pod/orders-1 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-2; the unreachable node worker-1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node worker-1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume"
         ],
     );
     check_lost(
@@ -65,10 +65,12 @@ fn the_loss_of_a_zone_is_known_without_a_node_for_new_pods() {
         |observed| summary(&find_condition(observed, ConditionType::QuorumLost)),
         expect![[r#"
             replicas 3 bootstrapped no-quorum; 0 unready node-down remote on=a1; 1 unready; 2 unready node-down remote on=a1
-                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0`, `kubectl delete pvc/data-orders-2 pod/orders-2`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-2 pod/orders-2 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
+            replicas 3 bootstrapped no-quorum; 0 unready node-down remote on=a1; 1 unready; 2 unready node-down remote on=a2
+                => None WaitingForPods: it is unknown whether the volumes of orders-0, orders-2 still exist, because no pod can mount them. They may return, for example with their nodes. If one is permanently lost, delete its claim and its pod, so that the next pod gets an empty volume: `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false`, `kubectl delete pvc/data-orders-2 pod/orders-2 -n shop --wait=false`. When most volumes are lost, this condition describes how to recover the cluster from orders-1; the unreachable node a1 prevents the pod of orders-0 from terminating. If the node is permanently shut down, `kubectl taint node a1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume; likewise for a2, `kubectl taint node a2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`
             // A user has deleted the claims.
             replicas 3 bootstrapped no-quorum; 0 unknown unschedulable unbound; 1 unready; 2 unknown unschedulable unbound
-                => Some(true) VolumeLost: the volumes of orders-0, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-1 can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from it, create a MetaStoreTask with `recoverQuorum: {survivor: 1, confirm: 6f1c}`; add `dryRun: true` to see first what would be lost
+                => Some(true) VolumeLost: the volumes of orders-0, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-1 can still provide a snapshot (`etcdctl snapshot save`); `kubectl metastore recover orders orders-1 -n shop` shows what a recovery from it would lose; to recover, add `--yes`, or create a MetaStoreTask with `recoverQuorum: {survivor: 1, confirm: 6f1c}`
         "#]],
     );
     check_steps(expect![[r#"
@@ -370,6 +372,11 @@ fn a_recovery_task_reports_its_progress() {
         lost,
         "recoverQuorum: {survivor: 2, confirm: other}",
         expect!["Some(false) Refused: `confirm` is not the uid of orders"],
+    );
+    check_request(
+        lost,
+        "recoverQuorum: {survivor: 7, confirm: 6f1c}",
+        expect!["Some(false) Refused: orders-7 is not a member"],
     );
     check_request(
         lost,

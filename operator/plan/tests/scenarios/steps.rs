@@ -404,7 +404,7 @@ fn conditions_describe_the_observed_state() {
         "replicas 3 bootstrapped no-quorum; 0 unready; 1 empty; 2 empty",
         expect![[r#"
             Degraded: NoQuorum: No quorum of members is reachable.
-            QuorumLost: VolumeLost: the volumes of orders-1, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-0 can still provide a snapshot (`etcdctl snapshot save`); to recover the cluster from it, create a MetaStoreTask with `recoverQuorum: {survivor: 0, confirm: 6f1c}`; add `dryRun: true` to see first what would be lost
+            QuorumLost: VolumeLost: the volumes of orders-1, orders-2 are lost: the cluster rejects writes, and no member is replaced; unless it has restarted since, orders-0 can still provide a snapshot (`etcdctl snapshot save`); `kubectl metastore recover orders orders-0 -n shop` shows what a recovery from it would lose; to recover, add `--yes`, or create a MetaStoreTask with `recoverQuorum: {survivor: 0, confirm: 6f1c}`
             UpToDate: AsWanted: 3 of 3 members run the current spec"#]],
     );
     check_conditions(

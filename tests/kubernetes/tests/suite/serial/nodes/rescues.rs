@@ -79,9 +79,7 @@ fn a_cluster_is_recovered_in_the_remaining_one_of_two_zones() -> Result<()> {
     let message = wait_for_message(&cluster, "QuorumLost", "`kubectl taint")?;
     // The commands are in backticks. The pods cannot terminate before the last one.
     for command in message.split('`').skip(1).step_by(2) {
-        let mut arguments: Vec<_> = command.split(' ').skip(1).collect();
-        arguments.extend(command.contains("delete").then_some("--wait=false"));
-        kubectl(&arguments)?;
+        kubectl(&Vec::from_iter(command.split(' ').skip(1)))?;
     }
     wait_for_message(&cluster, "QuorumLost", "recoverQuorum: {survivor: 1,")?;
     plugin(&["recover", "halved", "halved-1"])?;
