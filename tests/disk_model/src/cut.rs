@@ -1,10 +1,12 @@
 //! The effect of a power failure on a disk.
 
+use std::collections::HashSet;
+
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::content::{Change, Content, SECTOR};
-use super::disk::{Directory, Disk, File, Node, set_names};
+use super::disk::{Directory, Disk, File, Node, Number, ROOT, set_names};
 
 /// The part of the unsynced changes that a power failure loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,10 +50,35 @@ impl Disk {
             };
             (number, node)
         });
-        Self {
+        let mut disk = Self {
             nodes: nodes.collect(),
             next: self.next,
+        };
+        disk.copy_shared_nodes(ROOT, &mut HashSet::new());
+        disk
+    }
+
+    /// Gives each name its own file or directory. A move between two directories can survive in both of them.
+    fn copy_shared_nodes(&mut self, parent: Number, named: &mut HashSet<Number>) {
+        let Some(mut names) = self.names(parent).cloned() else {
+            return;
+        };
+        for number in names.values_mut() {
+            if !named.insert(*number)
+                && let Some(node) = self.nodes.get(number).cloned()
+            {
+                *number = self.next;
+                self.next += 1;
+                self.nodes.insert(*number, node);
+            }
+            self.copy_shared_nodes(*number, named);
         }
+        let directory = Directory {
+            now: names.clone(),
+            durable: names,
+            pending: Vec::new(),
+        };
+        self.nodes.insert(parent, Node::Directory(directory));
     }
 }
 
@@ -121,7 +148,7 @@ mod tests {
 
     use rand::SeedableRng;
 
-    use super::super::disk::{Event, Number, ROOT};
+    use super::super::disk::Event;
     use super::*;
 
     fn events() -> Vec<Event> {
@@ -194,6 +221,25 @@ mod tests {
         disk.apply(&Event::SyncDirectory(ROOT));
         disk.remove_unreachable();
         assert!(disk.content(2).is_none());
+    }
+
+    #[test]
+    fn a_move_that_survives_in_both_directories_leaves_two_files() {
+        let mut disk = disk_after(5);
+        disk.apply(&Event::Create {
+            parent: ROOT,
+            name: "folder".into(),
+            number: 3,
+            is_directory: true,
+        });
+        disk.apply(&Event::SyncDirectory(ROOT));
+        let (from, to) = ((ROOT, "a".into()), (3, "a".into()));
+        disk.apply(&Event::Rename { from, to });
+        disk.apply(&Event::SyncDirectory(3));
+        let disk = disk.cut(Loss::Everything, &mut StdRng::seed_from_u64(1));
+        let [old, new] = [ROOT, 3].map(|parent| disk.child(parent, "a".as_ref()).expect("a file"));
+        assert_ne!(old, new);
+        assert_eq!(read(&disk, old), read(&disk, new));
     }
 
     #[test]
