@@ -138,6 +138,19 @@ pub fn task_condition(observed: &ObservedCluster, task: &Task) -> ConditionUpdat
     task_state(observed, task).into_condition()
 }
 
+/// Returns a warning about a rescue task that waits: it has no time limit, so it can stop the members long after it was forgotten.
+pub(crate) fn waiting_rescue_message(observed: &ObservedCluster) -> Option<String> {
+    let task = observed.task.as_ref()?;
+    let state = task_state(observed, task);
+    let waits = state.succeeded.is_none() && state.steps.is_empty();
+    (waits && task.kind().is_emergency() && observed.members.is_some()).then(|| {
+        format!(
+            "an unfinished task can stop all members: see `kubectl get metastoretasks -n {}`",
+            observed.cluster.namespace
+        )
+    })
+}
+
 /// Returns the proposed steps of the active task.
 pub(crate) fn steps(observed: &ObservedCluster) -> Vec<Plan> {
     steps_if(observed, |task| !task.kind().is_emergency())

@@ -21,6 +21,7 @@ pub(crate) fn unreachable_volume_message(
     let name = observed.name_of(ordinal);
     let state = match observed.node(node) {
         None => "is deleted",
+        Some(node) if node.is_cordoned => "is cordoned or tainted",
         Some(_) => "accepts no pods",
     };
     (observed.is_volume_out_of_reach(ordinal) && !observed.is_volume_terminating(ordinal))

@@ -17,9 +17,20 @@ pub fn can_place_new_member(observed: &ObservedCluster, ordinal: Ordinal) -> boo
 
 pub(crate) fn no_node_message(observed: &ObservedCluster, ordinal: Ordinal) -> String {
     format!(
-        "{} is not replaced, because no node could run the new member: add or uncordon a node, or correct `scheduling`",
-        observed.name_of(ordinal)
+        "{} is not replaced, because no node could run the new member: {}",
+        observed.name_of(ordinal),
+        no_node_advice(observed, ordinal),
     )
+}
+
+/// Returns how a user provides a node for the next pod of an ordinal.
+pub(crate) fn no_node_advice(observed: &ObservedCluster, ordinal: Ordinal) -> String {
+    let zones = Placement::new(observed, ordinal).map(|placement| placement.required_zones());
+    let place = match zones.unwrap_or_default().as_slice() {
+        [] => String::new(),
+        zones => format!(" in the zone {}", zones.join(" or ")),
+    };
+    format!("add or uncordon a node{place}, or correct `scheduling`")
 }
 
 /// Returns which member keeps its former volume because no node could run its successor.
@@ -80,13 +91,20 @@ impl<'a> Placement<'a> {
     fn fits(&self, name: &str) -> bool {
         self.nodes.by_name.get(name).is_some_and(|node| {
             let is_taken = self.nodes.needs_own_node && self.occupied.contains(&name);
-            let is_uneven = self.nodes.needs_even_zones && !self.keeps_zones_even(node);
-            node.accepts_pods() && !is_taken && !is_uneven
+            let is_even = || selected_zone(node).is_some_and(|zone| self.keeps_zones_even(zone));
+            node.accepts_pods() && !is_taken && (!self.nodes.needs_even_zones || is_even())
         })
     }
 
+    /// Returns the zones that can take the pod; none if the spec does not restrict them.
+    fn required_zones(&self) -> Vec<&'a str> {
+        let zones = self.zones.iter().copied();
+        let allowed = zones.filter(|zone| self.keeps_zones_even(zone));
+        allowed.filter(|_| self.nodes.needs_even_zones).collect()
+    }
+
     /// Evaluates a topology spread constraint with `maxSkew: 1` and `minDomains: 2`.
-    fn keeps_zones_even(&self, node: &Node) -> bool {
+    fn keeps_zones_even(&self, zone: &str) -> bool {
         let pods_in = |zone: &str| {
             let nodes = self
                 .occupied
@@ -97,8 +115,7 @@ impl<'a> Placement<'a> {
                 .count()
         };
         let fewest = self.zones.iter().map(|zone| pods_in(zone)).min();
-        let fewest = fewest.filter(|_| self.zones.len() > 1).unwrap_or(0);
-        selected_zone(node).is_some_and(|zone| pods_in(zone) <= fewest)
+        pods_in(zone) <= fewest.filter(|_| self.zones.len() > 1).unwrap_or(0)
     }
 }
 

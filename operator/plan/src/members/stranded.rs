@@ -2,7 +2,7 @@
 //! (docs/decisions/0080-members-leave-their-nodes.md). The steps are in `stage/leave_nodes.rs`.
 
 use crate::members::damage::is_replacing;
-use crate::members::placement::{can_place_new_member, fits_node_of_volume};
+use crate::members::placement::{can_place_new_member, fits_node_of_volume, no_node_advice};
 use crate::observed::is_stable_member;
 use crate::quorum::quorum_size;
 use crate::rollout::{awaits_approval, outdated_pods};
@@ -236,7 +236,8 @@ impl<'a> Stranded<'a> {
                 "it is not replaced without a healthy quorum of other members".into()
             }
             Some(Obstacle::NoOtherNode) => {
-                "no other node can run it, so add one or correct `scheduling`".into()
+                let advice = no_node_advice(self.observed, self.ordinal);
+                format!("no other node can run it, so {advice}")
             }
             Some(Obstacle::NotRequested) => self.advice(),
         }

@@ -18,6 +18,7 @@ use crate::quorum::quorum_size;
 use crate::rollout::rejected_change;
 use crate::status::details::{deferred_change_message, failed_rollout_message};
 use crate::status::operation::is_in_progress;
+use crate::task::waiting_rescue_message;
 use crate::{
     ConditionUpdate, Health, ObservedCluster, Ordinal, Plan, PlanInput, Pod, Reason, Step,
     low_limit_message, reason_details, volumes,
@@ -107,11 +108,15 @@ fn progressing(input: PlanInput<'_>, plan: &Plan) -> ConditionUpdate {
         Step::RevertTemplate { failed, .. } => Some(failed_rollout_message(failed)),
         _ => reason_details(input, plan.reason),
     };
+    let mut message = message.unwrap_or_else(|| plan.reason.sentence().to_owned());
+    if let Some(warning) = waiting_rescue_message(input.observed) {
+        message = format!("{}; {warning}", message.trim_end_matches('.'));
+    }
     ConditionUpdate::new(
         ConditionType::Progressing,
         is_in_progress(input.observed, plan),
         plan.reason,
-        message.unwrap_or_else(|| plan.reason.sentence().to_owned()),
+        message,
     )
 }
 

@@ -142,6 +142,11 @@ impl Readiness {
         let cause = first_cause(observed).filter(|(reason, _)| *reason == plan.reason);
         let (reason, message) = match (refusal.flatten().or(cause), unmet) {
             (Some(cause), _) => cause,
+            // The message of `UpToDate` only counts members.
+            (None, Some(unmet)) if unmet.reason == Reason::VolumeStranded => {
+                let details = reason_details(input, unmet.reason);
+                (unmet.reason, details.unwrap_or(unmet.message.clone()))
+            }
             (None, Some(unmet)) => (unmet.reason, unmet.message.clone()),
             (None, None) if votes == Ok(observed.desired_members()) => {
                 return Self::for_reason(Progress::Ready, Reason::AsWanted);

@@ -137,9 +137,13 @@ fn replace_data(
     // Until the Job exists, the other stages keep the members running, or start them again.
     let can_wait = matches!(restoration, RestoreProgress::Ready(_));
     if let Some(blocker) = stop_blocker(observed, 0).filter(|_| can_wait) {
-        let advice = new_volume_advice(observed, 0);
+        let deletion = delete_lost_volume(observed);
+        let advice = match deletion {
+            Some(_) => ", so it is replaced with an empty one".into(),
+            None => new_volume_advice(observed, 0),
+        };
         let message = format!("waiting until the members can be stopped: {blocker}{advice}");
-        return in_progress(&message, delete_lost_volume(observed).into_iter().collect());
+        return in_progress(&message, deletion.into_iter().collect());
     }
     if let Some(message) = separate_nodes_message(observed) {
         return State::rejected(message);

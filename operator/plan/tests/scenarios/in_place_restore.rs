@@ -2,11 +2,11 @@
 
 use expect_test::{Expect, expect};
 use k8s_openapi::api::batch::v1::Job;
-use metastore_crd::MetaStoreTask;
+use metastore_crd::{ConditionType, MetaStoreTask};
 use metastore_plan::build::backup_jobs::{restore_job, restore_trial_job};
 use metastore_plan::{BackupJob, InPlaceRestore, JobInputs, ObservedCluster};
 
-use crate::checks::{check_observed, check_round_trip, check_table, next_step};
+use crate::checks::{check_observed, check_round_trip, check_table, find_condition, next_step};
 use crate::common::archive;
 use crate::fixtures::{STABLE, arguments};
 use crate::tasks::{STARTED_AT, check_task, describe_condition, with_task};
@@ -216,7 +216,7 @@ fn no_member_is_stopped_until_the_cluster_could_start_again() {
             replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable node-down remote on=b1; 2 voter
                 => (NodeDown); None Restoring: waiting until the members can be stopped: the node of orders-1 does not seem to respond; the unreachable node b1 prevents the pod of orders-1 from terminating. If the node is permanently shut down, `kubectl taint node b1 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` deletes the pod and releases its volume
             replicas 3 bootstrapped; 0 voter on=a1; 1 voter leader on=b1; 2 voter on=c1; node a1 cordoned; node b1; node c1
-                => (AsWanted); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which accepts no pods
+                => (AsWanted); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is cordoned or tainted
             replicas 3 bootstrapped; 0 unknown unschedulable unbound; 1 voter leader; 2 voter
                 => (Unschedulable); None Restoring: waiting until the members can be stopped: orders-0 has not mounted its volume, and the conditions of the cluster have the cause
             // The pods that take its place serve no clients.
@@ -224,6 +224,15 @@ fn no_member_is_stopped_until_the_cluster_could_start_again() {
                 => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
         "#]],
     );
+}
+
+#[test]
+fn the_status_of_the_cluster_warns_of_a_restore_that_waits() {
+    let cluster = observed("replicas 1 bootstrapped; 0 voter leader on=a1; node a1 cordoned");
+    let mut observed = with_jobs(cluster, "done", "ready");
+    observed.task = with_task(STABLE, TASK).task;
+    let progressing = find_condition(&observed, ConditionType::Progressing);
+    expect!["The cluster is as the spec requests; an unfinished task can stop all members: see `kubectl get metastoretasks -n shop`"].assert_eq(&progressing.message);
 }
 
 #[test]
@@ -252,9 +261,9 @@ fn a_first_volume_that_was_lost_with_its_node_is_replaced_before_members_are_sto
         |observed| step_and_message(observed, "ready"),
         expect![[r#"
             replicas 3 bootstrapped; 0 voter unreachable unknown unschedulable on=a1; 1 voter leader on=b1; 2 voter on=c1; node b1; node c1
-                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
+                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted, so it is replaced with an empty one
             replicas 3 bootstrapped no-quorum; 0 unknown unschedulable on=a1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
-                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted. If the volume of orders-0 is permanently lost, `kubectl delete pvc/data-orders-0 pod/orders-0 -n shop --wait=false` replaces it with an empty one
+                => Discard { ordinal: 0, claim: "claim-0" } (Restoring); None Restoring: waiting until the members can be stopped: the volume of orders-0 is on the node a1, which is deleted, so it is replaced with an empty one
             replicas 3 bootstrapped no-quorum; 0 empty on=d1; 1 unknown unschedulable on=b1; 2 unknown unschedulable on=c1; node d1
                 => Scale { from: 3, to: 0 } (Restoring); None Restoring: members are being stopped
             // The kubelet may register again.

@@ -4,8 +4,9 @@ use expect_test::expect;
 use metastore_crd::ConditionType;
 use metastore_plan::{ObservedCluster, Step, plan};
 
-use crate::checks::{check_steps, check_table, find_condition, summary};
+use crate::checks::{check_steps, check_table, find_condition, readiness, summary};
 use crate::tasks::{check_task, with_task};
+use crate::text::observed;
 
 fn step_or_message(observed: &ObservedCluster) -> String {
     match plan(observed).step {
@@ -48,9 +49,9 @@ fn a_volume_on_a_node_that_exists_is_kept_for_the_time_in_the_spec() {
             replicas 3 bootstrapped replace-after=60 now=60; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1; node c1 cordoned
                 => RemoveMember { member: 102 }
             replicas 3 bootstrapped replace-after=60 now=60 own-nodes; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable unknown unschedulable on=c1; node a1; node b1; node c1 cordoned
-                => Some(false) VolumeStranded: the volume of orders-2 is on the node c1, which is cordoned or tainted: no other node can run it, so add one or correct `scheduling`
+                => Some(false) VolumeStranded: the volume of orders-2 is on the node c1, which is cordoned or tainted: no other node can run it, so add or uncordon a node, or correct `scheduling`
             replicas 3 bootstrapped replace-after=60 now=60 even-zones; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable on=c1; node a1; node b1; node a2; node c1 down
-                => Some(false) NodeDown: the node c1 of orders-2 is not ready: no other node can run it, so add one or correct `scheduling`
+                => Some(false) NodeDown: the node c1 of orders-2 is not ready: no other node can run it, so add or uncordon a node in the zone c, or correct `scheduling`
             replicas 3 bootstrapped replace-after=60 now=60 even-zones; 0 voter leader on=a1; 1 voter on=b1; 2 voter unreachable on=c1; node a1; node b1; node c1 down; node c2
                 => RemoveMember { member: 102 }
             replicas 3 bootstrapped replace-after=60 now=60; 0 voter leader on=a1; 1 voter on=b1; 2 unready terminating deleted on=c1; node a1; node b1; node c1 down
@@ -79,6 +80,16 @@ fn without_the_permission_the_status_names_the_command() {
 }
 
 #[test]
+fn ready_says_why_a_member_keeps_the_former_spec() {
+    let text = "replicas 1 bootstrapped; 0 voter leader outdated on=a1; node a1 unselected";
+    let message = readiness(&observed(text)).message;
+    assert!(
+        message.starts_with("orders-0 is not restarted"),
+        "{message}"
+    );
+}
+
+#[test]
 fn a_member_that_could_not_return_to_its_volume_keeps_running_until_it_moves() {
     check_table(
         step_or_message,
@@ -86,7 +97,7 @@ fn a_member_that_could_not_return_to_its_volume_keeps_running_until_it_moves() {
             replicas 3 bootstrapped own-nodes now=9999; 0 voter leader outdated on=a1; 1 voter outdated on=a1; 2 voter outdated on=a1; node a1; node a2
                 => Some(false) VolumeStranded: orders-0 is not restarted, because its volume is on the node a1, which `scheduling` does not allow for it: if that is permanent, `kubectl metastore replace-member orders 0 -n shop` rebuilds the member on another node
             replicas 3 bootstrapped own-nodes replace-after=60 now=60; 0 voter leader outdated on=a1; 1 voter outdated on=a1; 2 voter outdated on=a1; node a1; node a2 unselected
-                => Some(false) VolumeStranded: orders-0 is not restarted, because its volume is on the node a1, which `scheduling` does not allow for it: no other node can run it, so add one or correct `scheduling`
+                => Some(false) VolumeStranded: orders-0 is not restarted, because its volume is on the node a1, which `scheduling` does not allow for it: no other node can run it, so add or uncordon a node, or correct `scheduling`
             replicas 3 bootstrapped own-nodes replace-after=60 now=60; 0 voter leader outdated on=a1; 1 voter outdated on=a1; 2 voter outdated on=a1; node a1; node a2
                 => RemoveMember { member: 101 }
             replicas 3 bootstrapped own-nodes replace-after=60 now=60; 0 voter leader outdated on=a1; 1 voter recent on=a2; 2 voter outdated on=a1; node a1; node a2; node a3
