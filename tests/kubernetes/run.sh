@@ -64,16 +64,18 @@ teardown() { :; }
 in_kubernetes() { "$@" --kubeconfig "$E2E_KUBECONFIG"; }
 
 build() {
-  if [ -z "${METASTORE_BIN:-}" ]; then
-    # With the same dependencies as the other tests; `cargo build` would select other features.
-    "$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --no-run
-    METASTORE_BIN="$CARGO_TARGET_DIR/debug/metastore"
-  fi
-  export METASTORE_BIN
   suite="$("$root/scripts/cargo.sh" build "${operator_packages[@]}" --bins --test e2e --message-format=json-render-diagnostics |
     sed -n 's,.*"executable":"\([^"]*/e2e-[^"]*\)".*,\1,p')"
   [ -x "$suite" ] || die "cargo did not report the path of the e2e test binary"
   select_cases "$@"
+  # lab/members.sh cannot replace the version in an optimised binary, where it is a part of instructions.
+  patchable="${METASTORE_BIN:-}"
+  if [ -z "$patchable" ] || is_selected next_minor_version; then
+    # With the same dependencies as the other tests; `cargo build` would select other features.
+    "$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --no-run
+    patchable="$CARGO_TARGET_DIR/debug/metastore"
+  fi
+  export METASTORE_BIN="${METASTORE_BIN:-$patchable}"
 
   # Binaries that only a few cases need, and that take minutes to build.
   extras=()
@@ -117,7 +119,7 @@ pack_images() {
   pack members "metastore:$version" "$scratch/metastore" "${companions[@]}"
   E2E_NEXT_VERSION="$(next_version "$version")"
   export E2E_NEXT_VERSION
-  "$here/lab/members.sh" "$images" "$version" "$E2E_NEXT_VERSION" "$METASTORE_BIN" "${companions[@]}"
+  "$here/lab/members.sh" "$images" "$version" "$E2E_NEXT_VERSION" "$patchable" "${companions[@]}"
   pack operator "metastore-operator:$version" "$CARGO_TARGET_DIR/debug/metastore-operator"
   pack etcd lab/etcd:1 "$reference/etcd" "$reference/etcdctl"
   pack prometheus lab/prometheus:1 "$binaries/prometheus"

@@ -62,6 +62,8 @@ add() {
   write_configuration
   power_on
   copy_images
+  # All nodes share one disk. If the kernel wrote the images later, that would delay the syncs of members.
+  sync --file-system "$LAB"
   start_kubelet
 }
 
