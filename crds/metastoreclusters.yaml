@@ -1063,8 +1063,8 @@ spec:
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires Kubernetes 1.35, whose pods have their zone as a
-                      label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
+                      Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -3083,8 +3083,8 @@ spec:
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires Kubernetes 1.35, whose pods have their zone as a
-                      label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
+                      Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1

@@ -3344,8 +3344,8 @@ spec:
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires Kubernetes 1.35, whose pods have their zone as a
-                      label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
+                      Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -5835,8 +5835,8 @@ spec:
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires Kubernetes 1.35, whose pods have their zone as a
-                      label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
+                      Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1

@@ -20,8 +20,8 @@ pub struct Scheduling {
     /// Whether members can share a zone. `Required` distributes them evenly over at least two zones.
     #[serde(default)]
     pub zones: Spread,
-    /// Preferred zones of the leader, the best first. This requires Kubernetes 1.35, whose pods have their zone as a
-    /// label.
+    /// Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
+    /// Kubernetes 1.35, whose pods have their zone as a label.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)))]
     pub leader_zones: Vec<String>,

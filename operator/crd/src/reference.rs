@@ -16,6 +16,9 @@ const KUBERNETES_FIELDS: [&str; 7] = [
     "tolerations",
 ];
 
+/// All fields named `s3` have one type. Only this one lists its fields.
+const FIRST_BUCKET: &str = "spec.bootstrap.restore.s3";
+
 /// Descriptions, each with its Chinese translation on the next line, separated by empty lines.
 const CHINESE_TEXTS: &str = include_str!("reference/chinese.txt");
 
@@ -27,6 +30,8 @@ struct Language {
     head: &'static str,
     /// Marks a required field.
     required: &'static str,
+    /// Precedes a link to [`FIRST_BUCKET`].
+    same_fields: &'static str,
     /// Translations in the format of [`CHINESE_TEXTS`]; a description without one stays in English.
     texts: &'static str,
 }
@@ -43,6 +48,7 @@ of a field follows `=`. `kubectl explain metastorecluster.spec` shows the same d
 ",
     head: "| field | value | |",
     required: "required",
+    same_fields: "with the fields of",
     texts: "",
 };
 
@@ -57,6 +63,7 @@ const CHINESE: Language = Language {
 ",
     head: "| 字段 | 取值 | |",
     required: "必填",
+    same_fields: "字段同",
     texts: CHINESE_TEXTS,
 };
 
@@ -95,9 +102,15 @@ fn add_fields(page: &mut String, path: &str, object: &Value, language: &Language
         } else {
             String::new()
         };
-        let (value, description) = (value(field), description(field, language));
+        let mut value = value(field);
+        let is_repeated = name == "s3" && path != FIRST_BUCKET;
+        if is_repeated {
+            let text = language.same_fields;
+            value += &format!(", {text} [`{FIRST_BUCKET}`](#metastorecluster)");
+        }
+        let description = description(field, language);
         *page += &format!("| `{path}` | {value}{required} | {description} |\n");
-        if KUBERNETES_FIELDS.contains(&name.as_str()) {
+        if is_repeated || KUBERNETES_FIELDS.contains(&name.as_str()) {
             continue;
         }
         match &field["items"] {

@@ -32,7 +32,8 @@ pub(crate) fn unknown_zones_message(observed: &ObservedCluster) -> Option<String
     let is_unknown = !observed.pods.is_empty() && zones.all(|zone| zone.is_none());
     (is_requested && is_unknown).then(|| {
         format!(
-            "`scheduling.leaderZones` has no effect, because no pod has the label {ZONE_LABEL}: Kubernetes sets it since version 1.35"
+            "`scheduling.leaderZones` has no effect, because no pod has the label {ZONE_LABEL}: Kubernetes sets it since version 1.35. \
+             With `watchNodes` in its chart, the operator reads the zones of the nodes"
         )
     })
 }

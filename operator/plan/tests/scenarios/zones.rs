@@ -63,7 +63,7 @@ fn missing_zone_labels_are_reported() {
     let up_to_date = |text: &str| find_condition(&observed(text), ConditionType::UpToDate);
     let condition = up_to_date("replicas 1 bootstrapped leader-zones; 0 voter leader");
     assert_eq!(condition.status, Some(true));
-    expect!["1 of 1 members run the current spec; `scheduling.leaderZones` has no effect, because no pod has the label topology.kubernetes.io/zone: Kubernetes sets it since version 1.35"
+    expect!["1 of 1 members run the current spec; `scheduling.leaderZones` has no effect, because no pod has the label topology.kubernetes.io/zone: Kubernetes sets it since version 1.35. With `watchNodes` in its chart, the operator reads the zones of the nodes"
     ]
     .assert_eq(&condition.message);
     let condition = up_to_date("replicas 1 bootstrapped leader-zones; 0 voter leader zone=c");
