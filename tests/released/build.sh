@@ -5,9 +5,8 @@
 # operator and the other binaries of the members' image, and copies the release's charts.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/environment.sh"
+. "$root/tests/released/previous.sh"
 
-# `released_binary` in tests/harness names it, too.
-PREVIOUS_RELEASE=0d5b666
 # All commits of one run share a target directory in it.
 work="$METASTORE_CACHE/released/build"
 

@@ -69,6 +69,15 @@ impl Table {
         Some(row.1)
     }
 
+    /// Returns this table with the figures of another one where those are lower.
+    #[must_use]
+    pub fn lowered_to(mut self, other: &Self) -> Self {
+        for (operation, instructions) in &mut self.rows {
+            *instructions = other.get(operation).unwrap_or(u64::MAX).min(*instructions);
+        }
+        self
+    }
+
     /// Returns whether an operation has grown by more than it may.
     pub fn has_grown(&self, rows: &[(String, u64)]) -> bool {
         let mut rows = rows.iter();
@@ -147,6 +156,14 @@ mod tests {
             difference.hints,
             ["txn: 960 instructions instead of 1000 (-4.0 %)"]
         );
+    }
+
+    #[test]
+    fn a_new_table_does_not_hide_growth_since_the_release() {
+        let release = table(&[("put", 1000), ("range", 1000), ("dropped", 1)]);
+        let updated = table(&[("put", 1029), ("range", 900), ("added", 50)]);
+        let expected = table(&[("put", 1000), ("range", 900), ("added", 50)]);
+        assert_eq!(updated.lowered_to(&release), expected);
     }
 
     #[test]

@@ -27,6 +27,9 @@ struct Arguments {
     /// The page with the table.
     #[arg(long)]
     table: PathBuf,
+    /// That page in the previous release.
+    #[arg(long)]
+    released_table: PathBuf,
     /// Writes the table.
     #[arg(long)]
     update: bool,
@@ -43,7 +46,8 @@ fn main() -> Result<ExitCode> {
     let table = if arguments.update || arguments.print {
         None
     } else {
-        Some(Table::read(&arguments.table)?)
+        let released = Table::read(&arguments.released_table)?;
+        Some(Table::read(&arguments.table)?.lowered_to(&released))
     };
     let binaries = Binaries {
         metastore: arguments.metastore,
@@ -80,7 +84,7 @@ fn main() -> Result<ExitCode> {
             ));
         }
         print(
-            "If this is meant, run `make cost-update`, and commit docs/performance/cost.md with the change",
+            "`make cost-update` records a change in docs/performance/cost.md, but the figures of the previous release remain a limit",
         );
     }
     Ok(if errors.is_empty() {
