@@ -13,6 +13,7 @@ const TLS: &str = "tests/conformance/tests/suite/tls.rs";
 const DISK: &str = "server/tests/flags/disk.rs";
 const OUR_TLS: &str = "server/tests/flags/tls.rs";
 const AUTH: &str = "server/tests/flags/auth.rs";
+const QUOTAS: &str = "server/tests/flags/quotas.rs";
 const COMMAND_LINE: &str = "server/tests/command_line.rs";
 const TRACING: &str = "tests/conformance/tests/suite/tracing.rs";
 const LOG: &str = "server/src/config/log_options.rs";
@@ -46,12 +47,12 @@ const FLAG_TESTS: &[FlagTest] = &[
     ("value-cache-bytes", "server/src/serve/node_options.rs", "the_store_has_the_bounds_of_the_flags"),
     ("engine-memory-bytes", DISK, "the_write_buffers_follow_the_engine_memory_flag"),
     ("response-memory-bytes", "server/tests/flags/requests.rs", "the_response_budget_follows_its_flag"),
-    ("quota-recovery", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
+    ("quota-recovery", QUOTAS, "a_store_that_history_fills_recovers_as_configured"),
     ("group-depth", "server/src/serve/node_options.rs", "the_store_has_the_bounds_of_the_flags"),
-    ("group-quota-percent", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
-    ("group-quota-enforce", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
-    ("prefix-quota-bytes", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
-    ("prefix-quota-keys", "server/src/config/quota.rs", "the_quota_rules_follow_their_flags"),
+    ("group-quota-percent", QUOTAS, "a_group_is_limited_to_its_share_only_if_that_is_enforced"),
+    ("group-quota-enforce", QUOTAS, "a_group_is_limited_to_its_share_only_if_that_is_enforced"),
+    ("prefix-quota-bytes", QUOTAS, "a_prefix_is_limited_to_its_keys_and_bytes"),
+    ("prefix-quota-keys", QUOTAS, "a_prefix_is_limited_to_its_keys_and_bytes"),
     ("raft-log-retention-bytes", DISK, "the_log_is_purged_down_to_its_retention"),
     ("auto-repair", "tests/cluster/tests/suite/repair.rs", "a_member_waits_for_a_quorum_and_a_leader_with_the_flag"),
     ("backup-dir", "tests/cluster/tests/suite/backups.rs", "a_stopped_member_is_restored_from_the_backups_beside_it"),

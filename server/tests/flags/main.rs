@@ -6,6 +6,7 @@ mod cluster;
 mod disk;
 mod password_port;
 mod profiles;
+mod quotas;
 mod reclaimable;
 mod requests;
 mod secrets;
