@@ -1,7 +1,7 @@
 # `make help` lists the targets: it prints the comments that begin with `##`.
 
 CARGO := scripts/cargo.sh
-E2E_CASES := tls:: serial::volume_loss:: scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
+E2E_CASES := tls:: members::a_dead_leader scaling:: spec_changes::a_change backup::a_backup_on_a_volume \
 	quorum_recovery:: charts::the_
 CONFORMANCE_ROCKSDB := METASTORE_TARGETS=rocksdb METASTORE_SIZES=1 tests/conformance/run.sh
 # These cases need user namespaces, which some systems allow only to root.
@@ -135,9 +135,9 @@ cluster-privileged:
 pages:
 	@scripts/test-pages.sh
 
-## e2e: start a real Kubernetes cluster, and test the operator's main features on it
+## e2e: start a real Kubernetes that stores its objects in a member, and test the operator's main features on it
 e2e:
-	@E2E_THREADS="$${E2E_THREADS:-5}" tests/kubernetes/run.sh $(E2E_CASES)
+	@LAB_STORE="$${LAB_STORE:-member}" E2E_THREADS="$${E2E_THREADS:-5}" tests/kubernetes/run.sh $(E2E_CASES)
 
 ## charts: test what the Helm charts render; a part of e2e
 charts:

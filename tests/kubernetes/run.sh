@@ -8,7 +8,7 @@
 #   E2E_SEED        seed of random choices, by default METASTORE_SEED or a fixed one; a failed case prints it
 #   E2E_TIME_LIMITS=1  for an idle machine: a case fails after 10 s without a write instead of 120 s, and etcdctl keeps its own timeouts.
 #                   This is the default if all cases run; 0 turns it off
-#   LAB_STORE=metastore  stores the objects of this Kubernetes in three members of MetaStore
+#   LAB_STORE=metastore  stores the objects of this Kubernetes in three members of MetaStore; LAB_STORE=member in one
 #   LAB_NETWORK=ipv6|dual  gives its pods and services IPv6 addresses only, or dual-stack ones
 #   E2E_KEEP=1      does not stop Kubernetes and its clusters, for inspection or for another run:
 #                   export KUBECONFIG="$(tests/kubernetes/lab/up.sh)"

@@ -3,7 +3,8 @@
 #   tests/kubernetes/lab/up.sh [ARCHIVE...]    imports images that pack.sh has created
 #   tests/kubernetes/lab/up.sh --build         only installs the binaries and packages
 # Prints its kubeconfig. If the lab is already running, only the images are imported. worker.sh adds nodes.
-#   LAB_STORE=metastore    stores its objects in three members of $METASTORE_BIN instead of etcd; restarts a lab that uses etcd
+#   LAB_STORE=metastore    stores its objects in three members of $METASTORE_BIN instead of etcd; restarts a lab with another store
+#   LAB_STORE=member       the same with one member
 #   LAB_NETWORK=ipv6|dual  gives the node, pods and services IPv6 addresses only, or dual-stack ones; restarts a lab with another network
 #
 # Store, API server, controllers, scheduler, kubelet, proxy, containerd, DNS and a provisioner run below one init process in separate
@@ -45,9 +46,11 @@ choose_store() {
   store="${LAB_STORE:-etcd}"
   case "$store" in
     etcd) store_binary="$("$root/tests/reference/build.sh")/etcd" members=1 ;;
-    metastore) store_binary="$(realpath "${METASTORE_BIN:?must be the path of the metastore binary}")" members=3 ;;
-    *) die "LAB_STORE must be etcd or metastore, not $store" ;;
+    member) members=1 ;;
+    metastore) members=3 ;;
+    *) die "LAB_STORE must be etcd, member or metastore, not $store" ;;
   esac
+  [ "$store" = etcd ] || store_binary="$(realpath "${METASTORE_BIN:?must be the path of the metastore binary}")"
 }
 
 install_binaries() {
