@@ -9,7 +9,7 @@ const ALL: [u64; 3] = [1, 2, 3];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_leader_is_replaced_without_an_election_timeout() {
-    // The timeout cannot expire during the test. Members campaign a heartbeat interval apart, so no vote is split.
+    // The timeout cannot expire during the test. Members campaign three heartbeat intervals apart, so no vote is split.
     let times = (Duration::from_secs(1), Duration::from_secs(3_600));
     let (_group, mut members) = start_all(&ALL, Some(times)).await;
     let leader = take_leader(&mut members);

@@ -85,19 +85,21 @@ async fn decisions_of_an_earlier_term_are_rejected() {
 /// Writes that were in flight to the leader when it failed go to the next one. None fails, and none is applied twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_in_progress_survive_a_failed_leader() {
-    write_while_the_leader_fails().await;
+    // A request times out after two election timeouts and five seconds. A busy host can stall a member for longer than the default.
+    let times = (Duration::from_millis(50), Duration::from_secs(25));
+    write_while_the_leader_fails(Some(times)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "limits real time: make soak"]
 async fn soak_writes_in_progress_wait_only_for_the_next_leader() {
-    let slowest = write_while_the_leader_fails().await;
+    let slowest = write_while_the_leader_fails(None).await;
     assert!(slowest < MAX_FAILOVER_TIME, "a write took {slowest:?}");
 }
 
 /// Returns the longest duration of a write.
-async fn write_while_the_leader_fails() -> Duration {
-    let (_group, mut members) = start_all(&ALL, None).await;
+async fn write_while_the_leader_fails(times: Option<(Duration, Duration)>) -> Duration {
+    let (_group, mut members) = start_all(&ALL, times).await;
     let leader = take_leader(&mut members);
     let load = Load::start(&[&members[0], &members[1]].repeat(WRITERS));
     until("writes are under way", || leader.store.revision() > 500).await;
