@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures what the load of one client does to another one, and writes docs/performance/neighbours.md. Needs root.
-# --usage adds the row with 10 M keys. With other arguments of the load generator (--only, --target, --scale), it only prints the table.
+# --usage adds the row with 10 M keys. With other arguments of the load generator (--only, --runs, --target, --scale), it only prints the table.
 #   METASTORE_BIN   a member that is already built
 #   LOAD_BIN        a load generator that is already built
 set -euo pipefail

@@ -62,7 +62,7 @@ struct Arguments {
     #[arg(long, default_value = "benchmark")]
     benchmark: PathBuf,
     /// Instead of the usual loads, prints a table of what the load of one client does to another one.
-    #[arg(long, conflicts_with_all = ["members", "runs", "output"])]
+    #[arg(long, conflicts_with_all = ["members", "output"])]
     neighbours: bool,
     /// Adds the time of `metastore top` with 10 M keys to that table.
     #[arg(long, requires = "neighbours")]
@@ -71,7 +71,7 @@ struct Arguments {
     #[arg(long, default_value_t = 1)]
     members: usize,
     /// Alternating runs of each load.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 3)]
     runs: usize,
     /// Share of each load's full size.
     #[arg(long, default_value_t = 1.0)]

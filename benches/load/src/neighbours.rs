@@ -6,7 +6,8 @@ mod neighbour;
 mod usage;
 mod watches;
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tokio::runtime::{Builder, Runtime};
@@ -15,6 +16,8 @@ use tokio::time::timeout;
 use crate::bench::{Bench, Scale};
 use crate::cluster::{Cluster, Setup, Target};
 use crate::memory_limit::MemoryLimit;
+use crate::record::Samples;
+use crate::sample::{Sample, median_and_range};
 use crate::{Arguments, client, is_selected, print};
 
 /// A load that has not ended by then is reported as far as it has come.
@@ -26,75 +29,69 @@ struct Row {
     /// The name for `--only`.
     name: &'static str,
     load: &'static str,
-    goal: &'static str,
     memory_limit_mib: Option<u64>,
-    /// Returns the text of a cell.
-    run: fn(&mut Bench<'_>) -> Result<String>,
+    /// Returns figures whose names are their captions.
+    run: fn(&mut Bench<'_>) -> Result<Sample>,
 }
-
-const FLOOD_GOAL: &str = "the neighbour's median < 3 times that alone, plus 10 ms";
 
 const ROWS: &[Row] = &[
     Row {
+        name: "idle",
+        load: "none",
+        memory_limit_mib: None,
+        run: neighbour::measure_alone,
+    },
+    Row {
         name: "lists-unary",
         load: "30 lists of 200 MB at once, a third read slowly, member limited to 1 GiB",
-        goal: "all served; the neighbour's p99 < 100 ms",
         memory_limit_mib: Some(1024),
         run: |bench| lists::measure(bench, "KV/Range"),
     },
     Row {
         name: "lists-stream",
         load: "the same with RangeStream",
-        goal: "the neighbour's p99 < 100 ms",
         memory_limit_mib: Some(1024),
         run: |bench| lists::measure(bench, "KV/RangeStream"),
     },
     Row {
         name: "flood-sorted",
         load: "one connection floods with sorted ranges",
-        goal: FLOOD_GOAL,
         memory_limit_mib: None,
         run: floods::sorted_ranges,
     },
     Row {
         name: "flood-filtered",
         load: "the same with filtered ranges",
-        goal: FLOOD_GOAL,
         memory_limit_mib: None,
         run: floods::filtered_ranges,
     },
     Row {
         name: "flood-puts",
         load: "the same with puts of 1 MB",
-        goal: FLOOD_GOAL,
         memory_limit_mib: None,
         run: floods::large_puts,
     },
     Row {
         name: "flood-transactions",
         load: "the same with transactions that contain a put and a sorted range",
-        goal: "the neighbour waits for at most two of them",
         memory_limit_mib: None,
         run: floods::transactions,
     },
     Row {
         name: "watches-resume",
         load: "2,000 watches of one key each resume 50,000 revisions back, each on its own stream",
-        goal: "< 3 s",
         memory_limit_mib: None,
         run: watches::resume,
     },
     Row {
         name: "watches-stalled",
         load: "a watcher catches up while 32 others have stopped reading",
-        goal: "as fast as alone",
         memory_limit_mib: None,
         run: watches::beside_stalled,
     },
     Row {
         name: USAGE,
         load: "the request of `metastore top` with 10 M keys",
-        goal: "< 100 ms",
         memory_limit_mib: None,
         run: usage::measure,
     },
@@ -118,31 +115,41 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .enable_all()
         .build()?;
     let mut failures = 0;
-    print("| load | etcd | MetaStore | goal |\n|---|---|---|---|");
+    print("| load | figure | etcd | MetaStore |\n|---|---|---|---|");
     for row in rows {
-        let [etcd, metastore] = [Target::Etcd, Target::MetaStore].map(|target| {
-            if !targets.contains(&target) || (row.name == USAGE && target == Target::Etcd) {
-                return "–".to_owned();
+        let mut samples = Samples::new();
+        let has_row = |target: &&Target| row.name != USAGE || **target != Target::Etcd;
+        for &target in targets.repeat(arguments.runs).iter().filter(has_row) {
+            match measure(row, target, arguments, &runtime) {
+                Ok(sample) => samples.entry(target).or_default().push(sample),
+                Err(error) => {
+                    eprintln!("{} on {} failed: {error:#}", row.name, target.name());
+                    failures += 1;
+                }
             }
-            let started = Instant::now();
-            let result = measure(row, target, arguments, &runtime);
-            let name = format!("{} on {}", row.name, target.name());
-            eprintln!("{name} took {:.0?}", started.elapsed());
-            result.unwrap_or_else(|error| {
-                eprintln!("{name} failed: {error:#}");
-                failures += 1;
-                "failed".to_owned()
-            })
-        });
-        let Row { load, goal, .. } = row;
-        print(&format!("| {load} | {etcd} | {metastore} | {goal} |"));
+        }
+        print_figures(row.load, &samples);
     }
     ensure!(failures == 0, "{failures} measurements have failed");
     Ok(())
 }
 
+fn print_figures(mut load: &str, samples: &Samples) {
+    let all = samples.values().flatten();
+    let names: BTreeSet<_> = all.flat_map(|sample| sample.figures.keys()).collect();
+    for name in names {
+        let [etcd, metastore] = [Target::Etcd, Target::MetaStore].map(|target| {
+            let runs = samples.get(&target).into_iter().flatten();
+            let figures = runs.filter_map(|sample| sample.figures.get(name).copied());
+            median_and_range(&figures.collect::<Vec<_>>())
+        });
+        print(&format!("| {load} | {name} | {etcd} | {metastore} |"));
+        load = "";
+    }
+}
+
 /// Runs a load on a new member.
-fn measure(row: &Row, target: Target, arguments: &Arguments, runtime: &Runtime) -> Result<String> {
+fn measure(row: &Row, target: Target, arguments: &Arguments, runtime: &Runtime) -> Result<Sample> {
     let binaries = arguments.binaries();
     let limit = row.memory_limit_mib.map(MemoryLimit::new).transpose()?;
     let handle = runtime.handle().clone();
@@ -169,15 +176,6 @@ fn fill(bench: &Bench<'_>, count: u64, value_bytes: usize, batch: u64) -> Result
     result.context("the keys were not written in time")?
 }
 
-/// Formats milliseconds with about two significant digits.
-fn format_time(milliseconds: f64) -> String {
-    match milliseconds {
-        ..10.0 => format!("{milliseconds:.1} ms"),
-        10.0..1e3 => format!("{milliseconds:.0} ms"),
-        _ => format!("{:.1} s", milliseconds / 1e3),
-    }
-}
-
-fn format_duration(time: Duration) -> String {
-    format_time(time.as_secs_f64() * 1e3)
+fn milliseconds(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
 }

@@ -57,6 +57,25 @@ pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
     }
 }
 
+/// Formats the median of some figures and their range, with about three digits.
+pub(crate) fn median_and_range(figures: &[f64]) -> String {
+    let text = |value: f64| match value {
+        _ if value.fract() == 0.0 => format!("{value:.0}"),
+        ..10.0 => format!("{value:.2}"),
+        10.0..100.0 => format!("{value:.1}"),
+        _ => format!("{value:.0}"),
+    };
+    let bounds = [f64::min, f64::max].map(|select| figures.iter().copied().reduce(select));
+    match bounds {
+        [Some(min), Some(max)] if min < max => {
+            let median = text(median(figures.to_vec()));
+            format!("{median} ({}–{})", text(min), text(max))
+        }
+        [Some(value), _] => text(value),
+        [None, _] => "–".to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,6 +88,13 @@ mod tests {
         assert_eq!(sample.figures["rate"], 8549.9519);
         assert_eq!(sample.figures["p99"], 28.1);
         assert!(parse("nothing").is_err());
+    }
+
+    #[test]
+    fn a_range_is_shown_only_if_figures_differ() {
+        assert_eq!(median_and_range(&[12.34, 1.234, 123.4]), "12.3 (1.23–123)");
+        assert_eq!(median_and_range(&[30.0, 30.0]), "30");
+        assert_eq!(median_and_range(&[]), "–");
     }
 
     #[test]

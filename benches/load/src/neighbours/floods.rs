@@ -10,10 +10,11 @@ use metastore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{LOAD_TIMEOUT, fill, format_duration, neighbour};
+use super::{LOAD_TIMEOUT, fill, milliseconds, neighbour};
 use crate::bench::Bench;
 use crate::client::random_bytes;
 use crate::raw_grpc::{Connection, encode};
+use crate::sample::Sample;
 
 const KEYS: u64 = 20_000;
 const VALUE_BYTES: usize = 1_000;
@@ -21,23 +22,23 @@ const REQUESTS_IN_FLIGHT: usize = 64;
 /// No request is sent after this time, and those in flight are awaited.
 const FLOOD_TIME: Duration = Duration::from_secs(5);
 
-pub(super) fn sorted_ranges(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn sorted_ranges(bench: &mut Bench<'_>) -> Result<Sample> {
     fill_keys(bench)?;
     flood(bench, "KV/Range", &encode(&sorted_range()))
 }
 
-pub(super) fn filtered_ranges(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn filtered_ranges(bench: &mut Bench<'_>) -> Result<Sample> {
     let revision = fill_keys(bench)?;
     let range = prefix("/registry/").with_min_mod_revision(revision);
     flood(bench, "KV/Range", &encode(&range.with_limit(10)))
 }
 
-pub(super) fn large_puts(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn large_puts(bench: &mut Bench<'_>) -> Result<Sample> {
     let request = put("flood", random_bytes(1_000_000));
     flood(bench, "KV/Put", &encode(&request))
 }
 
-pub(super) fn transactions(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn transactions(bench: &mut Bench<'_>) -> Result<Sample> {
     fill_keys(bench)?;
     let request = txn([], [put("flood", "x").op(), sorted_range().op()], []);
     flood(bench, "KV/Txn", &encode(&request))
@@ -54,8 +55,8 @@ fn sorted_range() -> RangeRequest {
         .with_limit(10)
 }
 
-fn flood(bench: &Bench<'_>, method: &'static str, request: &Bytes) -> Result<String> {
-    let (text, neighbour) = neighbour::measure_during(bench, async {
+fn flood(bench: &Bench<'_>, method: &'static str, request: &Bytes) -> Result<Sample> {
+    let ((time, failed), mut sample) = neighbour::measure_during(bench, async {
         let connection = Connection::open(&bench.cluster.url()).await?;
         let (started, mut senders) = (Instant::now(), JoinSet::new());
         for _ in 0..REQUESTS_IN_FLIGHT {
@@ -66,13 +67,13 @@ fn flood(bench: &Bench<'_>, method: &'static str, request: &Bytes) -> Result<Str
         if served.is_empty() {
             failed.pop().transpose()?;
         }
-        let time = format_duration(started.elapsed() / served.len() as u32);
-        Ok(match failed.len() {
-            0 => format!("one served every {time}"),
-            failed => format!("one served every {time}, {failed} failed"),
-        })
+        Ok((started.elapsed() / served.len() as u32, failed.len()))
     })?;
-    Ok(format!("{text}; {neighbour}"))
+    sample.set("time per request of the flood (ms)", milliseconds(time));
+    if failed > 0 {
+        sample.set("failed requests of the flood", failed as f64);
+    }
+    Ok(sample)
 }
 
 /// Sends one request after the other, and returns their results.

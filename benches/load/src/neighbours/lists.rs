@@ -8,21 +8,22 @@ use metastore_harness::{Exit, Signal};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{LOAD_TIMEOUT, fill, format_duration, neighbour};
+use super::{LOAD_TIMEOUT, fill, neighbour};
 use crate::bench::Bench;
 use crate::raw_grpc::{Connection, encode};
+use crate::sample::Sample;
 
 const LISTS: usize = 30;
 const KEYS: u64 = 20_000;
 const VALUE_BYTES: usize = 10_000;
 const SLOW_BYTES_PER_SECOND: f64 = 20e6;
 
-pub(super) fn measure(bench: &mut Bench<'_>, method: &'static str) -> Result<String> {
+pub(super) fn measure(bench: &mut Bench<'_>, method: &'static str) -> Result<Sample> {
     let keys = bench.scale.of(KEYS);
     fill(bench, keys, VALUE_BYTES, 100)?;
     let url = bench.cluster.url();
-    let ((served, time), neighbour) = neighbour::measure_during(bench, async {
-        let (started, mut lists) = (Instant::now(), JoinSet::new());
+    let (served, mut sample) = neighbour::measure_during(bench, async {
+        let mut lists = JoinSet::new();
         for number in 0..LISTS {
             let is_slow = number % 3 == 0;
             let list = read(url.clone(), method, keys as usize * VALUE_BYTES, is_slow);
@@ -32,20 +33,19 @@ pub(super) fn measure(bench: &mut Bench<'_>, method: &'static str) -> Result<Str
         if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
             eprintln!("a list has failed: {error:#}");
         }
-        Ok((results.iter().flatten().count(), started.elapsed()))
+        Ok(results.iter().flatten().count())
     })?;
-    let served = format!("{served} of {LISTS} served");
     match bench.cluster.exit()? {
-        Some(Exit::Signal(signal)) if signal == Signal::KILL.as_raw() => {
-            Ok(format!("killed; {served}"))
-        }
+        // The memory limit has killed the member, so the neighbour's latencies are those of errors.
+        Some(Exit::Signal(signal)) if signal == Signal::KILL.as_raw() => sample = Sample::default(),
         Some(exit) => bail!("the member has exited: {exit:?}"),
-        None => Ok(format!(
-            "{served} in {}, peak memory {} MiB; {neighbour}",
-            format_duration(time),
-            bench.cluster.peak_memory_bytes()? >> 20,
-        )),
+        None => {
+            let mib = bench.cluster.peak_memory_bytes()? >> 20;
+            sample.set("peak memory (MiB)", mib as f64);
+        }
     }
+    sample.set("lists served", served as f64);
+    Ok(sample)
 }
 
 /// Reads a list on a new connection, and discards it.

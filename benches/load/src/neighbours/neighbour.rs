@@ -10,16 +10,16 @@ use metastore_proto::etcdserverpb::LeaseKeepAliveRequest;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{interval, timeout};
+use tokio::time::{interval, sleep, timeout};
 
-use super::{format_duration, format_time};
 use crate::bench::Bench;
 use crate::client::{connect, grant, percentiles};
 use crate::process;
+use crate::sample::Sample;
 
 /// A put and a renewal are sent so often, however long the responses take.
 const INTERVAL: Duration = Duration::from_millis(20);
-const ALONE_TIME: Duration = Duration::from_secs(2);
+const ALONE_TIME: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const LEASE: i64 = 1;
 /// The priority of the neighbour's thread, so that its latencies do not include its own wait for a core.
@@ -37,40 +37,43 @@ struct Latencies {
 
 impl Latencies {
     /// Returns the percentile of the puts or of the renewals, whichever is higher.
-    fn percentile(&self, name: &str) -> String {
+    fn percentile(&self, name: &str) -> f64 {
         let of = |all: &[f64]| percentiles(all.to_vec(), INTERVAL).figures[name];
-        format_time(of(&self.puts).max(of(&self.renewals)))
+        of(&self.puts).max(of(&self.renewals))
     }
 }
 
-/// Measures the neighbour alone and then during `load`. Returns the load's result and the neighbour's part of a cell.
+pub(super) fn measure_alone(bench: &mut Bench<'_>) -> Result<Sample> {
+    let idle = async {
+        sleep(ALONE_TIME).await;
+        Ok(())
+    };
+    Ok(measure_during(bench, idle)?.1)
+}
+
+/// Measures the neighbour during `load`. Returns the load's result and the neighbour's figures.
 pub(super) fn measure_during<T>(
     bench: &Bench<'_>,
     load: impl Future<Output = Result<T>>,
-) -> Result<(T, String)> {
+) -> Result<(T, Sample)> {
     let url = bench.cluster.url();
     let lease = async { grant(connect(&url).await?, LEASE).await };
     bench.runtime.block_on(lease)?;
-    let ((), alone) = run_beside(&url, || thread::sleep(ALONE_TIME))?;
     let cpu_seconds = || process::cpu_seconds(std::process::id());
     let (started, cpu_before) = (Instant::now(), cpu_seconds()?);
     let (result, loaded) = run_beside(&url, || bench.runtime.block_on(load))?;
     eprintln!(
-        "the clients used {:.2} cores; the neighbour was at most {} late",
+        "the clients used {:.2} cores; the neighbour was at most {:.1?} late",
         (cpu_seconds()? - cpu_before) / started.elapsed().as_secs_f64(),
-        format_duration(loaded.max_lateness),
+        loaded.max_lateness,
     );
-    let mut text = format!(
-        "neighbour: median {} ({} alone), p99 {} ({})",
-        loaded.percentile("p50"),
-        alone.percentile("p50"),
-        loaded.percentile("p99"),
-        alone.percentile("p99"),
-    );
+    let mut sample = Sample::default();
+    sample.set("neighbour's median (ms)", loaded.percentile("p50"));
+    sample.set("neighbour's p99 (ms)", loaded.percentile("p99"));
     if loaded.failures > 0 {
-        text += &format!(", {} requests failed", loaded.failures);
+        sample.set("neighbour's failed requests", loaded.failures as f64);
     }
-    Ok((result?, text))
+    Ok((result?, sample))
 }
 
 fn run_beside<T>(url: &str, work: impl FnOnce() -> T) -> Result<(T, Latencies)> {

@@ -7,15 +7,16 @@ use metastore_proto::metastorepb::UsageRequest;
 use metastore_proto::metastorepb::usage_client::UsageClient;
 use tokio::time::timeout;
 
-use super::{LOAD_TIMEOUT, format_duration};
+use super::{LOAD_TIMEOUT, milliseconds};
 use crate::bench::Bench;
 use crate::client::{connect, fill};
+use crate::sample::Sample;
 
 const KEYS: u64 = 10_000_000;
 const FILL_TIMEOUT: Duration = Duration::from_secs(1_200);
 const CALLS: usize = 9;
 
-pub(super) fn measure(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Sample> {
     let (url, keys) = (bench.cluster.url(), bench.scale.of(KEYS));
     bench.runtime.block_on(async {
         // A transaction has at most 128 operations by default.
@@ -31,7 +32,8 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<String> {
             ensure!(counted == keys, "the groups have {counted} of {keys} keys");
         }
         times.sort();
-        let [median, max] = [times[CALLS / 2], times[CALLS - 1]].map(format_duration);
-        Ok(format!("median {median}, at most {max}"))
+        let mut sample = Sample::default();
+        sample.set("time of the request (ms)", milliseconds(times[CALLS / 2]));
+        Ok(sample)
     })
 }

@@ -8,11 +8,12 @@ use metastore_proto::etcdserverpb::WatchCreateRequest;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{LOAD_TIMEOUT, fill, format_duration, neighbour};
+use super::{LOAD_TIMEOUT, fill, milliseconds, neighbour};
 use crate::bench::Bench;
 use crate::client::key;
 use crate::element_counter::Elements;
 use crate::raw_grpc::{Connection, Response, encode};
+use crate::sample::Sample;
 
 /// The number of `WatchResponse.events`.
 const EVENTS: u64 = 11;
@@ -28,7 +29,7 @@ const HISTORY_VALUE_BYTES: usize = 5_000;
 const STALL_TIME: Duration = Duration::from_secs(2);
 
 /// Each watch gets the history of its own key.
-pub(super) fn resume(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn resume(bench: &mut Bench<'_>) -> Result<Sample> {
     let keys = bench.scale.of(RESUMED_WATCHES);
     for _ in 0..REVISIONS_PER_KEY {
         fill(bench, keys, 256, 1)?;
@@ -36,12 +37,13 @@ pub(super) fn resume(bench: &mut Bench<'_>) -> Result<String> {
     let url = bench.cluster.url();
     let watches = (0..keys).map(|number| watch(key(number))).collect();
     let load = catch_up(&url, watches, REVISIONS_PER_KEY);
-    let (time, neighbour) = neighbour::measure_during(bench, load)?;
-    Ok(format!("{time}; {neighbour}"))
+    let (time, mut sample) = neighbour::measure_during(bench, load)?;
+    sample.set("time to catch up (ms)", milliseconds(time));
+    Ok(sample)
 }
 
 /// All watchers ask for the whole history, and only one reads it.
-pub(super) fn beside_stalled(bench: &mut Bench<'_>) -> Result<String> {
+pub(super) fn beside_stalled(bench: &mut Bench<'_>) -> Result<Sample> {
     let revisions = bench.scale.of(HISTORY_REVISIONS);
     fill(bench, revisions, HISTORY_VALUE_BYTES, 1)?;
     let url = bench.cluster.url();
@@ -49,7 +51,7 @@ pub(super) fn beside_stalled(bench: &mut Bench<'_>) -> Result<String> {
     // The first watcher fills the caches, which the later ones find filled.
     bench.runtime.block_on(read_all())?;
     let alone = bench.runtime.block_on(read_all())?;
-    let (time, neighbour) = neighbour::measure_during(bench, async {
+    let (time, mut sample) = neighbour::measure_during(bench, async {
         let mut stalled = Vec::new();
         for _ in 0..STALLED_WATCHERS {
             let watch = open(Connection::open(&url).await?, watch_prefix("/registry/"));
@@ -58,7 +60,9 @@ pub(super) fn beside_stalled(bench: &mut Bench<'_>) -> Result<String> {
         sleep(STALL_TIME).await;
         read_all().await
     })?;
-    Ok(format!("{time} ({alone} alone); {neighbour}"))
+    sample.set("time to catch up (ms)", milliseconds(time));
+    sample.set("time to catch up alone (ms)", milliseconds(alone));
+    Ok(sample)
 }
 
 /// Opens a stream with one watch that starts at the first revision.
@@ -67,13 +71,16 @@ async fn open(mut connection: Connection, watch: WatchCreateRequest) -> Result<R
     connection.call("Watch/Watch", request).await
 }
 
-/// Returns the time until each watch has received its events, or the share of them that has arrived in time.
-async fn catch_up(url: &str, watches: Vec<WatchCreateRequest>, events_each: u64) -> Result<String> {
+/// Returns the time until each watch has received its events, or [`LOAD_TIMEOUT`].
+async fn catch_up(
+    url: &str,
+    watches: Vec<WatchCreateRequest>,
+    events_each: u64,
+) -> Result<Duration> {
     let mut connections = Vec::new();
     for _ in 0..watches.len().min(CONNECTIONS) {
         connections.push(Connection::open(url).await?);
     }
-    let expected = watches.len() as u64 * events_each;
     let (started, mut watchers) = (Instant::now(), JoinSet::new());
     for (watch, connection) in watches.into_iter().zip(connections.iter().cycle().cloned()) {
         watchers.spawn(async move {
@@ -88,17 +95,13 @@ async fn catch_up(url: &str, watches: Vec<WatchCreateRequest>, events_each: u64)
             };
             // The streams stay open until all have caught up, as those of real clients do.
             let response = timeout_at(started + LOAD_TIMEOUT, reading).await;
-            anyhow::Ok((events.count(), response.ok().transpose()?))
+            response.ok().transpose()
         });
     }
     let results = watchers.join_all().await;
-    let time = format_duration(started.elapsed());
-    let mut received = 0;
-    for result in results {
-        received += result?.0;
-    }
-    Ok(match received * 100 / expected {
-        100 => time,
-        percent => format!("{percent} % of the events after {time}"),
-    })
+    let time = started.elapsed();
+    results
+        .into_iter()
+        .try_for_each(|result| result.map(drop))?;
+    Ok(time)
 }
