@@ -38,11 +38,11 @@ fn a_frozen_member_is_avoided() -> Result<()> {
         let p = running.session(t).await?.unrecorded();
         let (mut stream, mut renewals) = (p.watch(), p.keep_alive());
         stream.created(watch("k")).await?;
-        // The proxy has not renewed the second lease, so it has to ask a member.
-        for id in [1, 2] {
-            p.lease_grant(600, id).await?;
-        }
-        renewals.renew(1).await?;
+        // On a busy machine, a grant can time out during an election.
+        let grant = async || retry("a grant", async || p.lease_grant(600, 0).await).await;
+        renewals.renew(grant().await?.id).await?;
+        // The proxy has not renewed this lease, so it has to ask a member.
+        let unrenewed = grant().await?.id;
         let healthy = t.at(1).await?.unrecorded();
         let target = t.cluster().await.target();
         t.cluster().await.member(0).pause()?;
@@ -54,7 +54,7 @@ fn a_frozen_member_is_avoided() -> Result<()> {
         if !matches!(target, Target::Etcd) {
             write(&healthy, "k").await?;
             stream.events(1).await?;
-            expect("the TTL", renewals.renew(2).await?.ttl, 600)?;
+            expect("the TTL", renewals.renew(unrenewed).await?.ttl, 600)?;
         }
         t.cluster().await.member(0).resume()
     })
