@@ -31,6 +31,8 @@ const MIN_REPORTED_PAUSE: Duration = Duration::from_secs(1);
 /// A change of etcd's leader takes less.
 const LONG_PAUSE: Duration = Duration::from_secs(3);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// Kills make the members repeat the import once and the transfer twice during that pause.
+const MAX_PAUSE_WITH_KILLS: Duration = MAX_PAUSE.saturating_mul(3);
 
 /// The log messages at the beginning and at the end of a step.
 const IMPORT: [&str; 2] = ["importing the data of etcd", "imported the data of etcd"];
@@ -82,8 +84,8 @@ struct Switch {
     megabytes: u64,
     random: StdRng,
     kills: usize,
-    /// The kills that came after the import or the transfer had ended, which happens with little data.
-    late_kills: usize,
+    /// The kills that came before the import or the transfer had ended. With little data there are none.
+    timely_kills: usize,
 }
 
 impl Switch {
@@ -150,7 +152,7 @@ impl Switch {
         let member = self.cluster.member(observed);
         let is_late = !has_logged(member, begin)? || has_logged(member, end)?;
         let has_killed = self.kill(victim, switching)?;
-        self.late_kills += usize::from(has_killed && is_late);
+        self.timely_kills += usize::from(has_killed && !is_late);
         Ok(())
     }
 
@@ -235,7 +237,7 @@ async fn run(case: Case, megabytes: u64, file: &Path, hash: HashKvResponse) -> R
         megabytes,
         random: seeded_random(),
         kills: 0,
-        late_kills: 0,
+        timely_kills: 0,
     };
     let writes = switch.switch_all().await;
     let writes = writes.with_context(|| switch.cluster.log_tails(20))?;
@@ -247,17 +249,25 @@ async fn run(case: Case, megabytes: u64, file: &Path, hash: HashKvResponse) -> R
     ensure!(actual.hash == hash.hash, "{actual:?} instead of {hash:?}");
     let pauses = pauses(&writes);
     soak::report(&format!(
-        "{case}, {megabytes} MB: {} writes, pauses {pauses:.1?}, {} kills ({} after their step)",
+        "{case}, {megabytes} MB: {} writes, pauses {pauses:.1?}, {} kills ({} during an import or a transfer)",
         writes.acknowledged.len(),
         switch.kills,
-        switch.late_kills
+        switch.timely_kills
     ));
-    if case.victims == Victims::None {
-        let long = pauses.iter().filter(|pause| **pause >= LONG_PAUSE);
-        ensure!(long.count() <= 1, "writes paused more than once");
-        let is_short = |pause: &Duration| *pause < MAX_PAUSE;
-        ensure!(pauses.iter().all(is_short), "writes paused for too long");
-    }
+    // The switch pauses writes once, and each kill can remove the quorum until its victim has restarted.
+    let allowed = 1 + switch.kills;
+    let long = pauses.iter().filter(|pause| **pause >= LONG_PAUSE);
+    ensure!(long.count() <= allowed, "writes paused too often");
+    let limit = match case.victims {
+        Victims::None => MAX_PAUSE,
+        Victims::MetaStore | Victims::Etcd => MAX_PAUSE_WITH_KILLS,
+    };
+    let is_short = |pause: &Duration| *pause < limit;
+    ensure!(pauses.iter().all(is_short), "writes paused for too long");
+    ensure!(
+        case.victims == Victims::None || switch.timely_kills > 0,
+        "no kill has interrupted an import or a transfer: use more data"
+    );
     Ok(())
 }
 
