@@ -23,6 +23,7 @@ main() {
   [ "${*:---build}" = --build ] || die "usage: check.sh [--build]"
   command -v readelf >/dev/null || missing+=(binutils)
   command -v bsdtar >/dev/null || missing+=(libarchive-tools)
+  command -v ip >/dev/null || missing+=(iproute2)
   command -v systemd-analyze >/dev/null || missing+=(systemd)
   [ ${#missing[@]} -eq 0 ] || install_packages "the test of a release" "${missing[@]}"
   [ $# -eq 0 ] || return 0
@@ -206,18 +207,23 @@ check_member() {
   echo "soak: the member for $1 works"
 }
 
-# Installs, upgrades and removes the Debian package in a copy of this system whose changes are discarded.
+# Installs, upgrades, uses and removes the Debian package in a copy of this system whose changes are discarded.
 check_package() {
-  local package as_root=()
+  local package etcdctl as_root=()
   package="$DIST/metastore_$version-1_$(debian_name "$(uname -m)").deb"
+  etcdctl="$scratch/$(debian_name "$(uname -m)")/metastore/usr/local/bin/etcdctl"
   [ "$(id -u)" -eq 0 ] || as_root=(sudo)
   mkdir "$scratch/system"
-  "${as_root[@]}" unshare --mount bash -euo pipefail -s "$package" "$scratch/system" >"$scratch/package.log" 2>&1 <<'END' ||
+  "${as_root[@]}" unshare --mount --net --pid --fork bash -euo pipefail -s "$package" "$scratch/system" "$etcdctl" \
+    >"$scratch/package.log" 2>&1 <<'END' ||
 mount -t tmpfs tmpfs "$2"
 mkdir "$2"/{changes,work,root}
 mount -t overlay overlay -o "lowerdir=/,upperdir=$2/changes,workdir=$2/work" "$2/root"
 mount -t proc proc "$2/root/proc"
+mount --rbind /dev "$2/root/dev"
+ip link set lo up
 cp "$1" "$2/root/metastore.deb"
+cp "$3" "$2/root/etcdctl"
 chroot "$2/root" bash -euxo pipefail -c '
   dpkg --install metastore.deb
   getent passwd metastore
@@ -226,10 +232,16 @@ chroot "$2/root" bash -euxo pipefail -c '
   echo ETCD_NAME=orders >>/etc/default/metastore
   dpkg --install metastore.deb
   grep --quiet orders /etc/default/metastore
+  # As the unit does, with its user, directory and settings.
+  install --directory --owner=metastore --mode=0700 /var/lib/metastore
+  set -a; ETCD_DATA_DIR=/var/lib/metastore; . /etc/default/metastore; set +a
+  setpriv --reuid=metastore --regid=metastore --clear-groups metastore &
+  /etcdctl --dial-timeout=60s --command-timeout=60s put greeting hello
+  [ "$(/etcdctl --command-timeout=60s get --print-value-only greeting)" = hello ]
   dpkg --remove metastore
   [ ! -e /usr/bin/metastore ]'
 END
-    die "the Debian package cannot be installed, upgraded and removed: $(tail -n 5 "$scratch/package.log")"
+    die "the Debian package cannot be installed, upgraded, used and removed: $(tail -n 5 "$scratch/package.log")"
 }
 
 # Each variable in the sample settings must belong to a flag.
