@@ -188,7 +188,8 @@ impl ApiServer {
         lines[lines.len().saturating_sub(count)..].join("\n")
     }
 
-    fn kubeconfig(&self) -> PathBuf {
+    /// Returns the file with the address and the credentials of an administrator.
+    pub fn kubeconfig(&self) -> PathBuf {
         self.directory.path().join("kubeconfig")
     }
 
