@@ -52,6 +52,10 @@ async fn soak_writes_reach_the_new_leader_without_a_timeout() {
 /// Returns the duration of the first put after the election.
 async fn write_with_a_connection_to_the_old_leader() -> Duration {
     let (_group, members) = start_all(&ALL, None).await;
+    // A new member can know its leader before it has received the membership, without which it does not campaign.
+    for member in &members {
+        member.read().await;
+    }
     let (old, followers) = leader_of(&members);
     let (connected, rest) = followers.split_first().expect("four others");
     for other in rest {

@@ -16,27 +16,22 @@ const TEMPLATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/kube
 
 pub(crate) struct ControlPlane {
     kubectl: Kubectl,
-    controllers: [Process; 2],
-    kwok: Process,
+    processes: [Process; 3],
 }
 
 impl ControlPlane {
     /// Starts the programs with their logs in `directory`, and waits until all pods run.
     pub(crate) async fn start(apiserver: &ApiServer, directory: &Path) -> Result<Self> {
         let flags = ["--leader-elect=false", "--secure-port=0"].map(String::from);
-        let controllers = [
+        let processes = [
             spawn("kube-controller-manager", &flags, apiserver, directory)?,
             spawn("kube-scheduler", &flags, apiserver, directory)?,
+            spawn("kwok", &kwok_flags()?, apiserver, directory)?,
         ];
-        let kwok = spawn("kwok", &kwok_flags()?, apiserver, directory)?;
         let kubectl = apiserver.kubectl()?;
         let create = ["create", "--filename=-"];
         kubectl.with_input(&create, &objects()?).await?;
-        let mut control_plane = Self {
-            kubectl,
-            controllers,
-            kwok,
-        };
+        let mut control_plane = Self { kubectl, processes };
         control_plane.wait_for_pods().await?;
         Ok(control_plane)
     }
@@ -50,16 +45,17 @@ impl ControlPlane {
         self.kubectl.run(&arguments).await.map(drop)
     }
 
-    /// Unlike a kubelet, KWOK does not repeat an update that has failed in the store. After a restart it reads all pods again.
-    pub(crate) fn restart_kwok(&mut self, apiserver: &ApiServer, directory: &Path) -> Result<()> {
-        self.kwok.kill()?;
-        self.kwok = spawn("kwok", &kwok_flags()?, apiserver, directory)?;
-        Ok(())
+    /// Changes all pods. Unlike a kubelet, KWOK repeats an update that has failed in the store only after such a change.
+    pub(crate) async fn touch_pods(&self, round: usize) -> Result<()> {
+        let annotation = format!("round={round}");
+        let arguments = ["annotate", "pods", "--all", "--overwrite", &annotation];
+        // kubectl goes on, and then fails, if a pod was deleted meanwhile.
+        self.kubectl.try_with_input(&arguments, "").await.map(drop)
     }
 
     /// Waits until all pods run their newest image. Fails if a program has exited.
     pub(crate) async fn wait_for_pods(&mut self) -> Result<()> {
-        for process in self.controllers.iter_mut().chain([&mut self.kwok]) {
+        for process in &mut self.processes {
             ensure!(process.is_running(), "exited: {}", process.tail(20));
         }
         let Err(error) = self
@@ -70,7 +66,7 @@ impl ControlPlane {
             return Ok(());
         };
         let objects = self.kubectl.run(&["get", "deployments,pods"]).await?;
-        Err(error.context(objects).context(self.kwok.tail(20)))
+        Err(error.context(objects))
     }
 }
 

@@ -74,7 +74,7 @@ async fn run(cluster: &mut Cluster, duration: Duration) -> Result<Vec<Sample>> {
             let fault = Fault::ALL[faults % Fault::ALL.len()];
             let injected = fault.inject(cluster, &mut apiserver).await;
             injected.with_context(|| format!("{fault:?}"))?;
-            control_plane.restart_kwok(&apiserver, cluster.directory())?;
+            control_plane.touch_pods(samples.len()).await?;
             control_plane.wait_for_pods().await?;
             faults += 1;
         }
