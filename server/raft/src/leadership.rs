@@ -43,6 +43,8 @@ pub(crate) struct Options {
 pub(crate) enum Event {
     /// Entries, a heartbeat or a chunk of a snapshot have arrived from the leader with this vote.
     LeaderContact(Vote),
+    /// A heartbeat of the leader with this vote has said whether a quorum responds to it.
+    QuorumReported { vote: Vote, lacks_quorum: bool },
     /// The process of the leader with this vote had exited at that time.
     LeaderExited { vote: Vote, at: Instant },
     /// A follower has acknowledged a heartbeat of this member.
@@ -167,11 +169,15 @@ impl LeadershipMachine {
                 needs_tick = self.is_without_leader();
                 self.contacts.record_leader(now);
             }
+            Event::QuorumReported { vote, lacks_quorum } if Some(vote) >= self.vote => {
+                self.contacts.record_quorum(vote, lacks_quorum, now);
+            }
             Event::LeaderExited { vote, at } if Some(vote) == self.vote => {
                 self.contacts.record_leader_exit(at);
                 needs_tick = true;
             }
-            Event::LeaderContact(_) | Event::LeaderExited { .. } => {}
+            Event::LeaderContact(_) | Event::QuorumReported { .. } | Event::LeaderExited { .. } => {
+            }
             Event::FollowerContact { term, id, sent } => {
                 // A response that has waited for a frozen leader does not prove current contact.
                 let contact = now.min(sent + self.options.timeouts.election_timeout);
@@ -240,7 +246,8 @@ impl LeadershipMachine {
 
     /// Returns the leader; 0 if there is none. openraft remembers a leader until it votes for another one, even after a
     /// restart. So there is no leader if it has not been in contact for an election timeout, or if for as long it could
-    /// not reach a quorum or this member could not reach it.
+    /// not reach a quorum or this member could not reach it. A leader without a quorum cannot step down, so its
+    /// followers leave it.
     fn find_leader(&self, now: Instant, observed: &Observation) -> u64 {
         let Some(leader) = observed.raft.leader else {
             return 0;
@@ -253,7 +260,9 @@ impl LeadershipMachine {
         } else {
             let is_unreachable =
                 self.checked_vote == self.vote && observed.leader_unanswered_for > limit;
-            self.contacts.leader_age(now) <= limit && !is_unreachable
+            // A new leader lacks a quorum for a round trip, which may take an election timeout.
+            let lacks_quorum = self.contacts.time_without_quorum(observed.raft.vote) >= limit * 2;
+            self.contacts.leader_age(now) <= limit && !is_unreachable && !lacks_quorum
         };
         if is_active { leader } else { 0 }
     }

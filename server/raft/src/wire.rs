@@ -56,6 +56,7 @@ pub(crate) fn append_request(
         leader_commit: request.leader_commit.map(log_id),
         origin: Some(origin),
         is_question: false,
+        lacks_quorum: false,
         omits_history: history.is_none(),
         history,
     }

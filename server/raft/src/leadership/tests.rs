@@ -104,6 +104,16 @@ impl Member {
         self.run_until(self.millis);
     }
 
+    /// Receives a heartbeat of the current leader in each interval until `end`.
+    fn receive_heartbeats(&mut self, lacks_quorum: bool, end: u64) {
+        let vote = self.observed.raft.vote;
+        while self.millis < end {
+            self.run_until(self.millis + 100);
+            self.record(Event::QuorumReported { vote, lacks_quorum });
+            self.record(Event::LeaderContact(vote));
+        }
+    }
+
     fn record_exit(&mut self, millis: u64) {
         let vote = self.observed.raft.vote;
         self.record(Event::LeaderExited {
@@ -187,6 +197,32 @@ fn a_leader_that_requests_do_not_reach_is_lost_but_not_its_successor() {
     let successor = Vote::new_committed(TERM + 1, 1);
     member.record(Event::LeaderContact(successor));
     member.vote(successor);
+    assert_eq!(member.machine.leader, 1);
+}
+
+#[test]
+fn a_leader_is_lost_after_two_election_timeouts_without_a_quorum_until_it_has_one() {
+    let mut member = Member::follower();
+    member.receive_heartbeats(true, 1_900);
+    member.receive_heartbeats(false, 2_000);
+    member.receive_heartbeats(true, 5_000);
+    let lost = Action::Publish {
+        leader: 0,
+        term: TERM,
+    };
+    assert_eq!(member.times(lost, 5_000), [4_150]);
+    assert!(member.machine.is_without_leader());
+    member.receive_heartbeats(false, 5_100);
+    assert_eq!(member.machine.leader, 3);
+}
+
+#[test]
+fn the_time_without_a_quorum_begins_again_for_a_new_leader() {
+    let mut member = Member::follower();
+    member.receive_heartbeats(true, 3_000);
+    member.vote(Vote::new_committed(TERM + 1, 1));
+    assert_eq!(member.machine.leader, 1);
+    member.receive_heartbeats(true, 4_900);
     assert_eq!(member.machine.leader, 1);
 }
 

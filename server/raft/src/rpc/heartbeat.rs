@@ -60,7 +60,7 @@ impl HeartbeatSender {
         let Self { link, detector } = self;
         let term = request.vote.map_or(0, |vote| vote.term);
         let first_sent = Instant::now();
-        let mut response = pin!(link.exchange(&request));
+        let mut response = pin!(link.exchange(request.clone()));
         let result = loop {
             if let Some(exceeded) = detector.observe_heartbeat(Instant::now()) {
                 link.report_late(exceeded);
@@ -78,7 +78,7 @@ impl HeartbeatSender {
             }
             let (link, request) = (link.clone(), request.clone());
             tokio::spawn(async move {
-                let _ = timeout(link.timeouts.call_timeout, link.exchange(&request)).await;
+                let _ = timeout(link.timeouts.call_timeout, link.exchange(request)).await;
             });
         };
         // The disk is not to blame for a gap between the heartbeats to an unreachable member.
@@ -90,9 +90,10 @@ impl HeartbeatSender {
 }
 
 impl HeartbeatLink {
-    async fn exchange(&self, request: &AppendRequest) -> Result<AppendResponse, CallError> {
+    async fn exchange(&self, mut request: AppendRequest) -> Result<AppendResponse, CallError> {
+        request.lacks_quorum = self.shared.leadership_machine().is_without_leader();
         let sent = Instant::now();
-        let response: AppendResponse = self.control.call(Kind::Heartbeat, request).await?;
+        let response: AppendResponse = self.control.call(Kind::Heartbeat, &request).await?;
         let is_replaced = matches!(
             response.result,
             Some(append_response::Result::HigherVote(_))

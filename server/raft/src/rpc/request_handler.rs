@@ -76,7 +76,7 @@ impl PeerRequestHandler {
         let replica = self.replica.clone();
         async move {
             let mut request: peerpb::AppendRequest = decode_request(body)?;
-            let is_question = request.is_question;
+            let (is_question, lacks_quorum) = (request.is_question, request.lacks_quorum);
             let evidence = if request.omits_history {
                 Evidence::Omitted
             } else {
@@ -107,6 +107,10 @@ impl PeerRequestHandler {
             }
             if is_heartbeat && !is_question {
                 replica.check_acknowledged(&request).map_err(unavailable)?;
+                replica.shared.record(Event::QuorumReported {
+                    vote: request.vote,
+                    lacks_quorum,
+                });
             }
             replica.shared.record(Event::LeaderContact(request.vote));
             if must_reject_for_space(&replica, &request) {

@@ -186,6 +186,9 @@ pub(crate) async fn start_all(
         members.push(group.run(id, ids, None, configure).await);
     }
     members.reverse();
+    // A heartbeat can arrive before the first entry. Until then a member neither campaigns nor notices its leader's exit.
+    let knows_voters = |member: &Member| member.raft.voters().len() == ids.len();
+    until("the membership", || members.iter().all(knows_voters)).await;
     wait_for_leader(&members).await;
     (group, members)
 }

@@ -1,9 +1,9 @@
-//! Some of five members cannot reach some others, but each reaches a quorum, or a member that does.
+//! Some of five members cannot reach some others.
 
 use std::time::{Duration, Instant};
 
 use crate::load::{Load, check_no_lost_writes, put};
-use crate::member::{leader_of, start_all, until, within};
+use crate::member::{leader_of, start_all, until, wait_for_leader, within};
 
 const ALL: [u64; 5] = [1, 2, 3, 4, 5];
 /// A member without contact to a leader campaigns several times within this time, unless something prevents it.
@@ -36,6 +36,35 @@ async fn a_disconnected_follower_does_not_cause_elections() {
     check_no_lost_writes(written.acknowledged.keys(), &members).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_follower_of_a_leader_helps_to_elect_another_one() {
+    let (_group, members) = start_all(&ALL, None).await;
+    let (old, followers) = leader_of(&members);
+    let (connected, rest) = followers.split_first().expect("four others");
+    rest[0].network_link.disconnect();
+    for other in rest {
+        old.disconnect_from(other);
+    }
+    connected.wait_for_successor(old.id()).await;
+    connected.put("after").await;
+}
+
+/// Otherwise clients that require a leader would keep their watches on it, and miss the writes of the majority.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_in_the_minority_of_its_leader_reports_no_leader() {
+    let (_group, members) = start_all(&ALL, None).await;
+    let (old, followers) = leader_of(&members);
+    let (connected, rest) = followers.split_first().expect("four others");
+    for other in rest {
+        old.disconnect_from(other);
+        connected.disconnect_from(other);
+    }
+    until("the leader is lost", || connected.leader() == 0).await;
+    old.network_link.reconnect();
+    connected.network_link.reconnect();
+    wait_for_leader(&members).await;
+}
+
 /// It forwards to the old leader, which appends everything, can commit nothing and does not know the outcome.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_reach_the_new_leader_despite_a_connection_to_the_old_one() {
@@ -52,10 +81,6 @@ async fn soak_writes_reach_the_new_leader_without_a_timeout() {
 /// Returns the duration of the first put after the election.
 async fn write_with_a_connection_to_the_old_leader() -> Duration {
     let (_group, members) = start_all(&ALL, None).await;
-    // A new member can know its leader before it has received the membership, without which it does not campaign.
-    for member in &members {
-        member.read().await;
-    }
     let (old, followers) = leader_of(&members);
     let (connected, rest) = followers.split_first().expect("four others");
     for other in rest {
