@@ -4,14 +4,15 @@
 #   tests/kubernetes/run.sh [CASE...]    runs the cases whose names contain one of the arguments, such as `scaling::`; by default all
 #   tests/kubernetes/run.sh --build [CASE...]    only builds and installs what these cases need
 #   METASTORE_BIN   the metastore binary; built if unset
-#   E2E_THREADS     number of concurrent cases, except for those that run alone; by default 3
+#   E2E_THREADS     number of concurrent cases that share a lab; by default 3
+#   E2E_LABS        number of labs for the cases that need one for themselves; by default 3 if all cases run, and otherwise 1
 #   E2E_SEED        seed of random choices, by default METASTORE_SEED or a fixed one; a failed case prints it
 #   E2E_TIME_LIMITS=1  for an idle machine: a case fails after 10 s without a write instead of 120 s, and etcdctl keeps its own timeouts.
 #                   This is the default if all cases run; 0 turns it off
 #   LAB_STORE=metastore  stores the objects of this Kubernetes in three members of MetaStore; LAB_STORE=member in one
 #   LAB_NETWORK=ipv6|dual  gives its pods and services IPv6 addresses only, or dual-stack ones
 #   E2E_KEEP=1      does not stop Kubernetes and its clusters, for inspection or for another run:
-#                   export KUBECONFIG="$(tests/kubernetes/lab/up.sh)"
+#                   export KUBECONFIG="$(tests/kubernetes/lab/up.sh)". It keeps only the first lab
 # To use an existing Kubernetes (never the one in KUBECONFIG, which could be production):
 #   E2E_KUBECONFIG  its kubeconfig
 #   E2E_CONTEXT     the context in it; required
@@ -23,13 +24,17 @@ here="$(cd "$(dirname "$0")" && pwd)"
 . "$root/scripts/packages.sh"
 namespaces=(e2e e2e-abandoned e2e-application e2e-applied e2e-moved e2e-original e2e-passing e2e-published e2e-quota e2e-restricted e2e-several e2e-several-more e2e-upgraded)
 scratch="$(mktemp -d)"
+export LAB_NUMBER=0
 
 main() {
   trap cleanup EXIT
   external="${E2E_KUBECONFIG:-}"
   [ -z "$external" ] || [ -n "${E2E_CONTEXT:-}" ] || die "set E2E_CONTEXT to a context in $external"
   if [ "${1:-}" = --build ]; then phase "building" build "${@:2}"; return; fi
-  [ $# -gt 0 ] || export E2E_TIME_LIMITS="${E2E_TIME_LIMITS:-1}"
+  [ $# -gt 0 ] || export E2E_TIME_LIMITS="${E2E_TIME_LIMITS:-1}" E2E_LABS="${E2E_LABS:-3}"
+  labs="${E2E_LABS:-1}"
+  [[ "$labs" == [1-9] ]] || die "E2E_LABS must be between 1 and 9, not $labs"
+  [ -z "$external" ] || labs=1
   phase "building" build "$@"
   phase "testing the charts" "$root/tests/charts/run.sh"
   phase "packing images" pack_images
@@ -177,22 +182,39 @@ prepare_release() {
 use_lab() {
   exec 9>"$METASTORE_CACHE/kubernetes/.lab.lock"
   flock --nonblock 9 || { say "another run uses the lab; waiting for it"; flock 9; }
-  teardown() { [ -n "${E2E_KEEP:-}" ] || "$here/lab/down.sh"; }
-  # Otherwise the node's daemons would keep the lock after this script has exited.
-  E2E_KUBECONFIG="$("$here/lab/up.sh" "$scratch"/images/*.tar 9>&-)"
-  export E2E_KUBECONFIG
+  teardown() {
+    in_other_labs "$here/lab/down.sh"
+    [ -n "${E2E_KEEP:-}" ] || "$here/lab/down.sh"
+  }
+  start_lab
   if is_selected from_a_registry; then
     E2E_REGISTRY="$("$here/lab/registry.sh" 9>&-)"
     export E2E_REGISTRY
   fi
-  in_kubernetes kubectl delete namespace "${namespaces[@]}" --ignore-not-found
   flags=(--include-ignored)
 }
 
+start_lab() {
+  # Otherwise the node's daemons would keep the lock after this script has exited.
+  E2E_KUBECONFIG="$("$here/lab/up.sh" "$scratch"/images/*.tar 9>&-)"
+  ln -s "$E2E_KUBECONFIG" "$scratch/kubeconfig-$LAB_NUMBER"
+  in_kubernetes kubectl delete namespace "${namespaces[@]}" --ignore-not-found
+}
+
+start_lab_with_operator() {
+  start_lab
+  install
+}
+
+# in_other_labs COMMAND...: runs a command for each lab after the first.
+in_other_labs() (
+  for LAB_NUMBER in $(seq $((labs - 1))); do "$@"; done
+)
+
 use_external() {
   # The tests have access only to this context.
-  kubectl --kubeconfig "$external" config view --context "$E2E_CONTEXT" --minify --flatten --raw >"$scratch/kubeconfig"
-  export E2E_KUBECONFIG="$scratch/kubeconfig"
+  kubectl --kubeconfig "$external" config view --context "$E2E_CONTEXT" --minify --flatten --raw >"$scratch/kubeconfig-0"
+  export E2E_KUBECONFIG="$scratch/kubeconfig-0"
   local archive
   for archive in "$scratch"/images/*.tar; do
     # shellcheck disable=SC2086 # a command with its arguments
@@ -216,7 +238,7 @@ install() {
   if [[ "${extras[*]}" == *cert-manager* ]]; then apply_crds "$definitions/cert-manager"; fi
   if [[ "${extras[*]}" == *flux* ]]; then apply_crds "$definitions/flux-source"; apply_crds "$definitions/flux-kustomize"; fi
   # Flux removes symbolic links from charts in Git.
-  cp --recursive "$root/charts/metastore-operator" "$scratch/chart"
+  cp --recursive --no-target-directory "$root/charts/metastore-operator" "$scratch/chart"
   find "$scratch/chart" -type l -delete
   in_kubernetes helm install metastore-operator "$scratch/chart" \
     --namespace e2e --create-namespace --wait --timeout 5m
@@ -224,23 +246,33 @@ install() {
 }
 apply_crds() { in_kubernetes kubectl apply --server-side --filename "$1" >/dev/null; }
 
-# Most cases run concurrently. Cases that affect all clusters run last, one at a time. So does the case in which no request may
-# fail, because concurrent cases could overload the machine.
+# Most cases share the first lab. Each case that affects all clusters has a lab for itself. Cases that allow no failed request, or that
+# measure, run last and alone, because other cases could overload the machine.
 run_cases() {
-  local concurrent=() serial=() name failed=0
+  local concurrent=() serial=() alone=() name failed=0
   for name in "${cases[@]}"; do
-    case "$name" in serial::* | ca_rotation::*) serial+=("$name") ;; *) concurrent+=("$name") ;; esac
+    case "$name" in
+      *_a_failed_request | *_without_a_failed_write | *::many_clusters::*) alone+=("$name") ;;
+      serial::*) serial+=("$name") ;;
+      *) concurrent+=("$name") ;;
+    esac
   done
-  run "${E2E_THREADS:-3}" "${concurrent[@]}" || failed=1
-  run 1 "${serial[@]}" || failed=1
+  run concurrent --max-procs="${E2E_THREADS:-3}" || failed=1
+  [ "$labs" -eq 1 ] || phase "starting the other labs" in_other_labs start_lab_with_operator
+  run serial --max-procs="$labs" --process-slot-var=LAB_NUMBER || failed=1
+  in_other_labs "$here/lab/down.sh"
+  run alone || failed=1
   [ "$failed" -ne 0 ] || echo "soak: $(grep -c ': ok' "$scratch/times") of ${#cases[@]} cases passed, and none failed"
   return "$failed"
 }
 
-# run THREADS CASE...
+# run ARRAY [OPTION...]: runs the cases in the array of this name, with these options of xargs.
 run() {
-  [ $# -gt 1 ] || return 0
-  printf '%s\n' "${@:2}" | xargs --max-procs="$1" -I "{}" "$here/case.sh" "$suite" "$scratch" "{}" "${flags[@]}" 9>&-
+  local -n names="$1"
+  [ ${#names[@]} -gt 0 ] || return 0
+  # The first syncs of members would wait for the images that the labs have imported.
+  sync --file-system "$METASTORE_CACHE"
+  printf '%s\n' "${names[@]}" | xargs "${@:2}" -I "{}" "$here/case.sh" "$suite" "$scratch" "{}" "${flags[@]}" 9>&-
 }
 
 main "$@"

@@ -4,17 +4,23 @@
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 PATH="$PATH:/usr/sbin:/sbin"
 
-# Only one lab can run on a machine, because the names of its network link and cgroups are fixed.
-LAB="${LAB:-$METASTORE_CACHE/kubernetes/lab}"
-LINK=metastore-lab
-GROUP=metastore-lab
+# Labs with different numbers can run at the same time. Each has its own files, network link and cgroups.
+LAB_NUMBER="${LAB_NUMBER:-0}"
+case "$LAB_NUMBER" in
+  0) LAB="${LAB:-$METASTORE_CACHE/kubernetes/lab}" LINK=metastore-lab ;;
+  [1-9]) LAB="$METASTORE_CACHE/kubernetes/lab-$LAB_NUMBER" LINK="metastore-lab-$LAB_NUMBER" ;;
+  *) die "LAB_NUMBER must be a digit, not $LAB_NUMBER" ;;
+esac
+GROUP="$LINK"
+# The prefixes of the addresses on the link.
+LINK_IPV4="10.210.$LAB_NUMBER" LINK_IPV6="fd10:21$LAB_NUMBER"
 
 # Addresses of this machine, the node, its pods and its services. LAB_NETWORK selects their IP families.
 case "${LAB_NETWORK:-ipv4}" in
-  ipv4) HOSTS=10.210.0.1/30 NODES=10.210.0.2/30 PODS=10.244.0.0/24 SERVICES=10.96.0.0/16 API_SERVICE=10.96.0.1 ;;
-  ipv6) HOSTS=fd10:210::1/64 NODES=fd10:210::2/64 PODS=fd10:244::/64 SERVICES=fd10:96::/112 API_SERVICE=fd10:96::1 ;;
+  ipv4) HOSTS=$LINK_IPV4.1/30 NODES=$LINK_IPV4.2/30 PODS=10.244.0.0/24 SERVICES=10.96.0.0/16 API_SERVICE=10.96.0.1 ;;
+  ipv6) HOSTS=$LINK_IPV6::1/64 NODES=$LINK_IPV6::2/64 PODS=fd10:244::/64 SERVICES=fd10:96::/112 API_SERVICE=fd10:96::1 ;;
   dual)
-    HOSTS=10.210.0.1/30,fd10:210::1/64 NODES=10.210.0.2/30,fd10:210::2/64
+    HOSTS=$LINK_IPV4.1/30,$LINK_IPV6::1/64 NODES=$LINK_IPV4.2/30,$LINK_IPV6::2/64
     PODS=10.244.0.0/24,fd10:244::/64 SERVICES=10.96.0.0/16,fd10:96::/112 API_SERVICE=10.96.0.1
     ;;
   *) die "LAB_NETWORK must be ipv4, ipv6 or dual, not $LAB_NETWORK" ;;

@@ -1,5 +1,5 @@
 //! Cases that stop the operator or the kubelet for a while, use fixed ports of the node, or measure it. They would
-//! disturb other cases, so `run.sh` runs them last, one after another.
+//! disturb other cases, so `run.sh` runs only one of them in a lab at a time.
 
 mod deletion_protection;
 mod installation;
