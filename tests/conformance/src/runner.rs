@@ -5,14 +5,16 @@
 //! supports none of the sizes runs with its own. If a target cannot be started, the case fails.
 
 use std::env;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures::FutureExt;
-use futures::future::{LocalBoxFuture, join_all};
+use futures::future::LocalBoxFuture;
 use metastore_harness::{Cluster, Engine, Spec, Target};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
 
 use crate::reference::{Run, last_success, reason_to_repeat, report_repetition};
@@ -101,12 +103,12 @@ impl Setup {
 }
 
 /// Runs a case on every target and size of this run.
-pub fn check(case: impl AsyncFn(&Session) -> Result<()>) -> Result<()> {
+pub fn check(case: impl AsyncFn(&Session) -> Result<()> + Sync) -> Result<()> {
     check_with(&Setup::default(), case)
 }
 
 /// Like [`check`], with the requirements of the case.
-pub fn check_with(setup: &Setup, case: impl AsyncFn(&Session) -> Result<()>) -> Result<()> {
+pub fn check_with(setup: &Setup, case: impl AsyncFn(&Session) -> Result<()> + Sync) -> Result<()> {
     let case = &case;
     check_boxed(setup, &|session| {
         Box::pin(async move { case(&session).await })
@@ -114,34 +116,32 @@ pub fn check_with(setup: &Setup, case: impl AsyncFn(&Session) -> Result<()>) -> 
 }
 
 /// A case as a trait object, so that the runner is not compiled for each case.
-type Case<'a> = &'a dyn Fn(Session) -> LocalBoxFuture<'a, Result<()>>;
+type Case<'a> = &'a (dyn Fn(Session) -> LocalBoxFuture<'a, Result<()>> + Sync);
 
 fn check_boxed(setup: &Setup, case: Case<'_>) -> Result<()> {
     if let Err(error) = check_targets(setup, case) {
         // Only the report is printed, without the position in the runner.
         eprintln!("{error:#}");
-        std::panic::resume_unwind(Box::new("the targets differ"));
+        resume_unwind(Box::new("the targets differ"));
     }
     Ok(())
 }
 
 fn check_targets(setup: &Setup, case: Case<'_>) -> Result<()> {
-    runtime()?.block_on(async {
-        let mut failures = Vec::new();
-        for size in select_sizes(&setup.sizes, &sizes()?) {
-            compare_targets(setup, size, case, &mut failures).await?;
-        }
-        if failures.is_empty() {
-            Ok(())
-        } else {
-            bail!("{}", failures.join("\n\n"))
-        }
-    })
+    let mut failures = Vec::new();
+    for size in select_sizes(&setup.sizes, &sizes()?) {
+        compare_targets(setup, size, case, &mut failures)?;
+    }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        bail!("{}", failures.join("\n\n"))
+    }
 }
 
 /// Creates the runtime of one test.
-pub fn runtime() -> Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
+pub fn runtime() -> Result<Runtime> {
+    Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
@@ -157,20 +157,27 @@ fn select_sizes(supported: &[usize], selected: &[usize]) -> Vec<usize> {
     sizes
 }
 
-async fn compare_targets(
+fn compare_targets(
     setup: &Setup,
     size: usize,
     case: Case<'_>,
     failures: &mut Vec<String>,
 ) -> Result<()> {
-    let targets = targets()?;
-    let start = |target: &Target| run(setup, *target, size, case);
-    let (reference, runs) =
-        futures::join!(start(&Target::Etcd), join_all(targets.iter().map(start)));
+    let (runtime, targets) = (runtime()?, targets()?);
+    let run_half = |target: Target| runtime.block_on(run(setup, target, size, case));
+    // Each half has its own thread. Otherwise the timeouts of one would expire while another computes or deletes files.
+    let (reference, runs) = thread::scope(|scope| {
+        let spawn = |&target| scope.spawn(move || run_half(target));
+        let threads: Vec<_> = targets.iter().map(spawn).collect();
+        let reference = run_half(Target::Etcd);
+        let runs = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        (reference, runs.collect::<thread::Result<Vec<_>>>())
+    });
+    let runs = runs.unwrap_or_else(|panic| resume_unwind(panic));
     let mut references = vec![reference];
     while let Some(reason) = reason_to_repeat(&references, &runs) {
         report_repetition(&reason);
-        references.push(start(&Target::Etcd).await);
+        references.push(run_half(Target::Etcd));
     }
     let reference = last_success(&references);
     if reference.is_none() {

@@ -25,34 +25,56 @@ impl fmt::Display for Family {
 }
 
 /// A page in Prometheus' text format.
-pub(crate) struct Page(String);
+#[derive(Default)]
+pub(crate) struct Page {
+    /// The type of each family.
+    kinds: BTreeMap<String, String>,
+    /// The lines of the series, by their name.
+    series: BTreeMap<String, Vec<String>>,
+}
 
 impl Page {
-    pub(super) fn of(text: impl Into<String>) -> Self {
-        Self(text.into())
+    pub(super) fn of(text: impl AsRef<str>) -> Self {
+        let mut page = Self::default();
+        for line in text.as_ref().lines() {
+            if let Some(declaration) = line.strip_prefix("# TYPE ") {
+                if let Some((name, kind)) = declaration.split_once(' ') {
+                    page.kinds.insert(name.to_owned(), kind.to_owned());
+                }
+            } else if !line.starts_with('#') {
+                let name = line.split(['{', ' ']).next().unwrap_or_default();
+                let lines = page.series.entry(name.to_owned()).or_default();
+                lines.push(line.to_owned());
+            }
+        }
+        page
     }
 
     /// Requests the current page of the member.
     pub(crate) async fn get(t: &Session) -> Result<Self> {
-        Ok(Self(t.unrecorded().http_get("/metrics").await?.body))
+        Ok(Self::of(t.unrecorded().http_get("/metrics").await?.body))
+    }
+
+    fn lines(&self, name: &str) -> impl Iterator<Item = &String> {
+        self.series.get(name).into_iter().flatten()
     }
 
     /// Returns all families by name.
     pub(super) fn families(&self) -> BTreeMap<String, Family> {
         let mut families: BTreeMap<String, Family> = BTreeMap::new();
-        for line in self.0.lines() {
-            if let Some(declaration) = line.strip_prefix("# TYPE ") {
-                if let Some((name, kind)) = declaration.split_once(' ') {
-                    families.entry(name.to_owned()).or_default().kind = kind.to_owned();
-                }
-            } else if !line.starts_with('#') {
-                let name = line.split(['{', ' ']).next().unwrap_or_default();
-                let base = ["_bucket", "_sum", "_count"]
-                    .iter()
-                    .filter_map(|suffix| name.strip_suffix(suffix))
-                    .find(|base| families.contains_key(*base))
-                    .unwrap_or(name);
-                families.entry(base.to_owned()).or_default().add(line);
+        for (name, kind) in &self.kinds {
+            let family = families.entry(name.clone()).or_default();
+            family.kind.clone_from(kind);
+        }
+        for (name, lines) in &self.series {
+            let base = ["_bucket", "_sum", "_count"]
+                .iter()
+                .filter_map(|suffix| name.strip_suffix(suffix))
+                .find(|base| self.kinds.contains_key(*base))
+                .unwrap_or(name);
+            let family = families.entry(base.to_owned()).or_default();
+            for line in lines {
+                family.add(line);
             }
         }
         families
@@ -61,15 +83,13 @@ impl Page {
     /// Returns whether there is a series that matches a selector such as `name label label=value`.
     pub(super) fn has_series(&self, selector: &str) -> bool {
         let (name, labels) = selector.split_once(' ').unwrap_or((selector, ""));
-        self.0.lines().any(|line| {
-            let series_name = line.split(['{', ' ']).next().unwrap_or_default();
-            series_name == name
-                && labels
-                    .split_whitespace()
-                    .all(|label| match label.split_once('=') {
-                        Some((label, value)) => line.contains(&format!("{label}=\"{value}\"")),
-                        None => line.contains(&format!("{label}=\"")),
-                    })
+        self.lines(name).any(|line| {
+            labels
+                .split_whitespace()
+                .all(|label| match label.split_once('=') {
+                    Some((label, value)) => line.contains(&format!("{label}=\"{value}\"")),
+                    None => line.contains(&format!("{label}=\"")),
+                })
         })
     }
 
@@ -77,10 +97,8 @@ impl Page {
     /// values.
     pub(crate) fn value(&self, name: &str, labels: &str) -> f64 {
         let count = format!("{name}_count");
-        let lines = self.0.lines().filter(|line| {
-            let series_name = line.split(['{', ' ']).next().unwrap_or_default();
-            (series_name == name || series_name == count) && line.contains(labels)
-        });
+        let lines = self.lines(name).chain(self.lines(&count));
+        let lines = lines.filter(|line| line.contains(labels));
         // Not `sum`, which returns a negative zero for no values.
         let values = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
         values.fold(0.0, |sum, value| sum + value)
