@@ -334,6 +334,6 @@ fn cluster_rows(
     };
     let mut batch = Batch::new();
     put_initial_cluster(&mut batch, &initial_cluster, applied);
-    put_raft_history(&mut batch, &initial_log::encode_imported_history());
+    put_raft_history(&mut batch, &initial_log::encode_imported_history(applied));
     Ok(batch)
 }

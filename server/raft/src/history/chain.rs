@@ -21,6 +21,16 @@ pub(crate) struct Link {
     pub(crate) proposal: Option<u32>,
 }
 
+/// Returns the history of a state that is imported from etcd. Its first run has the term of etcd's last applied entry.
+pub(crate) fn imported(applied: LogPosition) -> History {
+    let mut history = History {
+        is_imported: true,
+        ..History::default()
+    };
+    begin_run(&mut history, applied.term, applied.index + 1);
+    history
+}
+
 /// Returns the history of a state from its two rows. An earlier version may have applied entries without updating them.
 pub(crate) fn decode(rows: [Option<Vec<u8>>; 2], applied: Option<LogPosition>) -> History {
     let [earlier, current] = rows;

@@ -11,6 +11,8 @@ pub(crate) enum Difference {
     Origin,
     #[error("one has imported the data of etcd, and the other began with an empty store")]
     Import,
+    #[error("one has imported entries that etcd wrote after the other had taken over from etcd")]
+    EtcdContinued,
     /// The entries below this index are not all equal.
     #[error("they have committed different entries at or before index {0}")]
     Entries(u64),
@@ -35,6 +37,9 @@ pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Differe
     let began_empty = |history: &History| history.runs.first().is_some_and(|run| run.start == 0);
     if (both_ways.clone()).any(|(one, other)| one.is_imported && began_empty(other)) {
         return Some(Difference::Import);
+    }
+    if (both_ways.clone()).any(|(one, other)| has_etcd_continued(one, other)) {
+        return Some(Difference::EtcdContinued);
     }
     let forks = both_ways.filter_map(|(one, other)| {
         let find = |run| find_other_proposal(run, other).or_else(|| find_later_term(run, other));
@@ -73,6 +78,15 @@ pub(crate) fn lacks(report: &HistoryReport, entry: LogId) -> bool {
             last.is_none_or(|last| last.term != entry.term)
         }
     }
+}
+
+/// Returns whether `other` has a proposal of MetaStore in a term that etcd has reached in `imported`. In one history, all
+/// terms of etcd come before those of MetaStore. An import has no checksums that could show the difference.
+fn has_etcd_continued(imported: &History, other: &History) -> bool {
+    let etcd = imported.runs.first().filter(|_| imported.is_imported);
+    let metastore = other.runs.iter().find(|run| run.first_proposal.is_some());
+    etcd.zip(metastore)
+        .is_some_and(|(etcd, metastore)| metastore.term <= etcd.term)
 }
 
 /// Returns the first index that is known to have the term of a run.

@@ -49,6 +49,15 @@ fn upgraded(log: &str, skipped: usize) -> HistoryReport {
     report_of(history)
 }
 
+/// Returns the report of a member that has imported the first `length` entries of a log, and applied the others.
+fn imported(log: &str, length: usize) -> HistoryReport {
+    let mut history = chain::imported(links(log).nth(length - 1).unwrap().position);
+    for link in links(log).skip(length) {
+        chain::extend(&mut history, link);
+    }
+    report_of(history)
+}
+
 fn applied(log: &str) -> HistoryReport {
     upgraded(log, 0)
 }
@@ -126,12 +135,33 @@ fn the_same_entries_on_different_stores_are_a_difference() {
 }
 
 #[test]
-fn an_import_differs_only_from_a_history_that_is_known_to_have_begun_empty() {
-    let log = "|a".repeat(MAX_RUNS * 2);
-    let mut imported = upgraded(&log, log.len());
-    imported.applied.as_mut().unwrap().is_imported = true;
+fn an_import_differs_from_a_history_that_is_known_to_have_begun_empty() {
+    let log = "|.".repeat(MAX_RUNS * 2);
+    let imported = imported(&log, log.len());
     assert_eq!(find(&imported, &applied(&log)), Some(Difference::Import));
     assert_eq!(find(&imported, &upgraded(&log, 1)), None);
+}
+
+#[test]
+fn an_import_differs_if_etcd_has_continued_after_the_switch() {
+    let log = "|..|..|abcd";
+    for length in 1..=6 {
+        assert_eq!(find(&imported(log, 2), &imported(log, length)), None);
+    }
+    for etcd in ["|..|..|.", "|..|..|........", "|..|..|......|."] {
+        let (one, other) = (imported(log, 2), imported(etcd, etcd.len()));
+        assert_eq!(find(&one, &other), Some(Difference::EtcdContinued));
+        assert_eq!(find(&other, &one), Some(Difference::EtcdContinued));
+    }
+}
+
+#[test]
+fn an_import_keeps_the_term_of_etcd_if_an_earlier_version_continues_it() {
+    let log = "|..|ab";
+    let row = imported("|..", 3).applied.unwrap().encode_to_vec();
+    let applied = links(log).last().map(|link| link.position);
+    let history = chain::decode([Some(row), None], applied);
+    assert_eq!(find(&report_of(history), &imported(log, 3)), None);
 }
 
 #[test]

@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 
 use metastore_proto::commandpb::Command;
-use metastore_proto::peerpb::History;
 use metastore_state_machine::LogPosition;
 use metastore_wal::{self as wal, DurableCallback, Position, Vote, Wal};
 use openraft::EntryPayload;
 use prost::Message;
 
+use crate::history::chain;
 use crate::log::store::LogEntry;
 use crate::types::{self, Entry, Membership, PeerNode, Proposal, StoredMembership};
 
@@ -55,13 +55,9 @@ pub fn encode_continued_membership(
     encode_membership_at(position, voters, &members)
 }
 
-/// Encodes the history of a member that continues another program's log.
-pub fn encode_imported_history() -> Vec<u8> {
-    let history = History {
-        is_imported: true,
-        ..History::default()
-    };
-    history.encode_to_vec()
+/// Encodes the history of a member that continues another program's log after `position`.
+pub fn encode_imported_history(position: LogPosition) -> Vec<u8> {
+    chain::imported(position).encode_to_vec()
 }
 
 fn encode_membership_at(

@@ -3,23 +3,32 @@
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_cluster_tests::verify::urls;
 use metastore_harness::requests::get;
 use metastore_harness::{Cluster, Spec, Target};
+use metastore_proto::etcdserverpb::RangeResponse;
 
 use super::{
     METASTORE, WAIT, expect_etcd_error, expect_fence, import, relaunch, start_etcd_cluster,
-    switch_and_forward, switch_and_start,
+    switch_and_forward, switch_and_start, wait_for_log,
 };
 
-async fn expect_value(url: &str, value: &str) -> Result<()> {
+async fn read(url: &str) -> Result<RangeResponse> {
     let response = retry("a read", WAIT, async || {
         Ok(lazy_clients(url)?.kv.range(get("key")).await?.into_inner())
     });
-    let kvs = response.await?.kvs;
+    response.await
+}
+
+async fn term(url: &str) -> Result<u64> {
+    Ok(read(url).await?.header.context("no header")?.raft_term)
+}
+
+async fn expect_value(url: &str, value: &str) -> Result<()> {
+    let kvs = read(url).await?.kvs;
     ensure!(kvs.len() == 1 && kvs[0].value == value, "{url}: {kvs:?}");
     Ok(())
 }
@@ -77,6 +86,39 @@ async fn only_revert_lets_etcd_start_again_with_a_separate_log() -> Result<()> {
     cluster.start_members(0..3).await?;
     cluster.wait_for_versions().await?;
     revert_and_finish(cluster).await
+}
+
+#[tokio::test]
+async fn a_member_that_was_not_reverted_stays_out_of_the_next_switch() -> Result<()> {
+    let mut cluster = start_etcd_cluster().await?;
+    let urls = urls(&cluster);
+    switch_and_forward(cluster.member(0)).await?;
+    switch_and_start(cluster.member(1)).await?;
+    // With the longer log, this member could lead the next cluster.
+    for _ in 0..10 {
+        write(&urls[0], "key", "reverted").await?;
+    }
+    let reverted_term = term(&urls[0]).await?;
+    cluster.member(1).stop().await?;
+    import("revert", cluster.member(1))?;
+    relaunch(cluster.member(1), Target::Etcd).await?;
+    // In an earlier term, the indexes alone would tell the logs apart.
+    while term(&urls[2]).await? < reverted_term {
+        cluster.member(2).kill()?;
+        for index in [1, 2] {
+            relaunch(cluster.member(index), Target::Etcd).await?;
+        }
+    }
+    write(&urls[2], "key", "etcd").await?;
+
+    relaunch(cluster.member(2), METASTORE).await?;
+    wait_for_log(cluster.member(2), "had taken over from etcd").await?;
+    switch_and_start(cluster.member(1)).await?;
+    wait_for_log(cluster.member(0), "differs from a quorum").await?;
+    for url in &urls[1..] {
+        expect_value(url, "etcd").await?;
+    }
+    Ok(())
 }
 
 /// The rollback of kubeadm does this.
