@@ -56,8 +56,11 @@ fn import(arguments: &Arguments) -> anyhow::Result<()> {
             for path in reverted.renamed {
                 lines.push(format!("moved data of MetaStore to {}\n", path.display()));
             }
-            if lines.is_empty() && reverted.was_fenced {
-                lines.push("etcd can start on the directory again\n".to_owned());
+            if reverted.was_fenced {
+                lines.push(
+                    "etcd can start on the directory again; first stop and revert all other members\n"
+                        .to_owned(),
+                );
             }
         }
     }

@@ -119,7 +119,11 @@ pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
     let can_return = match stores.state() {
         State::Native => false,
         // `member` was deleted, so that etcd can join as a new member.
-        State::Empty => facts.has_outer_fence,
+        State::Empty if facts.has_outer_fence => true,
+        State::Empty => anyhow::bail!(
+            "{} holds no member: pass the --data-dir with which etcd was started",
+            data_dir.display()
+        ),
         _ => files.database().exists() && last_segment(&files.wal)?.is_some(),
     };
     ensure!(

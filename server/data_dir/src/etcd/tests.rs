@@ -228,6 +228,8 @@ fn imported_data_is_rejected_after_etcd_has_run_again() {
     assert_eq!(open(&location).database(), None);
     let error = revert_import(&location.directory, None).expect_err("rejected");
     assert!(error.to_string().contains("no longer holds"), "{error}");
+    let error = revert_import(&location.directory.join("typo"), None).expect_err("rejected");
+    assert!(error.to_string().contains("holds no member"), "{error}");
     assert!(open(&location).is_imported());
 }
 

@@ -43,7 +43,8 @@ pub(super) fn check(data_dir: &Path, flags: &[String]) -> anyhow::Result<()> {
             ]);
             results.extend(config.map(|config| ("clients", check_clients(&config, etcd.record))));
         }
-        Err(error) => results.push(("version", Err(error))),
+        Err(error) if config.is_some() => results.push(("version", Err(error))),
+        Err(error) => results.push(("version", Err(error.context("checked without the flags")))),
     }
     for (name, result) in &results {
         let line = match result {
@@ -122,13 +123,18 @@ fn check_disk_space(etcd: &EtcdInspection) -> anyhow::Result<String> {
 }
 
 fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> {
+    ensure!(
+        !config.cluster.force_new || record.members.len() == 1,
+        "with --force-new-cluster the member would leave the others, and serve its own copy of the data. Remove the flag"
+    );
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let outcome = runtime.block_on(try_forwarding(config, record));
     let advise =
         |error| anyhow!("{error:#}. Correct that, or stop all members and switch them together");
-    let text = match outcome.map_err(advise)? {
+    let outcome = outcome.map_err(advise)?;
+    let text = match outcome {
         TrialOutcome::Starts => "the member will serve them itself, as part of a majority",
         TrialOutcome::Forwards => "the member can forward them to etcd",
         TrialOutcome::PassesTls => {
@@ -138,6 +144,12 @@ fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> 
             "all members are stopped; a majority that is switched will serve them"
         }
     };
+    let waits = matches!(outcome, TrialOutcome::Forwards | TrialOutcome::PassesTls);
+    if waits && !config.listen.client_http.is_empty() {
+        return Ok(format!(
+            "{text}; --listen-client-http-urls will serve only probes until a majority is switched"
+        ));
+    }
     Ok(text.to_owned())
 }
 

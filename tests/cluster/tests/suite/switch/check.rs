@@ -89,6 +89,11 @@ async fn it_follows_the_state_of_the_other_members() -> Result<()> {
     for index in [0, 1] {
         expect_result(&mut cluster, index, &[], 0, "can forward them").await?;
     }
+    let forced = ["--force-new-cluster"];
+    expect_result(&mut cluster, 0, &forced, 1, "would leave the others").await?;
+    let port = Port::reserve()?;
+    let http = format!("--listen-client-http-urls={}", port.url());
+    expect_result(&mut cluster, 0, &[&http], 0, "only probes").await?;
     cluster.member(2).kill()?;
     expect_result(&mut cluster, 0, &[], 1, "would have no quorum").await?;
     switch_and_forward(cluster.member(0)).await?;
