@@ -27,9 +27,8 @@ trap cleanup EXIT
 
 extract_commands "${operator_pages[@]}"
 remove_objects
-# etcdctl starts before `kubectl port-forward` listens.
-run_commands "$MAX_SECONDS" env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$PATH" KUBECONFIG="$KUBECONFIG" ETCDCTL_COMMAND_TIMEOUT=60s \
-  ETCDCTL_DIAL_TIMEOUT=60s charts="$root/charts" kinds="$kinds" pages="${operator_pages[*]}" \
+run_commands "$MAX_SECONDS" env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$PATH" KUBECONFIG="$KUBECONFIG" \
+  charts="$root/charts" kinds="$kinds" pages="${operator_pages[*]}" \
   nsenter --target "$(cat "$LAB/init.pid")" --net unshare --pid --fork --kill-child --mount-proc <<'END'
 # The charts of this checkout take the place of the published ones, in every version.
 helm() { command helm "${@/#oci:\/\/ghcr.io\/metastore-io\/charts/$charts}"; }
