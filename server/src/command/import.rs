@@ -58,7 +58,7 @@ fn import(arguments: &Arguments) -> anyhow::Result<()> {
             }
             if reverted.was_fenced {
                 lines.push(
-                    "etcd can start on the directory again; first stop and revert all other members\n"
+                    "etcd can start on the directory again; do not start it while a member is not reverted\n"
                         .to_owned(),
                 );
             }
