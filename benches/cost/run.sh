@@ -6,6 +6,7 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/scripts/packages.sh"
 . "$root/tests/released/previous.sh"
 
 command -v valgrind >/dev/null || install_packages "counting instructions" valgrind
@@ -15,6 +16,5 @@ page=docs/performance/cost.md released="$CARGO_TARGET_DIR/released-cost.md"
 git -C "$root" show "$PREVIOUS_RELEASE:$page" >"$released" || die "this clone lacks the release $PREVIOUS_RELEASE: git fetch --unshallow"
 clock="$CARGO_TARGET_DIR/frozen_clock.so"
 ${CC:-cc} -shared -fPIC -O2 -Wall -Werror -o "$clock" "$here/src/frozen_clock.c"
-# Selects the whole workspace, to share compiled dependencies with the other tests.
-exec "$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test cost -- \
+exec "$root/scripts/cargo.sh" test "${server_packages[@]}" --test cost -- \
   --metastore "$binary" --clock "$clock" --compiler "$compiler" --table "$root/$page" --released-table "$released" "$@"

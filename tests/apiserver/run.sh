@@ -5,6 +5,7 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/scripts/packages.sh"
 "$root/tests/reference/build.sh" >/dev/null
 versions="${METASTORE_KUBERNETES:-1.34,1.37}"
 for version in ${versions//,/ }; do "$here/build.sh" "$version" >/dev/null; done
@@ -14,6 +15,6 @@ export METASTORE_BIN
 say "Kubernetes $versions on ${METASTORE_APISERVER_STORES:-rocksdb}"
 results="$(mktemp)"
 trap 'rm -f "$results"' EXIT
-"$root/scripts/cargo.sh" test --locked --workspace --exclude metastore-simulation --test apiserver -- --test-threads="${TEST_THREADS:-2}" "$@" |
+"$root/scripts/cargo.sh" test "${server_packages[@]}" --test apiserver -- --test-threads="${TEST_THREADS:-2}" "$@" |
   tee "$results"
 echo "soak: Kubernetes $versions on ${METASTORE_APISERVER_STORES:-rocksdb}: $(grep -c '^test .* ok$' "$results") cases passed"
