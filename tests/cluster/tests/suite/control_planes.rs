@@ -65,10 +65,10 @@ impl ControlPlane {
     async fn etcdctl(&self, endpoints: &str, arguments: &str) -> Result<String> {
         let mut command = Command::new(reference_binary("etcdctl")?);
         command
+            // A change of the members that has timed out cannot be repeated.
+            .arg("--command-timeout=30s")
             .args(arguments.split_whitespace())
             .current_dir(self.directory.path())
-            // A change of the members that has timed out cannot be repeated.
-            .env("ETCDCTL_COMMAND_TIMEOUT", "30s")
             .env("ETCDCTL_ENDPOINTS", endpoints)
             .env("ETCDCTL_CACERT", self.ca.file())
             .env("ETCDCTL_CERT", &self.admin.certificate_file)
