@@ -131,6 +131,11 @@ impl Node {
         barrier.await.map_err(Error::of_read_barrier)
     }
 
+    /// Returns the members that are known to have run MetaStore since an import from etcd, including removed ones.
+    pub fn switched_members(&self) -> Vec<u64> {
+        self.inner.raft.switched_members()
+    }
+
     /// Returns whether a sync of the raft log hangs while the other members keep up.
     pub fn is_log_stalled(&self) -> bool {
         self.inner.raft.is_log_stalled()

@@ -193,8 +193,10 @@ impl Node {
         while self.can_catch_up() {
             let members = self.view().members();
             let member = members.get(self.inner.member_id);
-            if member.is_some_and(|member| member.name == name && member.client_urls == client_urls)
-            {
+            let is_current = member
+                .is_some_and(|member| member.name == name && member.client_urls == client_urls);
+            // After an import the attributes are those that etcd has published.
+            if is_current && !self.inner.raft.lacks_own_switch() {
                 tracing::info!(
                     local_member_id = format_args!("{:x}", self.inner.member_id),
                     cluster_id = format_args!("{:x}", self.inner.cluster_id),

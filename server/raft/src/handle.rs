@@ -170,6 +170,16 @@ impl RaftHandle {
             && (!is_new || replica.log.wait_until_durable().await.is_ok())
     }
 
+    /// Returns whether the cluster was imported from etcd, and has applied no proposal of this member since.
+    pub fn lacks_own_switch(&self) -> bool {
+        self.replica.history.recorder.lacks_own_switch()
+    }
+
+    /// Returns the members that are known to have run MetaStore since an import from etcd, including removed ones.
+    pub fn switched_members(&self) -> Vec<u64> {
+        self.replica.history.recorder.switched_members()
+    }
+
     /// Returns whether the state of this member certainly includes everything that a client of any member has seen, so that
     /// a linearizable read does not need [`Self::read_barrier`]. This is true only without other members.
     pub fn has_newest_state(&self) -> bool {

@@ -14,7 +14,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use metastore_node::Node;
-use metastore_switch::Member;
+use metastore_switch::{Member, switched_members_route};
 use metastore_transport::accept::Acceptor;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::connection_limit::ConnectionLimit;
@@ -33,7 +33,7 @@ const HTTP2_SETTINGS: ListenerSettings = ListenerSettings {
 };
 
 pub(super) fn router(node: &Node) -> Router {
-    let (members, version) = (node.clone(), node.clone());
+    let (members, version, switch) = (node.clone(), node.clone(), node.clone());
     node.peer_routes()
         .into_axum_router()
         .route(
@@ -44,6 +44,7 @@ pub(super) fn router(node: &Node) -> Router {
             "/version",
             get(move || async move { version_response(&version) }),
         )
+        .merge(switched_members_route(move || switch.switched_members()))
         .fallback(async |request: axum::extract::Request| {
             let redirect = redirect_to_clean_path(&request, &[]);
             redirect.map_or_else(not_found, IntoResponse::into_response)

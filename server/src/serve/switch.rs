@@ -82,6 +82,7 @@ pub(super) async fn wait_for_majority(
             Ok(ControlFlow::Continue(()))
         }
         Outcome::Removed => Ok(ControlFlow::Break(ExitReason::removed())),
+        Outcome::Returned(found) => Err(found.into()),
         Outcome::PendingChange => anyhow::bail!(
             "etcd was stopped directly after a change of its members: start etcd on this member again, wait until it is \
              healthy, and stop it with SIGTERM"

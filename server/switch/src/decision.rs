@@ -11,9 +11,11 @@ pub enum Peer {
         members: Vec<Member>,
     },
     Waiting(WaitRecord),
-    /// MetaStore, which takes part in raft with its import.
+    /// MetaStore, which takes part in raft with its own import or with the data of another member's.
     Started {
         members: Vec<Member>,
+        /// The members that it knows to have started, too.
+        switched: Vec<u64>,
     },
     /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a cluster with the same ids.
     WithoutImport,
@@ -23,7 +25,7 @@ pub enum Peer {
 pub type Peers = BTreeMap<u64, Peer>;
 
 /// How a wait ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// A majority of the voters runs MetaStore.
     Start,
@@ -31,6 +33,22 @@ pub enum Outcome {
     Removed,
     /// etcd may change the voters again while this member waits, and it could then campaign with voters that are two changes old.
     PendingChange,
+    /// This member has started before, and has forgotten its votes and entries since.
+    Returned(PartialReturn),
+}
+
+/// A member has returned to the data of etcd, and another one has not. Raft would keep the writes of only one of them.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "only some members have returned to etcd: {returned} has, but {witness} still has the data from when both ran \
+     MetaStore. To keep the writes of etcd, stop and replace {witness}; to keep those of MetaStore, stop and replace \
+     {returned}"
+)]
+pub struct PartialReturn {
+    returned_id: u64,
+    /// The names of both, because the cluster may be unable to list its members.
+    returned: String,
+    witness: String,
 }
 
 /// Returns how the wait ends; none if it goes on.
@@ -41,16 +59,35 @@ pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
         Some(Outcome::PendingChange)
     } else if has_etcd_quorum && !etcd_lists(peers).any(is_listed) {
         Some(Outcome::Removed)
+    } else if let Some(found) = find_partial_return(own, peers) {
+        // Another member may have started between its own answer and that of the witness, which the next round shows.
+        (found.returned_id == own.member_id).then_some(Outcome::Returned(found))
     } else {
         has_majority(own, peers).then_some(Outcome::Start)
     }
+}
+
+/// Finds a member that runs etcd or waits, although a peer knows that it has started. This member comes first.
+pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<PartialReturn> {
+    let others = peers.iter().filter_map(|(id, peer)| {
+        matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(*id)
+    });
+    let find_witness = |id| {
+        peers
+            .iter()
+            .find_map(|(witness_id, peer)| peer.witness_return(*witness_id, id))
+    };
+    std::iter::once(own.member_id)
+        .chain(others)
+        .find_map(find_witness)
 }
 
 /// Returns whether a majority of the voters runs MetaStore: of those in the newest import, or of those that a member knows
 /// that has started.
 pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
     // A member that is alone was forced to be a new cluster.
-    let has_started = |peer: &Peer| matches!(peer, Peer::Started { members } if members.len() > 1);
+    let has_started =
+        |peer: &Peer| matches!(peer, Peer::Started { members, .. } if members.len() > 1);
     let runs_metastore = |id: &&u64| match peers.get(id) {
         Some(Peer::Waiting(_)) => true,
         Some(peer @ Peer::Started { .. }) => has_started(peer),
@@ -63,7 +100,7 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
     let mut newest = own;
     for peer in peers.values() {
         match peer {
-            Peer::Started { members } if is_majority(&voters(members)) => return true,
+            Peer::Started { members, .. } if is_majority(&voters(members)) => return true,
             Peer::Waiting(other) if other.applied_index > newest.applied_index => newest = other,
             _ => {}
         }
@@ -122,10 +159,23 @@ fn voters(members: &[Member]) -> BTreeSet<u64> {
 impl Peer {
     fn members(&self) -> &[Member] {
         match self {
-            Self::Etcd { members } | Self::Started { members } => members,
+            Self::Etcd { members } | Self::Started { members, .. } => members,
             Self::Waiting(record) => &record.members,
             Self::WithoutImport => &[],
         }
+    }
+
+    /// Returns the conflict if this peer knows that a member has started. A removed member causes none.
+    fn witness_return(&self, own_id: u64, returned_id: u64) -> Option<PartialReturn> {
+        let Self::Started { members, switched } = self else {
+            return None;
+        };
+        let name = |id| Some(members.iter().find(|member| member.id == id)?.name.clone());
+        switched.contains(&returned_id).then_some(PartialReturn {
+            returned_id,
+            returned: name(returned_id)?,
+            witness: name(own_id)?,
+        })
     }
 
     /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
@@ -147,9 +197,17 @@ mod tests {
     fn member(id: u64) -> Member {
         Member {
             id,
+            name: format!("m{id}"),
             peer_urls: vec![format!("http://m{id}:2380")],
             client_urls: vec![format!("http://m{id}:2379")],
             ..Member::default()
+        }
+    }
+
+    fn started(members: &[u64], switched: &[u64]) -> Peer {
+        Peer::Started {
+            members: members.iter().copied().map(member).collect(),
+            switched: switched.to_vec(),
         }
     }
 
@@ -162,9 +220,34 @@ mod tests {
         };
         let mut peers = Peers::from([2, 3, 4].map(|id| (id, Peer::WithoutImport)));
         assert_eq!(decide(&own, &peers), None);
-        let members = (1..=5).map(member).collect();
-        peers.insert(5, Peer::Started { members });
+        peers.insert(5, started(&[1, 2, 3, 4, 5], &[]));
         assert_eq!(decide(&own, &peers), Some(Outcome::Start));
+    }
+
+    #[test]
+    fn no_member_starts_beside_a_witness_of_a_return_to_etcd() {
+        let own = WaitRecord {
+            member_id: 1,
+            voters: (1..=3).collect(),
+            ..WaitRecord::default()
+        };
+        let all = [1, 2, 3];
+        let members = all.map(member).to_vec();
+        let found = PartialReturn {
+            returned_id: 1,
+            returned: "m1".to_owned(),
+            witness: "m3".to_owned(),
+        };
+        for second in [Peer::Etcd { members }, Peer::Waiting(own.clone())] {
+            let beside = |third| decide(&own, &Peers::from([(2, second.clone()), (3, third)]));
+            assert_eq!(
+                beside(started(&all, &all)),
+                Some(Outcome::Returned(found.clone()))
+            );
+            assert_eq!(beside(started(&all, &[2, 3])), None);
+            assert_eq!(beside(started(&all, &[3])), Some(Outcome::Start));
+            assert_eq!(beside(started(&[1, 3], &[2, 3])), Some(Outcome::Start));
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ mod upstream;
 mod wait;
 
 pub use client_port::PortRole;
-pub use peer_routes::started_routes;
+pub use peer_routes::{started_routes, switched_members_route};
 pub use probe::{find_etcd_cluster, find_former_cluster};
 pub use record::{Member, WaitRecord};
 pub use state::{Options, WaitingMember};

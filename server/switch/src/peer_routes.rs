@@ -15,12 +15,22 @@ use crate::state::WaitingMember;
 
 /// A waiting member responds with its record.
 pub(crate) const SWITCH_PATH: &str = "/metastore/switch";
+/// A member that takes part in raft responds with the ids of those that it knows to have switched.
+pub(crate) const SWITCHED_MEMBERS_PATH: &str = "/metastore/switched-members";
 /// A member that has imported responds with "unavailable", and other members of MetaStore with "not found".
 pub(crate) const LEASES_PATH: &str = "/leases";
 
 /// Returns the routes of a member that has started with an import. "Gone" lets an earlier version create its fence, too.
 pub fn started_routes() -> Router {
     former_leader_routes().route(SWITCH_PATH, get(async || StatusCode::GONE))
+}
+
+/// Returns a route for every member that takes part in raft, because one without an import may have joined after a switch.
+pub fn switched_members_route(
+    ids: impl Fn() -> Vec<u64> + Clone + Send + Sync + 'static,
+) -> Router {
+    let respond = async move || serde_json::Value::from(ids()).to_string();
+    Router::new().route(SWITCHED_MEMBERS_PATH, get(respond))
 }
 
 /// Returns the routes for an etcd that still takes this member for its leader. It retries after "unavailable", but after "not

@@ -14,7 +14,7 @@ use metastore_transport::dial::Dialer;
 use metastore_transport::url::Url;
 
 use crate::decision::{Peer, Peers};
-use crate::peer_routes::{LEASES_PATH, SWITCH_PATH};
+use crate::peer_routes::{LEASES_PATH, SWITCH_PATH, SWITCHED_MEMBERS_PATH};
 use crate::record::{Member, WaitRecord};
 
 /// Timeout for all requests to one URL. A member that imports its data accepts connections, but does not answer.
@@ -111,10 +111,7 @@ async fn identify(dialer: &Dialer, url: &str) -> Result<(u64, Peer), ProbeError>
     }
     let peer = match peer_port.get(ETCD_PATH).await?.status() {
         StatusCode::OK => Peer::Etcd { members },
-        StatusCode::NOT_FOUND => match peer_port.get(LEASES_PATH).await?.status() {
-            StatusCode::SERVICE_UNAVAILABLE => Peer::Started { members },
-            _ => Peer::WithoutImport,
-        },
+        StatusCode::NOT_FOUND => peer_port.identify_metastore(members).await?,
         status => return Err(format!("{ETCD_PATH} responds with {status}").into()),
     };
     Ok((cluster_id, peer))
@@ -126,6 +123,20 @@ struct PeerPort {
 }
 
 impl PeerPort {
+    async fn identify_metastore(&mut self, members: Vec<Member>) -> Result<Peer, ProbeError> {
+        let response = self.get(SWITCHED_MEMBERS_PATH).await?;
+        let switched = match response.status() {
+            // An earlier version does not record them.
+            StatusCode::NOT_FOUND => Vec::new(),
+            _ => serde_json::from_slice(response.body())?,
+        };
+        let has_import = self.get(LEASES_PATH).await?.status() == StatusCode::SERVICE_UNAVAILABLE;
+        if !has_import && switched.is_empty() {
+            return Ok(Peer::WithoutImport);
+        }
+        Ok(Peer::Started { members, switched })
+    }
+
     async fn get(&mut self, path: &str) -> Result<Response<Bytes>, ProbeError> {
         let request = Request::get(path).header(HOST, &self.host);
         self.sender.ready().await?;

@@ -8,7 +8,10 @@ use metastore_transport::dial::Dialer;
 use metastore_transport::tls::verify_same_hosts;
 use metastore_transport::url::Url;
 
-use crate::decision::{has_majority, members_of_etcd, tolerated_faults, updated_record};
+use crate::decision::{
+    PartialReturn, find_partial_return, has_majority, members_of_etcd, tolerated_faults,
+    updated_record,
+};
 use crate::forward::check_anonymous_access;
 use crate::probe::{probe_members, try_probe_url};
 use crate::record::Member;
@@ -25,7 +28,7 @@ pub struct ExpectedCertificate {
 }
 
 /// What the member would do after its import.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrialOutcome {
     Starts,
     Forwards,
@@ -33,6 +36,8 @@ pub enum TrialOutcome {
     PassesTls,
     /// No member runs, so nothing can be tried.
     ClusterStopped,
+    /// It would not start beside these members.
+    Refuses(PartialReturn),
 }
 
 /// Why the member would not serve its clients during the wait.
@@ -64,6 +69,9 @@ impl WaitingMember {
         let dialer = &self.options.peer_dialer;
         let peers = probe_members(dialer, &self.record()).await;
         let record = updated_record(&self.record(), &peers);
+        if let Some(found) = find_partial_return(&record, &peers) {
+            return Ok(TrialOutcome::Refuses(found));
+        }
         if has_majority(&record, &peers) {
             return Ok(TrialOutcome::Starts);
         }

@@ -7,7 +7,8 @@ use metastore_transport::url::Url;
 use tonic::transport::Channel;
 
 use crate::decision::{
-    Outcome, Peer, Peers, decide, members_of_etcd, tolerated_faults, updated_record,
+    Outcome, PartialReturn, Peer, Peers, decide, find_partial_return, members_of_etcd,
+    tolerated_faults, updated_record,
 };
 use crate::forward::check_anonymous_access;
 use crate::probe::probe_members;
@@ -33,6 +34,7 @@ pub trait WaitObserver {
 struct Summary {
     can_forward: bool,
     routes: Result<(), NoRoute>,
+    partial_return: Option<PartialReturn>,
     tolerated_faults: Option<usize>,
     /// Whether there are ports with TLS whose connections pass unchanged.
     tls_passthrough: bool,
@@ -102,6 +104,7 @@ impl Summary {
         let mut summary = Self {
             can_forward: view.can_forward(),
             routes: view.check_routes(ports),
+            partial_return: find_partial_return(&view.record, &view.peers),
             tolerated_faults: tolerated_faults(&view.peers),
             tls_passthrough: has_tls && view.access != AnonymousAccess::Allowed,
             etcd: Vec::new(),
@@ -149,6 +152,9 @@ impl Summary {
         );
         if let (true, Err(error)) = (self.can_forward, &self.routes) {
             tracing::warn!(%error, "a client port is not served; the member is not ready");
+        }
+        if let Some(error) = &self.partial_return {
+            tracing::warn!(%error, "the member waits even if a majority runs MetaStore");
         }
     }
 }

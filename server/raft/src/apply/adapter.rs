@@ -79,7 +79,7 @@ impl StateMachineAdapter {
         let position = log_position(entry.log_id);
         let proposal = match (&entry.payload, batch) {
             (EntryPayload::Normal(proposal), Some(batch)) if batch.origin != 0 => {
-                Some(proposal.checksum())
+                Some((batch.origin, proposal.checksum()))
             }
             _ => None,
         };

@@ -57,13 +57,15 @@ impl HistoryRecorder {
         Ok(())
     }
 
-    /// Adds the entry that `machine` applies next, so that both reach the engine in one batch.
+    /// Adds the entry that `machine` applies next, so that both reach the engine in one batch. `proposal` has the member that has
+    /// proposed it, and its checksum.
     pub(crate) fn record(
         &self,
         machine: &mut StateMachine,
         position: LogPosition,
-        proposal: Option<u32>,
+        proposal: Option<(u64, u32)>,
     ) {
+        let (proposer, proposal) = proposal.unzip();
         let link = Link {
             position,
             revision: self.store.revision(),
@@ -71,10 +73,20 @@ impl HistoryRecorder {
         };
         let Recorded { history, row, .. } = &mut *self.recorded.lock();
         let run = chain::extend(history, link);
-        let earlier = (run.start == position.index).then(|| chain::encode_earlier_runs(history));
+        let is_new_proposer = proposer.is_some_and(|id| chain::add_proposer(history, id));
+        let has_changed = run.start == position.index || is_new_proposer;
+        let earlier = has_changed.then(|| chain::encode_earlier_runs(history));
         row.clear();
         run.encode_raw(row);
         machine.set_raft_history(earlier.as_deref(), row);
+    }
+
+    pub(crate) fn lacks_own_switch(&self) -> bool {
+        chain::lacks_switch(&self.recorded.lock().history, self.shared.member_id)
+    }
+
+    pub(crate) fn switched_members(&self) -> Vec<u64> {
+        self.recorded.lock().history.switched_members.clone()
     }
 
     /// Returns the origin of the state; none while there is no state.

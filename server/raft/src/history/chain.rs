@@ -7,6 +7,8 @@ use prost::Message;
 
 /// Maximum number of runs. The first one is always kept, because it tells how the history began.
 pub(super) const MAX_RUNS: usize = 100;
+/// Maximum number of switched members. The oldest is dropped, and is added again with its next proposal.
+pub(super) const MAX_SWITCHED_MEMBERS: usize = 32;
 /// Number of entries between the newest checkpoints. The distance grows with the age.
 const CHECKPOINT_INTERVAL: u64 = 16;
 
@@ -55,8 +57,26 @@ pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
         runs: earlier.unwrap_or_default().to_vec(),
         checkpoints: Vec::new(),
         is_imported: history.is_imported,
+        switched_members: history.switched_members.clone(),
     };
     row.encode_to_vec()
+}
+
+/// Returns whether the history began in etcd, and does not show yet that this member runs MetaStore.
+pub(crate) fn lacks_switch(history: &History, member_id: u64) -> bool {
+    history.is_imported && !history.switched_members.contains(&member_id)
+}
+
+/// Records that a member has proposed an entry. Returns whether that has changed the history.
+pub(crate) fn add_proposer(history: &mut History, member_id: u64) -> bool {
+    if !lacks_switch(history, member_id) {
+        return false;
+    }
+    if history.switched_members.len() >= MAX_SWITCHED_MEMBERS {
+        history.switched_members.remove(0);
+    }
+    history.switched_members.push(member_id);
+    true
 }
 
 /// Adds the next entry, and returns its run.

@@ -6,7 +6,7 @@ use prost::Message;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::chain::{self, Link, MAX_RUNS};
+use super::chain::{self, Link, MAX_RUNS, MAX_SWITCHED_MEMBERS};
 use super::difference::{Difference, find, lacks, last_applied};
 use super::verdict::{Local, PeerReports, Verdict};
 use crate::types::Vote;
@@ -193,6 +193,21 @@ fn restarts_and_rollbacks_cause_no_difference() {
         let (own, others) = (last_applied(&one).unwrap(), last_applied(&other).unwrap());
         assert_eq!(lacks(&one, others), own.index < others.index);
     }
+}
+
+#[test]
+fn only_an_imported_history_stores_its_newest_proposers() {
+    assert!(!chain::add_proposer(&mut History::default(), 1));
+    let position = LogPosition { term: 2, index: 9 };
+    let mut history = chain::imported(position);
+    let last = MAX_SWITCHED_MEMBERS as u64;
+    for id in 0..=last {
+        assert!(chain::add_proposer(&mut history, id));
+        assert!(!chain::add_proposer(&mut history, id));
+    }
+    let rows = [Some(chain::encode_earlier_runs(&history)), None];
+    let stored = chain::decode(rows, Some(position));
+    assert_eq!(stored.switched_members, Vec::from_iter(1..=last));
 }
 
 #[test]

@@ -127,6 +127,16 @@ fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> 
         !config.cluster.force_new || record.members.len() == 1,
         "with --force-new-cluster the member would leave the others, and serve its own copy of the data. Remove the flag"
     );
+    let is_advertised = |url: &String| config.advertise.peer.iter().any(|own| own.as_str() == url);
+    let owner = record
+        .members
+        .iter()
+        .find(|member| member.name == config.name && member.peer_urls.iter().any(is_advertised));
+    ensure!(
+        owner.is_none_or(|owner| owner.id == record.member_id),
+        "the flags are those of {}, but the directory belongs to another member",
+        config.name
+    );
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -135,6 +145,7 @@ fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> 
         |error| anyhow!("{error:#}. Correct that, or stop all members and switch them together");
     let outcome = outcome.map_err(advise)?;
     let text = match outcome {
+        TrialOutcome::Refuses(found) => return Err(found.into()),
         TrialOutcome::Starts => "the member will serve them itself, as part of a majority",
         TrialOutcome::Forwards => "the member can forward them to etcd",
         TrialOutcome::PassesTls => {

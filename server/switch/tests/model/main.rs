@@ -163,6 +163,7 @@ impl Group {
                 self.note(Event::PendingChangeRefused, true);
                 self.return_to_etcd(id);
             }
+            Some(Outcome::Returned(_)) => unreachable!("no node reports switched members"),
             None => {}
         }
     }

@@ -164,7 +164,10 @@ impl Node {
         match self.kind {
             Kind::Etcd => Peer::Etcd { members },
             Kind::Waiting => Peer::Waiting(self.record.clone()),
-            Kind::Started => Peer::Started { members },
+            Kind::Started => Peer::Started {
+                members,
+                switched: Vec::new(),
+            },
         }
     }
 }

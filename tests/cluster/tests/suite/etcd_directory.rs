@@ -11,7 +11,7 @@ use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{finish_and_verify, urls, wait_caught_up};
 use metastore_harness::requests::{PutExt, compaction, put};
-use metastore_harness::{Cluster, Exit, Spec, Target, metastore_binary, reference_binary};
+use metastore_harness::{Cluster, Exit, Member, Spec, Target, metastore_binary, reference_binary};
 use metastore_proto::authpb::Permission;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
 use metastore_proto::etcdserverpb::{
@@ -300,6 +300,33 @@ async fn a_member_that_only_etcds_log_contains_is_added() -> Result<()> {
     continues_like_etcd(&mut cluster, "memory").await
 }
 
+/// Replaces the data of a stopped member by a snapshot. The ids stay the same.
+pub(crate) fn restore_with_etcdutl(
+    member: &mut Member,
+    file: &Path,
+    options: &[&str],
+) -> Result<()> {
+    const FLAGS: [&str; 5] = [
+        "--name=",
+        "--data-dir=",
+        "--initial-cluster=",
+        "--initial-cluster-token=",
+        "--initial-advertise-peer-urls=",
+    ];
+    if member.data_dir().exists() {
+        fs::remove_dir_all(member.data_dir())?;
+    }
+    let flags = member.flags_mut().iter().filter_map(|flag| flag.to_str());
+    let restored = Command::new(reference_binary("etcdutl")?)
+        .args(["snapshot", "restore"])
+        .arg(file)
+        .args(flags.filter(|flag| FLAGS.iter().any(|name| flag.starts_with(name))))
+        .args(options)
+        .output()?;
+    ensure!(restored.status.success(), "{restored:?}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_etcdutl_has_restored_is_continued() -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 1)).await?;
@@ -315,19 +342,6 @@ async fn a_snapshot_that_etcdutl_has_restored_is_continued() -> Result<()> {
     .await?;
     let member = cluster.member(0);
     member.stop().await?;
-    fs::remove_dir_all(member.data_dir())?;
-    let restored = Command::new(reference_binary("etcdutl")?)
-        .args(["snapshot", "restore"])
-        .arg(&file)
-        .arg("--name=m1")
-        .arg(format!("--data-dir={}", member.data_dir().display()))
-        .arg(format!("--initial-cluster=m1={}", member.peer_url()))
-        .arg(format!(
-            "--initial-advertise-peer-urls={}",
-            member.peer_url()
-        ))
-        .args(["--bump-revision=1000", "--mark-compacted"])
-        .output()?;
-    ensure!(restored.status.success(), "{restored:?}");
+    restore_with_etcdutl(member, &file, &["--bump-revision=1000", "--mark-compacted"])?;
     continues_like_etcd(&mut cluster, "memory").await
 }

@@ -89,6 +89,18 @@ async fn it_follows_the_state_of_the_other_members() -> Result<()> {
     for index in [0, 1] {
         expect_result(&mut cluster, index, &[], 0, "can forward them").await?;
     }
+    let peer_url = format!(
+        "--initial-advertise-peer-urls={}",
+        cluster.member(1).peer_url()
+    );
+    expect_result(
+        &mut cluster,
+        0,
+        &["--name=m2", &peer_url],
+        1,
+        "belongs to another member",
+    )
+    .await?;
     let forced = ["--force-new-cluster"];
     expect_result(&mut cluster, 0, &forced, 1, "would leave the others").await?;
     let port = Port::reserve()?;

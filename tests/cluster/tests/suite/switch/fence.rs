@@ -8,13 +8,18 @@ use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_cluster_tests::verify::urls;
 use metastore_harness::requests::get;
-use metastore_harness::{Cluster, Spec, Target};
+use metastore_harness::{Cluster, Exit, Spec, Target};
 use metastore_proto::etcdserverpb::RangeResponse;
 
+use super::check::expect_result;
 use super::{
     METASTORE, WAIT, expect_etcd_error, expect_fence, import, relaunch, start_etcd_cluster,
     switch_and_forward, switch_and_start, wait_for_log,
 };
+use crate::etcd_directory::restore_with_etcdutl;
+use crate::offline::save;
+
+const PARTIAL_RETURN: &str = "only some members have returned to etcd";
 
 async fn read(url: &str) -> Result<RangeResponse> {
     let response = retry("a read", WAIT, async || {
@@ -112,13 +117,55 @@ async fn a_member_that_was_not_reverted_stays_out_of_the_next_switch() -> Result
     write(&urls[2], "key", "etcd").await?;
 
     relaunch(cluster.member(2), METASTORE).await?;
+    wait_for_log(cluster.member(2), PARTIAL_RETURN).await?;
+    // While the reverted member is down, only the histories show the difference.
+    cluster.member(1).stop().await?;
     wait_for_log(cluster.member(2), "had taken over from etcd").await?;
+    cluster.member(0).stop().await?;
     switch_and_start(cluster.member(1)).await?;
+    cluster.member(0).launch()?;
     wait_for_log(cluster.member(0), "differs from a quorum").await?;
     for url in &urls[1..] {
         expect_value(url, "etcd").await?;
     }
     Ok(())
+}
+
+/// A restore resets the terms and indexes of etcd, so its newer data looks like the past of the other member.
+#[tokio::test]
+async fn a_member_that_was_left_out_of_a_restore_does_not_replace_the_writes_of_etcd() -> Result<()>
+{
+    let mut cluster = start_etcd_cluster().await?;
+    let urls = urls(&cluster);
+    switch_and_forward(cluster.member(0)).await?;
+    for index in [1, 2] {
+        switch_and_start(cluster.member(index)).await?;
+    }
+    let file = cluster.directory().join("snapshot.db");
+    retry("a snapshot", WAIT, async || {
+        save(&lazy_clients(&urls[0])?, &file).await
+    })
+    .await?;
+    write(&urls[0], "key", "left out").await?;
+    for index in 0..3 {
+        cluster.member(index).stop().await?;
+    }
+    for index in [1, 2] {
+        restore_with_etcdutl(cluster.member(index), &file, &[])?;
+        relaunch(cluster.member(index), Target::Etcd).await?;
+    }
+    write(&urls[1], "key", "etcd").await?;
+
+    cluster.member(0).launch()?;
+    expect_result(&mut cluster, 1, &[], 1, PARTIAL_RETURN).await?;
+    relaunch(cluster.member(1), METASTORE).await?;
+    wait_for_log(cluster.member(1), PARTIAL_RETURN).await?;
+    let exit = cluster.member(1).process()?.wait(WAIT).await?;
+    ensure!(exit == Exit::Code(1), "{exit:?}");
+    cluster.member(0).stop().await?;
+    cluster.member(1).launch()?;
+    switch_and_start(cluster.member(2)).await?;
+    expect_value(&urls[1], "etcd").await
 }
 
 /// The rollback of kubeadm does this.

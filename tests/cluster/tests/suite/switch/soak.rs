@@ -4,7 +4,6 @@
 //! contains it, for example `3 members, leader last, no kills`.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, fmt};
 
@@ -13,7 +12,7 @@ use metastore_cluster_tests::faults::transfer_leadership;
 use metastore_cluster_tests::verify::{same_hashes, urls};
 use metastore_cluster_tests::{seeded_random, soak};
 use metastore_harness::requests::{IntoOp, put, txn};
-use metastore_harness::{Cluster, Exit, Spec, TOKEN, Target, reference_binary};
+use metastore_harness::{Cluster, Exit, Spec, Target};
 use metastore_history::{Writes, value_of};
 use metastore_proto::etcdserverpb::{HashKvRequest, HashKvResponse};
 use rand::RngExt;
@@ -21,6 +20,7 @@ use rand::rngs::StdRng;
 
 use super::traffic::Traffic;
 use super::{FORWARDING, METASTORE, NO_FURTHER_FAULT, STARTED, has_logged, relaunch};
+use crate::etcd_directory::restore_with_etcdutl;
 use crate::offline::save;
 
 const WAIT: Duration = Duration::from_secs(300);
@@ -202,18 +202,8 @@ async fn create_snapshot(file: &Path, megabytes: u64) -> Result<HashKvResponse> 
 
 async fn start_restored_etcds(file: &Path, size: usize) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&Spec::new(Target::Etcd, size).with_flags([QUOTA]))?;
-    let members = cluster.members().iter();
-    let peers = members.map(|member| format!("{}={}", member.name(), member.peer_url()));
-    let peers = peers.collect::<Vec<_>>().join(",");
-    for member in cluster.members() {
-        let restored = Command::new(reference_binary("etcdutl")?)
-            .args(["snapshot", "restore", "--name", member.name()])
-            .args(["--initial-advertise-peer-urls", member.peer_url()])
-            .args(["--initial-cluster", &peers])
-            .args(["--initial-cluster-token", TOKEN])
-            .args(["--data-dir".as_ref(), member.data_dir(), file])
-            .output()?;
-        ensure!(restored.status.success(), "{restored:?}");
+    for index in 0..size {
+        restore_with_etcdutl(cluster.member(index), file, &[])?;
     }
     cluster.start_members(0..size).await?;
     cluster.wait_for_versions().await?;
