@@ -273,7 +273,8 @@ impl<'c> BackupWriter<'c> {
         let since = Instant::now();
         loop {
             let has_ended = archiver.has_ended();
-            if archiver.progress().revision >= revision {
+            // An archiver reports the revision after which it begins even before its first file, without which the backup is incomplete.
+            if archiver.progress().revision >= revision && archiver.archive.last_revision()? > 0 {
                 break;
             }
             let can_continue = !has_ended && since.elapsed() < CATCH_UP_TIMEOUT;
