@@ -221,6 +221,13 @@ impl Checker {
         self.runs_etcd(node) && self.disks[node].writes_of_etcd.is_none()
     }
 
+    /// Returns whether the responses of this member are those of such an etcd.
+    fn answers_as_stranger(&self, node: Node) -> bool {
+        let mut others = self.running.keys().filter(|other| **other != node);
+        self.is_stranger(node)
+            || self.is_forwarding(node) && others.all(|other| self.is_stranger(*other))
+    }
+
     /// Returns whether the responses of this member are those of the two others, which run etcd.
     pub(super) fn is_forwarding(&self, node: Node) -> bool {
         let etcds = self.running.keys().filter(|other| self.runs_etcd(**other));

@@ -64,6 +64,8 @@ impl Checker {
             self.binary(other) == Some(Binary::Tested) && self.disks[other].lineage == cluster
         };
         disk.is_suspect
+            // The others do not call a member that has never been ready.
+            && !disk.is_unused
             && self.can_replace(node)
             && (0..self.setup.size).all(|other| other == node || can_help(other))
             && !disk.has(Mark::Foreign)
@@ -78,7 +80,7 @@ impl Checker {
 
     /// Returns whether clients would be sent to this member: it is not the twin of another, or an unrelated etcd.
     pub(crate) fn takes_writes(&self, node: Node) -> bool {
-        !self.disks[node].has(Mark::Foreign) && !self.is_stranger(node)
+        !self.disks[node].has(Mark::Foreign) && !self.answers_as_stranger(node)
     }
 
     /// Returns whether this is an emptied founder to which the leader of its former cluster sends messages.

@@ -32,7 +32,7 @@ impl Checker {
         view: &View,
     ) -> Result<Option<Excuse>, Violation> {
         let older_binary = Ok(Some(Excuse::Exception(Exception::OlderBinary)));
-        if self.is_stranger(node) {
+        if self.answers_as_stranger(node) {
             return older_binary;
         }
         let writes = view.writes();
