@@ -39,7 +39,7 @@ use crate::signal::{self, Signal, Signals};
 use client_ports::{BoundPorts, client_urls, serve_clients, tokens};
 pub use corruption::EXIT_DATA_CORRUPT;
 use node_options::node_options;
-pub(crate) use switch::try_forwarding;
+pub(crate) use switch::{check_owner, try_forwarding};
 
 /// The message of a removed member (etcd: `applyEntries` in `server/etcdserver/server.go`).
 const MEMBER_REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";

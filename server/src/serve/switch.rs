@@ -76,6 +76,7 @@ pub(super) async fn wait_for_majority(
         );
         return Ok(ControlFlow::Continue(()));
     }
+    check_owner(config, &record)?;
     match serve_and_wait(config, record, directory, ports, files).await? {
         Outcome::Start => {
             tracing::info!("a majority of the members runs MetaStore");
@@ -88,6 +89,21 @@ pub(super) async fn wait_for_majority(
              healthy, and stop it with SIGTERM"
         ),
     }
+}
+
+/// Returns an error if the name and a peer URL in the flags are those of another member of the record.
+pub(crate) fn check_owner(config: &Config, record: &WaitRecord) -> anyhow::Result<()> {
+    let is_advertised = |url: &String| config.advertise.peer.iter().any(|own| own.as_str() == url);
+    let owner = record
+        .members
+        .iter()
+        .find(|member| member.name == config.name && member.peer_urls.iter().any(is_advertised));
+    anyhow::ensure!(
+        owner.is_none_or(|owner| owner.id == record.member_id),
+        "the flags are those of {}, but the directory belongs to another member",
+        config.name
+    );
+    Ok(())
 }
 
 /// Returns an error if the member is about to found a cluster in which it has already run as etcd.

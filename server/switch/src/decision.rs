@@ -41,8 +41,8 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "only some members have returned to etcd: {returned} has, but {witness} still has the data from when both ran \
-     MetaStore. To keep the writes of etcd, stop and replace {witness}; to keep those of MetaStore, stop and replace \
-     {returned}"
+     MetaStore. Choose whose writes to keep, and stop and replace either all members that have run etcd since, or all \
+     others. A minority continues only with --force-new-cluster"
 )]
 pub struct PartialReturn {
     returned_id: u64,
@@ -72,14 +72,19 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
     let others = peers.iter().filter_map(|(id, peer)| {
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(*id)
     });
-    let find_witness = |id| {
-        peers
-            .iter()
-            .find_map(|(witness_id, peer)| peer.witness_return(*witness_id, id))
+    // The witness may be a replacement, which answers at the URL of the member with this id.
+    let name = |id| {
+        let member = own.members.iter().find(|member| member.id == id);
+        member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
     };
-    std::iter::once(own.member_id)
-        .chain(others)
-        .find_map(find_witness)
+    std::iter::once(own.member_id).chain(others).find_map(|id| {
+        let (&witness, _) = peers.iter().find(|(_, peer)| peer.knows_as_switched(id))?;
+        Some(PartialReturn {
+            returned_id: id,
+            returned: name(id),
+            witness: name(witness),
+        })
+    })
 }
 
 /// Returns whether a majority of the voters runs MetaStore: of those in the newest import, or of those that a member knows
@@ -165,17 +170,10 @@ impl Peer {
         }
     }
 
-    /// Returns the conflict if this peer knows that a member has started. A removed member causes none.
-    fn witness_return(&self, own_id: u64, returned_id: u64) -> Option<PartialReturn> {
-        let Self::Started { members, switched } = self else {
-            return None;
-        };
-        let name = |id| Some(members.iter().find(|member| member.id == id)?.name.clone());
-        switched.contains(&returned_id).then_some(PartialReturn {
-            returned_id,
-            returned: name(returned_id)?,
-            witness: name(own_id)?,
-        })
+    /// A removed member does not count, because the peer no longer works with it.
+    fn knows_as_switched(&self, id: u64) -> bool {
+        matches!(self, Self::Started { switched, .. } if switched.contains(&id))
+            && self.members().iter().any(|member| member.id == id)
     }
 
     /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
@@ -229,6 +227,7 @@ mod tests {
         let own = WaitRecord {
             member_id: 1,
             voters: (1..=3).collect(),
+            members: (1..=3).map(member).collect(),
             ..WaitRecord::default()
         };
         let all = [1, 2, 3];
@@ -244,6 +243,8 @@ mod tests {
                 beside(started(&all, &all)),
                 Some(Outcome::Returned(found.clone()))
             );
+            let replacement = started(&[1, 2, 4], &all);
+            assert_eq!(beside(replacement), Some(Outcome::Returned(found.clone())));
             assert_eq!(beside(started(&all, &[2, 3])), None);
             assert_eq!(beside(started(&all, &[3])), Some(Outcome::Start));
             assert_eq!(beside(started(&[1, 3], &[2, 3])), Some(Outcome::Start));

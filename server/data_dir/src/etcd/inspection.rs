@@ -12,7 +12,7 @@ use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
 use super::import::{check_cluster, check_files, open_database, record_of_database};
-use super::state::State;
+use super::state::{EtcdData, State};
 use super::stores::Stores;
 use crate::directory::import_layout::Layout;
 
@@ -27,6 +27,8 @@ pub struct EtcdInspection {
     pub cluster_version: Option<String>,
     /// What the member would know at the start of its wait.
     pub record: WaitRecord,
+    /// Whether etcdutl has restored the files, and etcd has not used them. Such a member does not wait.
+    pub is_restored: bool,
     pub database_bytes: u64,
     pub free_bytes: u64,
 }
@@ -42,7 +44,12 @@ impl EtcdInspection {
         ) {
             return Err(stores.refusal());
         }
-        let Stores { layout, files, .. } = stores;
+        let Stores {
+            layout,
+            files,
+            facts,
+            ..
+        } = stores;
         check_files(&files)?;
         let read = || open_database(&files.database());
         let mut attempts = iter::repeat_with(read).take(READ_ATTEMPTS - 1);
@@ -52,6 +59,7 @@ impl EtcdInspection {
         Ok(Self {
             record: record_of_database(&cluster, cluster_id, member_id),
             cluster_version: cluster.cluster_version,
+            is_restored: facts.etcd == EtcdData::Restored,
             database_bytes: database.bytes(),
             free_bytes: free_bytes(&layout.member).context("free space")?,
         })

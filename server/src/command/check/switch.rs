@@ -5,14 +5,14 @@ use std::{env, fs, io};
 
 use anyhow::{Context, anyhow, ensure};
 use metastore_data_dir::etcd::EtcdInspection;
-use metastore_switch::{TrialOutcome, WaitRecord};
+use metastore_switch::TrialOutcome;
 use metastore_transport::tls::ServerTls;
 
 use crate::command::print::size;
 use crate::command::write_line;
 use crate::config::{self, Config};
 use crate::flag::command_line;
-use crate::serve::try_forwarding;
+use crate::serve::{check_owner, try_forwarding};
 
 /// How etcd is started.
 struct Invocation {
@@ -41,7 +41,7 @@ pub(super) fn check(data_dir: &Path, flags: &[String]) -> anyhow::Result<()> {
                 ("disk space", check_disk_space(&etcd)),
                 ("members", Ok(describe_voters(etcd.record.voters.len()))),
             ]);
-            results.extend(config.map(|config| ("clients", check_clients(&config, etcd.record))));
+            results.extend(config.map(|config| ("clients", check_clients(&config, etcd))));
         }
         Err(error) if config.is_some() => results.push(("version", Err(error))),
         Err(error) => results.push(("version", Err(error.context("checked without the flags")))),
@@ -122,21 +122,13 @@ fn check_disk_space(etcd: &EtcdInspection) -> anyhow::Result<String> {
     Ok(text)
 }
 
-fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> {
+fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String> {
+    let record = etcd.record;
     ensure!(
         !config.cluster.force_new || record.members.len() == 1,
         "with --force-new-cluster the member would leave the others, and serve its own copy of the data. Remove the flag"
     );
-    let is_advertised = |url: &String| config.advertise.peer.iter().any(|own| own.as_str() == url);
-    let owner = record
-        .members
-        .iter()
-        .find(|member| member.name == config.name && member.peer_urls.iter().any(is_advertised));
-    ensure!(
-        owner.is_none_or(|owner| owner.id == record.member_id),
-        "the flags are those of {}, but the directory belongs to another member",
-        config.name
-    );
+    check_owner(config, &record)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -156,6 +148,10 @@ fn check_clients(config: &Config, record: WaitRecord) -> anyhow::Result<String> 
         }
     };
     let waits = matches!(outcome, TrialOutcome::Forwards | TrialOutcome::PassesTls);
+    ensure!(
+        !(waits && etcd.is_restored),
+        "a restored member does not work with members that run etcd: start etcd on this one first, or stop and restore them, too"
+    );
     if waits && !config.listen.client_http.is_empty() {
         return Ok(format!(
             "{text}; --listen-client-http-urls will serve only probes until a majority is switched"
@@ -178,6 +174,8 @@ fn describe_voters(voters: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use metastore_switch::WaitRecord;
+
     use super::*;
 
     #[test]
@@ -185,6 +183,7 @@ mod tests {
         let has_space = |voters, free_gib: u64| {
             let etcd = EtcdInspection {
                 cluster_version: None,
+                is_restored: false,
                 record: WaitRecord {
                     voters: (0..voters).collect(),
                     ..WaitRecord::default()

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use metastore_cluster_tests::client::write;
+use metastore_cluster_tests::client::{lazy_clients, write};
 use metastore_harness::{Cluster, Port, Spec, Target, retry};
 
 use super::authentication::{enable_authentication, start_with_users};
 use super::{WAIT, start_etcd_cluster, switch_and_forward, wait_for_log, wait_for_probe};
-use crate::offline::run;
+use crate::etcd_directory::restore_with_etcdutl;
+use crate::offline::{run, save};
 
 /// Returns a directory and all that is below it, with the lengths and the times of the last changes.
 fn list(path: &Path) -> Result<Vec<(PathBuf, u64, SystemTime)>> {
@@ -114,6 +115,17 @@ async fn it_follows_the_state_of_the_other_members() -> Result<()> {
         cluster.member(index).kill()?;
     }
     expect_result(&mut cluster, 1, &[], 0, "all members are stopped").await
+}
+
+#[tokio::test]
+async fn it_fails_for_a_restored_member_beside_etcd() -> Result<()> {
+    let mut cluster = start_etcd_cluster().await?;
+    let file = cluster.directory().join("snapshot.db");
+    let member = cluster.member(0);
+    save(&lazy_clients(member.client_url())?, &file).await?;
+    member.kill()?;
+    restore_with_etcdutl(member, &file, &[])?;
+    expect_result(&mut cluster, 0, &[], 1, "a restored member").await
 }
 
 #[tokio::test]
