@@ -150,7 +150,12 @@ impl Membership {
         if members.get(target).is_none_or(|member| member.is_learner) {
             return Err(Error::BadLeaderTransferee);
         }
-        let transfer = self.raft.transfer_leadership_to(target);
+        let mut status = self.status.clone();
+        let transfer = async {
+            self.raft.transfer_leadership_to(target).await;
+            // Another task updates the status, which the client may request next.
+            let _ = status.wait_for(|status| status.leader == target).await;
+        };
         let result = tokio::time::timeout(self.raft.request_timeout(), transfer).await;
         result.map_err(|_| Error::LeaderTransferTimeout)
     }
