@@ -170,7 +170,7 @@ impl RaftHandle {
             && (!is_new || replica.log.wait_until_durable().await.is_ok())
     }
 
-    /// Returns whether the cluster was imported from etcd, and has applied no proposal of this member since.
+    /// Returns whether the cluster may have been imported from etcd, and has recorded no proposal of this member.
     pub fn lacks_own_switch(&self) -> bool {
         self.replica.history.recorder.lacks_own_switch()
     }

@@ -11,14 +11,16 @@ pub enum Peer {
         members: Vec<Member>,
     },
     Waiting(WaitRecord),
-    /// MetaStore, which takes part in raft with its own import or with the data of another member's.
+    /// MetaStore, which takes part in raft with its import.
     Started {
         members: Vec<Member>,
         /// The members that it knows to have started, too.
         switched: Vec<u64>,
     },
     /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a cluster with the same ids.
-    WithoutImport,
+    WithoutImport {
+        switched: Vec<u64>,
+    },
 }
 
 /// The other members that have answered, by id.
@@ -97,7 +99,7 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
         Some(Peer::Waiting(_)) => true,
         Some(peer @ Peer::Started { .. }) => has_started(peer),
         // It can only have joined if the majority has switched.
-        Some(Peer::WithoutImport) => peers.values().any(has_started),
+        Some(Peer::WithoutImport { .. }) => peers.values().any(has_started),
         Some(Peer::Etcd { .. }) | None => **id == own.member_id,
     };
     let is_majority =
@@ -166,14 +168,12 @@ impl Peer {
         match self {
             Self::Etcd { members } | Self::Started { members, .. } => members,
             Self::Waiting(record) => &record.members,
-            Self::WithoutImport => &[],
+            Self::WithoutImport { .. } => &[],
         }
     }
 
-    /// A removed member does not count, because the peer no longer works with it.
     fn knows_as_switched(&self, id: u64) -> bool {
-        matches!(self, Self::Started { switched, .. } if switched.contains(&id))
-            && self.members().iter().any(|member| member.id == id)
+        matches!(self, Self::Started { switched, .. } | Self::WithoutImport { switched } if switched.contains(&id))
     }
 
     /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
@@ -216,7 +216,14 @@ mod tests {
             voters: (1..=5).collect(),
             ..WaitRecord::default()
         };
-        let mut peers = Peers::from([2, 3, 4].map(|id| (id, Peer::WithoutImport)));
+        let mut peers = Peers::from([2, 3, 4].map(|id| {
+            (
+                id,
+                Peer::WithoutImport {
+                    switched: Vec::new(),
+                },
+            )
+        }));
         assert_eq!(decide(&own, &peers), None);
         peers.insert(5, started(&[1, 2, 3, 4, 5], &[]));
         assert_eq!(decide(&own, &peers), Some(Outcome::Start));
@@ -243,11 +250,12 @@ mod tests {
                 beside(started(&all, &all)),
                 Some(Outcome::Returned(found.clone()))
             );
-            let replacement = started(&[1, 2, 4], &all);
+            let replacement = Peer::WithoutImport {
+                switched: vec![1, 2, 4],
+            };
             assert_eq!(beside(replacement), Some(Outcome::Returned(found.clone())));
             assert_eq!(beside(started(&all, &[2, 3])), None);
             assert_eq!(beside(started(&all, &[3])), Some(Outcome::Start));
-            assert_eq!(beside(started(&[1, 3], &[2, 3])), Some(Outcome::Start));
         }
     }
 

@@ -125,16 +125,17 @@ struct PeerPort {
 impl PeerPort {
     async fn identify_metastore(&mut self, members: Vec<Member>) -> Result<Peer, ProbeError> {
         let response = self.get(SWITCHED_MEMBERS_PATH).await?;
-        let switched = match response.status() {
+        let mut switched: Vec<u64> = match response.status() {
             // An earlier version does not record them.
             StatusCode::NOT_FOUND => Vec::new(),
             _ => serde_json::from_slice(response.body())?,
         };
-        let has_import = self.get(LEASES_PATH).await?.status() == StatusCode::SERVICE_UNAVAILABLE;
-        if !has_import && switched.is_empty() {
-            return Ok(Peer::WithoutImport);
-        }
-        Ok(Peer::Started { members, switched })
+        // The peer no longer works with a removed member.
+        switched.retain(|id| members.iter().any(|member| member.id == *id));
+        Ok(match self.get(LEASES_PATH).await?.status() {
+            StatusCode::SERVICE_UNAVAILABLE => Peer::Started { members, switched },
+            _ => Peer::WithoutImport { switched },
+        })
     }
 
     async fn get(&mut self, path: &str) -> Result<Response<Bytes>, ProbeError> {

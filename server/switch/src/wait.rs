@@ -119,7 +119,7 @@ impl Summary {
         for member in members {
             let list = match view.peers.get(&member.id) {
                 Some(Peer::Etcd { .. }) => &mut summary.etcd,
-                Some(Peer::WithoutImport) => &mut summary.without_import,
+                Some(Peer::WithoutImport { .. }) => &mut summary.without_import,
                 None if member.id != view.record.member_id => &mut summary.unreachable,
                 _ => &mut summary.metastore,
             };

@@ -62,9 +62,11 @@ pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
     row.encode_to_vec()
 }
 
-/// Returns whether the history began in etcd, and does not show yet that this member runs MetaStore.
+/// Returns whether the history may have begun in etcd, and does not show yet that this member runs MetaStore. Earlier
+/// versions do not mark their imports, so any history that is not recorded from its first entry counts.
 pub(crate) fn lacks_switch(history: &History, member_id: u64) -> bool {
-    history.is_imported && !history.switched_members.contains(&member_id)
+    history.runs.first().is_some_and(|run| run.start > 0)
+        && !history.switched_members.contains(&member_id)
 }
 
 /// Records that a member has proposed an entry. Returns whether that has changed the history.

@@ -196,8 +196,12 @@ fn restarts_and_rollbacks_cause_no_difference() {
 }
 
 #[test]
-fn only_an_imported_history_stores_its_newest_proposers() {
-    assert!(!chain::add_proposer(&mut History::default(), 1));
+fn only_a_history_that_may_be_imported_stores_its_newest_proposers() {
+    let adds = |report: HistoryReport| chain::add_proposer(&mut report.applied.unwrap(), 1);
+    assert_eq!(
+        [applied("|ab"), upgraded("|ab", 2)].map(adds),
+        [false, true]
+    );
     let position = LogPosition { term: 2, index: 9 };
     let mut history = chain::imported(position);
     let last = MAX_SWITCHED_MEMBERS as u64;
