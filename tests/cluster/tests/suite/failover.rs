@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::soak;
@@ -17,7 +17,9 @@ const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(50);
 /// Longer than an election that has to be repeated after [`MAX_ELECTION_TIMEOUT`].
 const WAIT: Duration = Duration::from_secs(180);
 /// After this time without a response, a client sends its request again.
-const TIMEOUT: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for measurements. On a busy machine, even a healthy cluster can need longer for each write.
+const SOAK_TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest time without successful writes after the leader was killed.
 const KILLED_MAX: Duration = Duration::from_secs(1);
 
@@ -27,35 +29,41 @@ enum LeaderFailure {
     Frozen,
 }
 
-async fn write(url: &str) -> Result<()> {
+async fn write(cluster: &Cluster, url: &str, timeout: Duration) -> Result<()> {
     retry("a write", WAIT, async || {
-        tokio::time::timeout(TIMEOUT, lazy_clients(url)?.kv.put(put("key", "value"))).await??;
+        tokio::time::timeout(timeout, lazy_clients(url)?.kv.put(put("key", "value"))).await??;
         Ok(())
     })
     .await
+    .with_context(|| cluster.log_tails(20))
 }
 
 /// Returns the median time until a write through another member succeeds.
-async fn median(spec: &Spec, failure: LeaderFailure, rounds: usize) -> Result<Duration> {
+async fn median(
+    spec: &Spec,
+    failure: LeaderFailure,
+    rounds: usize,
+    timeout: Duration,
+) -> Result<Duration> {
     let mut cluster = Cluster::start(spec).await?;
     let mut waits = Vec::new();
     for _ in 0..rounds {
         let old = leader(&cluster).await?;
         let other_url = cluster.members()[(old + 1) % 3].client_url().to_owned();
-        write(&other_url).await?;
+        write(&cluster, &other_url, timeout).await?;
         match failure {
             LeaderFailure::Killed => drop(cluster.member(old).kill()?),
             LeaderFailure::Frozen => cluster.member(old).pause()?,
         }
         let started = Instant::now();
-        write(&other_url).await?;
+        write(&cluster, &other_url, timeout).await?;
         waits.push(started.elapsed());
         match failure {
             LeaderFailure::Killed => cluster.member(old).start().await?,
             LeaderFailure::Frozen => cluster.member(old).resume()?,
         }
         let old_url = cluster.members()[old].client_url().to_owned();
-        write(&old_url).await?;
+        write(&cluster, &old_url, timeout).await?;
     }
     waits.sort_unstable();
     Ok(waits[rounds / 2])
@@ -65,8 +73,8 @@ async fn median(spec: &Spec, failure: LeaderFailure, rounds: usize) -> Result<Du
 async fn compare(description: &str, failure: LeaderFailure) -> Result<(Duration, Duration)> {
     let (etcd, metastore) = (Spec::new(Target::Etcd, 3), Spec::new(METASTORE, 3));
     let (etcd, metastore) = tokio::try_join!(
-        median(&etcd, failure, ROUNDS),
-        median(&metastore, failure, ROUNDS)
+        median(&etcd, failure, ROUNDS, SOAK_TIMEOUT),
+        median(&metastore, failure, ROUNDS, SOAK_TIMEOUT)
     )?;
     soak::report(&format!(
         "{description}: a write waits {metastore:?}, with etcd {etcd:?} (medians of {ROUNDS})"
@@ -82,7 +90,7 @@ async fn a_killed_leader_is_replaced_before_the_election_timeout() -> Result<()>
         format!("--election-timeout={}", MAX_ELECTION_TIMEOUT.as_millis()),
     ];
     let spec = Spec::new(METASTORE, 3).with_flags(flags);
-    let wait = median(&spec, LeaderFailure::Killed, 3).await?;
+    let wait = median(&spec, LeaderFailure::Killed, 3, TIMEOUT).await?;
     // The timeout starts with the last heartbeat before the kill.
     ensure!(
         wait < MAX_ELECTION_TIMEOUT * 9 / 10,
