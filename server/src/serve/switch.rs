@@ -93,13 +93,9 @@ pub(super) async fn wait_for_majority(
 
 /// Returns an error if the name and a peer URL in the flags are those of another member of the record.
 pub(crate) fn check_owner(config: &Config, record: &WaitRecord) -> anyhow::Result<()> {
-    let is_advertised = |url: &String| config.advertise.peer.iter().any(|own| own.as_str() == url);
-    let owner = record
-        .members
-        .iter()
-        .find(|member| member.name == config.name && member.peer_urls.iter().any(is_advertised));
+    let is_advertised = |url: &str| config.advertise.peer.iter().any(|own| own.as_str() == url);
     anyhow::ensure!(
-        owner.is_none_or(|owner| owner.id == record.member_id),
+        !record.is_other_member(&config.name, is_advertised),
         "the flags are those of {}, but the directory belongs to another member",
         config.name
     );

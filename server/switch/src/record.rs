@@ -48,3 +48,39 @@ pub struct WaitRecord {
     /// Whether this member has seen a running etcd in this cluster, which may have acknowledged writes that the import lacks.
     pub has_seen_etcd: bool,
 }
+
+impl WaitRecord {
+    /// Returns whether only other members have this name and one of these peer URLs. A member can share both with the
+    /// one that it has replaced.
+    pub fn is_other_member(&self, name: &str, is_peer_url: impl Fn(&str) -> bool) -> bool {
+        let is_match = |member: &&Member| {
+            member.name == name && member.peer_urls.iter().any(|url| is_peer_url(url))
+        };
+        let mut matches = self.members.iter().filter(is_match).peekable();
+        matches.peek().is_some() && matches.all(|member| member.id != self.member_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_not_mistaken_for_the_one_that_it_has_replaced() {
+        let member = |id, name: &str| Member {
+            id,
+            name: name.to_owned(),
+            peer_urls: vec![format!("http://{name}")],
+            ..Member::default()
+        };
+        let record = WaitRecord {
+            member_id: 2,
+            members: vec![member(1, "a"), member(2, "a"), member(3, "b")],
+            ..WaitRecord::default()
+        };
+        let is_other = |name, own: &str| record.is_other_member(name, |url| url == own);
+        assert!(!is_other("a", "http://a"));
+        assert!(is_other("b", "http://b"));
+        assert!(!is_other("b", "http://a"));
+    }
+}
