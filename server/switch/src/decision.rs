@@ -19,6 +19,7 @@ pub enum Peer {
     },
     /// MetaStore, which began with an empty directory. It has joined after the switch, or founded a cluster with the same ids.
     WithoutImport {
+        members: Vec<Member>,
         switched: Vec<u64>,
     },
 }
@@ -168,12 +169,19 @@ impl Peer {
         match self {
             Self::Etcd { members } | Self::Started { members, .. } => members,
             Self::Waiting(record) => &record.members,
+            // Its members may be those of another cluster with the same ids.
             Self::WithoutImport { .. } => &[],
         }
     }
 
     fn knows_as_switched(&self, id: u64) -> bool {
-        matches!(self, Self::Started { switched, .. } | Self::WithoutImport { switched } if switched.contains(&id))
+        match self {
+            Self::Started { members, switched } | Self::WithoutImport { members, switched } => {
+                // A removed member causes no conflict, because the peer no longer works with it.
+                switched.contains(&id) && members.iter().any(|member| member.id == id)
+            }
+            Self::Etcd { .. } | Self::Waiting(_) => false,
+        }
     }
 
     /// Returns whether the peer knows that a member has run as etcd (`isMemberBootstrapped` in
@@ -216,14 +224,11 @@ mod tests {
             voters: (1..=5).collect(),
             ..WaitRecord::default()
         };
-        let mut peers = Peers::from([2, 3, 4].map(|id| {
-            (
-                id,
-                Peer::WithoutImport {
-                    switched: Vec::new(),
-                },
-            )
-        }));
+        let without_import = Peer::WithoutImport {
+            members: (1..=5).map(member).collect(),
+            switched: Vec::new(),
+        };
+        let mut peers = Peers::from([2, 3, 4].map(|id| (id, without_import.clone())));
         assert_eq!(decide(&own, &peers), None);
         peers.insert(5, started(&[1, 2, 3, 4, 5], &[]));
         assert_eq!(decide(&own, &peers), Some(Outcome::Start));
@@ -251,11 +256,14 @@ mod tests {
                 Some(Outcome::Returned(found.clone()))
             );
             let replacement = Peer::WithoutImport {
+                members: [1, 2, 4].map(member).to_vec(),
                 switched: vec![1, 2, 4],
             };
             assert_eq!(beside(replacement), Some(Outcome::Returned(found.clone())));
             assert_eq!(beside(started(&all, &[2, 3])), None);
             assert_eq!(beside(started(&all, &[3])), Some(Outcome::Start));
+            let after_removal = started(&[1, 3], &[2, 3]);
+            assert_eq!(beside(after_removal), Some(Outcome::Start));
         }
     }
 

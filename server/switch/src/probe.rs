@@ -125,16 +125,14 @@ struct PeerPort {
 impl PeerPort {
     async fn identify_metastore(&mut self, members: Vec<Member>) -> Result<Peer, ProbeError> {
         let response = self.get(SWITCHED_MEMBERS_PATH).await?;
-        let mut switched: Vec<u64> = match response.status() {
+        let switched: Vec<u64> = match response.status() {
             // An earlier version does not record them.
             StatusCode::NOT_FOUND => Vec::new(),
             _ => serde_json::from_slice(response.body())?,
         };
-        // The peer no longer works with a removed member.
-        switched.retain(|id| members.iter().any(|member| member.id == *id));
         Ok(match self.get(LEASES_PATH).await?.status() {
             StatusCode::SERVICE_UNAVAILABLE => Peer::Started { members, switched },
-            _ => Peer::WithoutImport { switched },
+            _ => Peer::WithoutImport { members, switched },
         })
     }
 
