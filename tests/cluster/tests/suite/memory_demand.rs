@@ -67,7 +67,8 @@ async fn measure(load: Load) -> Result<Measured> {
     for _ in 0..load.connections {
         watches.push(open_idle_watches(&url).await?);
     }
-    let key = |number: usize| format!("/registry/{number:0width$}", width = load.key_bytes - 10);
+    // The padding comes last, because the index stores a common prefix only once.
+    let key = |number: usize| format!("/registry/{number:-<width$}", width = load.key_bytes - 10);
     let value = Bytes::from(vec![7; load.value_bytes]);
     put_keys(&clients, load.keys, &key, &|_| value.clone()).await?;
     // The list fills the cache of the storage engine.
