@@ -75,11 +75,15 @@ fn ensure_below(description: &str, growth: u64, bound: u64) -> Result<()> {
 }
 
 pub(crate) async fn start_single() -> Result<Cluster> {
+    start_single_with(ENGINE_MEMORY).await
+}
+
+async fn start_single_with(engine_memory: &str) -> Result<Cluster> {
     let flags = [
         "--max-txn-ops=1000",
         "--quota-backend-bytes=8589934592",
         STABLE_LEADER,
-        ENGINE_MEMORY,
+        engine_memory,
         VALUE_CACHE,
     ];
     let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 1).with_flags(flags);
@@ -316,7 +320,8 @@ async fn read_slowly(url: &str, pause: Duration) -> Result<usize> {
 
 /// Returns the additional memory that lists of `count` keys use: as a stream, and as one response.
 async fn measure_lists(count: usize, pause: Duration) -> Result<(u64, u64)> {
-    let mut cluster = start_single().await?;
+    // A list fills the cache of the engine, so that cache must be smaller than the bound.
+    let mut cluster = start_single_with("--engine-memory-bytes=16777216").await?;
     let url = cluster.members()[0].client_url().to_owned();
     let memory = Memory::of(&mut cluster, 0)?;
     let mut clients = Clients::new(connect(&url).await?);
@@ -334,20 +339,14 @@ async fn measure_lists(count: usize, pause: Duration) -> Result<(u64, u64)> {
     Ok((streamed, unary))
 }
 
-/// Memory that a stream of any length may use, including that of the engine during the same time.
-const STREAMED: u64 = 32 * MIB;
-
-/// The memory that one response with this number of keys may use: about 260 bytes for each key, and half as much again
-/// for sending it.
-const fn response_max(keys: u64) -> u64 {
-    keys * 260 * 3 / 2
-}
+/// Memory that a list of any length may use, including that of the engine during the same time.
+const LIST_MEMORY: u64 = 32 * MIB;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_of_many_keys_is_not_copied() -> Result<()> {
     let (streamed, unary) = measure_lists(200_000, Duration::from_millis(20)).await?;
-    ensure_below("a list as a stream", streamed, STREAMED)?;
-    ensure_below("a list in one answer", unary, response_max(200_000))
+    ensure_below("a list as a stream", streamed, LIST_MEMORY)?;
+    ensure_below("a list in one answer", unary, LIST_MEMORY)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -359,8 +358,8 @@ async fn soak_lists_a_million_keys() -> Result<()> {
         streamed / MIB,
         unary / MIB
     ));
-    ensure_below("a list as a stream", streamed, STREAMED)?;
-    ensure_below("a list in one answer", unary, response_max(1_000_000))
+    ensure_below("a list as a stream", streamed, LIST_MEMORY)?;
+    ensure_below("a list in one answer", unary, LIST_MEMORY)
 }
 
 /// The measured costs of a snapshot.
