@@ -28,4 +28,5 @@ jobs:
     uses: ./.github/workflows/run.yaml
     with:
       # Seven runs of five jobs. Unlike the weekday, the number of the run is the same when a failed job is repeated.
-      command: SOAK_PART=$((${{ github.run_number }} % 7 * 5 + ${{ matrix.job }}))/35 make soak
+      # The default number of simulations can exceed the six hours of a job.
+      command: METASTORE_SOAK_SEEDS=20000 SOAK_PART=$((${{ github.run_number }} % 7 * 5 + ${{ matrix.job }}))/35 make soak
