@@ -11,9 +11,10 @@ use anyhow::{Context, Result};
 use futures::future::try_join_all;
 use metastore_apiserver_tests::objects::{CONFIG_MAPS, SECRETS, config_map, secret};
 use metastore_apiserver_tests::{ApiServer, Client, Options, Version, create_many};
-use metastore_harness::{Cluster, Engine, Spec, Target};
+use metastore_harness::{Cluster, Engine, Spec, Target, median_and_range};
 use serde_json::Value;
 
+const RUNS: usize = 3;
 const TURNS: usize = 10;
 const TURN: Duration = Duration::from_secs(3);
 /// The intervals have no common divisor, so that reads do not keep their distance from writes.
@@ -37,6 +38,18 @@ struct Samples {
     gets: Vec<Duration>,
     lists: Vec<Duration>,
     cpu_seconds: f64,
+}
+
+impl Samples {
+    /// Returns the figures in the order of the table's columns.
+    fn figures(&mut self) -> [f64; 4] {
+        [
+            percentile_ms(&mut self.gets, 50),
+            percentile_ms(&mut self.lists, 50),
+            percentile_ms(&mut self.lists, 99),
+            self.cpu_seconds,
+        ]
+    }
 }
 
 impl ControlPlane {
@@ -142,27 +155,30 @@ async fn main() -> Result<()> {
         stores.push(("baseline", metastore, Some(PathBuf::from(binary))));
     }
     println!(
-        "| endpoints | store | GET, median (ms) | list, median (ms) | list, p90 (ms) | list, p99 (ms) | CPU time of kube-apiserver (s) |"
+        "| endpoints | store | GET, median (ms) | list, median (ms) | list, p99 (ms) | CPU time of kube-apiserver (s) |"
     );
-    println!("|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|");
     for endpoints in [1, 3] {
-        let starts = stores.iter().map(|(_, target, binary)| {
-            ControlPlane::start(version, *target, binary.as_ref(), endpoints)
-        });
-        let mut planes = try_join_all(starts).await?;
-        for _ in 0..TURNS {
-            for plane in &mut planes {
-                plane.take_turn().await?;
+        let mut columns = vec![[const { Vec::new() }; 4]; stores.len()];
+        for _ in 0..RUNS {
+            let starts = stores.iter().map(|(_, target, binary)| {
+                ControlPlane::start(version, *target, binary.as_ref(), endpoints)
+            });
+            let mut planes = try_join_all(starts).await?;
+            for _ in 0..TURNS {
+                for plane in &mut planes {
+                    plane.take_turn().await?;
+                }
+            }
+            for (columns, plane) in columns.iter_mut().zip(&mut planes) {
+                for (column, figure) in columns.iter_mut().zip(plane.samples.figures()) {
+                    column.push(figure);
+                }
             }
         }
-        for ((name, ..), plane) in stores.iter().zip(&mut planes) {
-            let samples = &mut plane.samples;
-            let get = percentile_ms(&mut samples.gets, 50);
-            let [median, p90, p99] = [50, 90, 99].map(|at| percentile_ms(&mut samples.lists, at));
-            let cpu = samples.cpu_seconds;
-            println!(
-                "| {endpoints} | {name} | {get:.1} | {median:.1} | {p90:.1} | {p99:.1} | {cpu:.2} |"
-            );
+        for ((name, ..), columns) in stores.iter().zip(columns) {
+            let cells = columns.map(|column| median_and_range(&column));
+            println!("| {endpoints} | {name} | {} |", cells.join(" | "));
         }
     }
     Ok(())

@@ -1,11 +1,11 @@
 //! The bytes that a member's block device writes for each byte of keys and values, under the steady load of a control plane.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 
 use crate::bench::Bench;
-use crate::client::{self, percentiles};
+use crate::client;
 use crate::objects::Objects;
 use crate::sample::Sample;
 
@@ -23,8 +23,7 @@ pub(crate) fn measure(bench: &mut Bench<'_>) -> Result<Sample> {
         let channel = client::connect(&url).await?;
         let mut objects = Objects::create(channel, 0, OBJECTS, 2_000..=8_000).await?;
         tokio::time::sleep(SETTLE_TIME).await;
-        let (before, started) = (cluster.cpu_time()?, Instant::now());
-        let (mut sample, mut latencies, mut peak_bytes) = (Sample::default(), Vec::new(), 0);
+        let (mut sample, mut peak_bytes) = (Sample::default(), 0);
         let mut tick = tokio::time::interval(Duration::from_secs(1) / UPDATES_PER_SECOND);
         for (figure, compactions) in PHASES {
             let (written_before, mut payload) = (cluster.written_bytes()?, 0);
@@ -33,9 +32,7 @@ pub(crate) fn measure(bench: &mut Bench<'_>) -> Result<Sample> {
                 let retained = objects.revision;
                 for _ in 0..UPDATES_PER_SECOND * COMPACTION_INTERVAL_SECONDS {
                     tick.tick().await;
-                    let sent_at = Instant::now();
                     payload += objects.update().await?;
-                    latencies.push(sent_at.elapsed().as_secs_f64() * 1e3);
                 }
                 client::compact(&url, retained).await?;
                 peak_bytes = peak_bytes.max(cluster.disk_bytes());
@@ -44,10 +41,6 @@ pub(crate) fn measure(bench: &mut Bench<'_>) -> Result<Sample> {
             sample.set(figure, written as f64 / payload as f64);
         }
         sample.set("disk_mib", peak_bytes as f64 / f64::from(1 << 20));
-        cluster.report_cpu(&before, latencies.len() as u64, &mut sample)?;
-        sample
-            .figures
-            .extend(percentiles(latencies, started.elapsed()).figures);
         Ok(sample)
     })
 }

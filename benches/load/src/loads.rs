@@ -26,7 +26,6 @@ pub(crate) struct Load {
     pub(crate) goals: &'static [Goal],
     /// The sizes of clusters that the load is for.
     pub(crate) members: RangeInclusive<usize>,
-    pub(crate) max_runs: usize,
     pub(crate) setup: Setup,
 }
 
@@ -36,7 +35,6 @@ const DEFAULT_LOAD: Load = Load {
     run: |_| Ok(Sample::default()),
     goals: &[],
     members: 1..=usize::MAX,
-    max_runs: usize::MAX,
     setup: Setup::PLAIN,
 };
 
@@ -157,8 +155,6 @@ pub(crate) const LOADS: &[Load] = &[
             metastore_at_most("written_later", 4.0),
         ],
         members: 1..=1,
-        // A run takes a quarter of an hour, and its bytes hardly vary.
-        max_runs: 1,
         setup: Setup {
             has_own_disk: true,
             ..Setup::PLAIN
@@ -235,7 +231,6 @@ pub(crate) const LOADS: &[Load] = &[
             metastore_flags: &["--raft-log-retention-bytes=33554432"],
             ..Setup::PLAIN
         },
-        ..DEFAULT_LOAD
     },
     Load {
         name: "requests while 1 M keys are deleted",

@@ -164,7 +164,7 @@ fn measure(
         scale: arguments.scale,
         ..Measurement::default()
     };
-    for _ in 0..arguments.runs.min(load.max_runs) {
+    for _ in 0..arguments.runs {
         for target in arguments.targets()? {
             let mut cluster = Cluster::prepare(
                 target,

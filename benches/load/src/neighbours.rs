@@ -10,14 +10,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use metastore_harness::median_and_range;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
 use crate::bench::{Bench, Scale};
 use crate::cluster::{Cluster, Setup, Target};
 use crate::memory_limit::MemoryLimit;
-use crate::record::Samples;
-use crate::sample::{Sample, median_and_range};
+use crate::record::{Samples, figures};
+use crate::sample::Sample;
 use crate::{Arguments, client, is_selected, print};
 
 /// A load that has not ended by then is reported as far as it has come.
@@ -138,11 +139,8 @@ fn print_figures(mut load: &str, samples: &Samples) {
     let all = samples.values().flatten();
     let names: BTreeSet<_> = all.flat_map(|sample| sample.figures.keys()).collect();
     for name in names {
-        let [etcd, metastore] = [Target::Etcd, Target::MetaStore].map(|target| {
-            let runs = samples.get(&target).into_iter().flatten();
-            let figures = runs.filter_map(|sample| sample.figures.get(name).copied());
-            median_and_range(&figures.collect::<Vec<_>>())
-        });
+        let [etcd, metastore] = [Target::Etcd, Target::MetaStore]
+            .map(|target| median_and_range(&figures(samples, target, name)));
         print(&format!("| {load} | {name} | {etcd} | {metastore} |"));
         load = "";
     }

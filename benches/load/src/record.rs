@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, Result};
+use metastore_harness::median;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Target;
-use crate::sample::{Sample, median};
+use crate::sample::Sample;
 
 /// All samples of one load.
 pub(crate) type Samples = BTreeMap<Target, Vec<Sample>>;
@@ -76,13 +77,16 @@ impl Record {
     }
 }
 
+/// One figure of one target, from each run that has it.
+pub(crate) fn figures(samples: &Samples, target: Target, name: &str) -> Vec<f64> {
+    let runs = samples.get(&target).into_iter().flatten();
+    runs.filter_map(|sample| sample.figures.get(name).copied())
+        .collect()
+}
+
 /// The median of one figure of one target.
 pub(crate) fn figure(samples: &Samples, target: Target, name: &str) -> Option<f64> {
-    let figures: Vec<f64> = samples
-        .get(&target)?
-        .iter()
-        .filter_map(|sample| sample.figures.get(name).copied())
-        .collect();
+    let figures = figures(samples, target, name);
     (!figures.is_empty()).then(|| median(figures))
 }
 

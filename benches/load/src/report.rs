@@ -6,10 +6,11 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
+use metastore_harness::median_and_range;
 
 use crate::cluster::Target;
 use crate::loads::{LOADS, Load};
-use crate::record::{Measurement, Record, Samples, figure};
+use crate::record::{Measurement, Record, Samples, figure, figures};
 
 /// The head of the table of figures.
 pub(crate) const HEAD: &str =
@@ -109,7 +110,7 @@ fn conditions(record: &Record) -> String {
     text
 }
 
-/// A row for each figure of a load: the medians of `reference` and of MetaStore, and their ratio.
+/// A row for each figure of a load: the medians of `reference` and of MetaStore with their ranges, and their ratio.
 pub(crate) fn rows(load: &str, samples: &Samples, reference: Target) -> String {
     let mut names: Vec<&str> = [reference, Target::MetaStore]
         .iter()
@@ -123,16 +124,16 @@ pub(crate) fn rows(load: &str, samples: &Samples, reference: Target) -> String {
     for name in names {
         let other = figure(samples, reference, name);
         let metastore = figure(samples, Target::MetaStore, name);
-        let text = |value: Option<f64>| value.map_or("-".to_owned(), |value| format!("{value:.2}"));
+        let text = |target| median_and_range(&figures(samples, target, name));
         let ratio = match (other, metastore) {
             (Some(other), Some(metastore)) if other > 0.0 => format!("{:.2}", metastore / other),
-            _ => "-".to_owned(),
+            _ => "–".to_owned(),
         };
         let _ = writeln!(
             out,
             "| {load} | {name} | {} | {} | {ratio} |",
-            text(other),
-            text(metastore)
+            text(reference),
+            text(Target::MetaStore)
         );
     }
     out

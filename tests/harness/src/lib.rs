@@ -20,6 +20,7 @@ mod ports;
 mod process;
 pub mod requests;
 mod seed;
+mod statistics;
 mod tls;
 mod wait;
 
@@ -44,5 +45,6 @@ pub use ports::Port;
 pub use process::{Exit, Process};
 pub use rustix::process::Signal;
 pub use seed::seed;
+pub use statistics::{median, median_and_range};
 pub use tls::{CertificateAuthority, Identity};
 pub use wait::{eventually, retry};

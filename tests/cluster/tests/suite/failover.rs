@@ -8,7 +8,7 @@ use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::soak;
 use metastore_harness::requests::put;
-use metastore_harness::{Cluster, Engine, Spec, Target};
+use metastore_harness::{Cluster, Engine, Spec, Target, median_and_range};
 
 const METASTORE: Target = Target::MetaStore(Engine::RocksDb);
 const ROUNDS: usize = 10;
@@ -38,13 +38,13 @@ async fn write(cluster: &Cluster, url: &str, timeout: Duration) -> Result<()> {
     .with_context(|| cluster.log_tails(20))
 }
 
-/// Returns the median time until a write through another member succeeds.
-async fn median(
+/// Returns the times until a write through another member succeeds, in ascending order.
+async fn waits(
     spec: &Spec,
     failure: LeaderFailure,
     rounds: usize,
     timeout: Duration,
-) -> Result<Duration> {
+) -> Result<Vec<Duration>> {
     let mut cluster = Cluster::start(spec).await?;
     let mut waits = Vec::new();
     for _ in 0..rounds {
@@ -66,20 +66,24 @@ async fn median(
         write(&cluster, &old_url, timeout).await?;
     }
     waits.sort_unstable();
-    Ok(waits[rounds / 2])
+    Ok(waits)
 }
 
 /// Returns the medians of etcd and of MetaStore.
 async fn compare(description: &str, failure: LeaderFailure) -> Result<(Duration, Duration)> {
     let (etcd, metastore) = (Spec::new(Target::Etcd, 3), Spec::new(METASTORE, 3));
     let (etcd, metastore) = tokio::try_join!(
-        median(&etcd, failure, ROUNDS, SOAK_TIMEOUT),
-        median(&metastore, failure, ROUNDS, SOAK_TIMEOUT)
+        waits(&etcd, failure, ROUNDS, SOAK_TIMEOUT),
+        waits(&metastore, failure, ROUNDS, SOAK_TIMEOUT)
     )?;
+    let [etcd_ms, metastore_ms] = [&etcd, &metastore].map(|waits| {
+        let milliseconds = waits.iter().map(|wait| wait.as_secs_f64() * 1e3);
+        median_and_range(&milliseconds.collect::<Vec<_>>())
+    });
     soak::report(&format!(
-        "{description}: a write waits {metastore:?}, with etcd {etcd:?} (medians of {ROUNDS})"
+        "{description} {ROUNDS} times: a write waits {metastore_ms} ms, with etcd {etcd_ms} ms"
     ));
-    Ok((etcd, metastore))
+    Ok((etcd[ROUNDS / 2], metastore[ROUNDS / 2]))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,7 +94,7 @@ async fn a_killed_leader_is_replaced_before_the_election_timeout() -> Result<()>
         format!("--election-timeout={}", MAX_ELECTION_TIMEOUT.as_millis()),
     ];
     let spec = Spec::new(METASTORE, 3).with_flags(flags);
-    let wait = median(&spec, LeaderFailure::Killed, 3, TIMEOUT).await?;
+    let wait = waits(&spec, LeaderFailure::Killed, 3, TIMEOUT).await?[1];
     // The timeout starts with the last heartbeat before the kill.
     ensure!(
         wait < MAX_ELECTION_TIMEOUT * 9 / 10,
