@@ -56,6 +56,14 @@ record() {
   mv "$report.$$" "$report"
 }
 
+# show_failure NAME: prints the errors without their backtraces, and keeps the whole output.
+show_failure() {
+  local copy="$METASTORE_CACHE/soak/${1//[^[:alnum:]]/-}.log"
+  grep -a -A 5 -E '(^---- |Error: | panicked at )' "$output" | head -n 60
+  tail -n 20 "$output"
+  cp "$output" "$copy" && say "the whole output is in $copy"
+}
+
 while IFS='|' read -r name command; do
   read -r name <<<"$name"
   if ! grep -qxF -- "$name" <<<"$selected" || grep -qxF -e "passed: $name" -e "FAILED: $name" "$progress"; then continue; fi
@@ -65,8 +73,7 @@ while IFS='|' read -r name command; do
   seconds="$(($(date +%s) - started))"
   # In the first of these lines, the test binary prints the test's name before the result.
   summary="$(sed -n -E 's/^(test [^ ]+ \.\.\. )?soak: //p' "$output" | paste -sd ';' | sed 's/;/; /g; s/|/\//g')"
-  # The first lines contain the error, the following ones the backtrace.
-  [ "$result" = passed ] || { grep -a -A 5 -E '(^---- |Error: )' "$output" | head -n 60; tail -n 20 "$output"; } >&2
+  [ "$result" = passed ] || show_failure "$name" >&2
   say "$result after $seconds s: $summary"
   record "$name" "| $(date -u +'%Y-%m-%d %H:%M') | $commit | $name | $seconds s | $result${summary:+: $summary} |"
   echo "${result%% *}: $name" >>"$progress"
