@@ -4202,6 +4202,9 @@ spec:
                       description: Time of its last defragmentation.
                       format: date-time
                       type: string
+                    learner:
+                      description: Whether it was a learner when a quorum last responded.
+                      type: boolean
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string
@@ -6693,6 +6696,9 @@ spec:
                       description: Time of its last defragmentation.
                       format: date-time
                       type: string
+                    learner:
+                      description: Whether it was a learner when a quorum last responded.
+                      type: boolean
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string

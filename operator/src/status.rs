@@ -299,6 +299,7 @@ fn member_status(
         ordinal: Some(member.ordinal),
         id: Some(format!("{:016x}", member.id)),
         role,
+        learner: member.is_learner,
         node: observed.node_of(member.ordinal).map(str::to_owned),
         zone: observed.zone_of(member.ordinal).map(str::to_owned),
         version: observation

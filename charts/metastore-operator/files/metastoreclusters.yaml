@@ -1760,6 +1760,9 @@ spec:
                       description: Time of its last defragmentation.
                       format: date-time
                       type: string
+                    learner:
+                      description: Whether it was a learner when a quorum last responded.
+                      type: boolean
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string
@@ -3780,6 +3783,9 @@ spec:
                       description: Time of its last defragmentation.
                       format: date-time
                       type: string
+                    learner:
+                      description: Whether it was a learner when a quorum last responded.
+                      type: boolean
                     name:
                       description: Name of the member, which is also that of its pod.
                       type: string

@@ -168,6 +168,9 @@ pub struct MemberStatus {
     /// Role in the cluster; absent while the member is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<MemberRole>,
+    /// Whether it was a learner when a quorum last responded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub learner: bool,
     /// Node of its pod, or else of its local volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,

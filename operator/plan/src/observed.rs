@@ -131,6 +131,8 @@ pub struct RecordedState {
     pub cluster_id: Option<u64>,
     /// Ordinals of the members when a quorum last responded.
     pub members: BTreeSet<Ordinal>,
+    /// Those of them that were learners. One may have been promoted since.
+    pub learners: BTreeSet<Ordinal>,
     /// The volume that each ordinal may start a member on.
     pub volumes: BTreeMap<Ordinal, VolumeIdentity>,
     /// Incarnation of the data that the cluster uses. It starts at 0 and grows with each in-place restore.

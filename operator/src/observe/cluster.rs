@@ -62,6 +62,11 @@ pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
             .iter()
             .filter_map(|member| ordinal(&member.name, &object.name_any()))
             .collect(),
+        learners: status
+            .members
+            .iter()
+            .filter_map(|member| member.ordinal.filter(|_| member.learner))
+            .collect(),
         volumes: status.volumes.iter().map(identity).collect(),
         incarnation: status.incarnation.unwrap_or_default(),
         revision: status.revision.unwrap_or_default(),

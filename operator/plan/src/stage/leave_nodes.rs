@@ -43,15 +43,15 @@ fn release_volume(observed: &ObservedCluster, stranded: Stranded<'_>) -> Option<
 /// Without a quorum, evicts a pod that cannot vote if it has taken the node or zone of a member. The scheduler then places the
 /// member's pod first, because that has waited longer.
 pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
-    let can_vote = |ordinal: &Ordinal| {
+    let is_member = |ordinal: &Ordinal| {
         observed.record.members.contains(ordinal)
             && !observed.pods.get(ordinal).is_some_and(is_blank)
     };
     let is_in_the_way = |(other, pod): &(&Ordinal, &Pod)| {
-        let mut members = observed.pods.keys().filter(|ordinal| can_vote(ordinal));
+        let mut members = observed.pods.keys().filter(|ordinal| is_member(ordinal));
         observed.members.is_none()
             && !pod.is_terminating
-            && !can_vote(other)
+            && (!is_member(other) || observed.record.learners.contains(other))
             && members.any(|ordinal| is_displaced_by(observed, *ordinal, **other))
     };
     let evict = |(ordinal, pod): (&Ordinal, &Pod)| {

@@ -107,8 +107,12 @@ fn a_member_that_could_not_return_to_its_volume_keeps_running_until_it_moves() {
 }
 
 #[test]
-fn without_a_quorum_an_empty_pod_leaves_the_node_of_a_member() {
+fn without_a_quorum_a_pod_without_a_vote_leaves_the_node_of_a_member() {
     check_steps(expect![[r#"
+        replicas 3 bootstrapped own-nodes no-quorum; 0 voter unready on=a1; 1 voter unknown unschedulable on=b1; 2 learner unready on=b1; node a1; node b1
+            => Restart { ordinal: 2, pod: "pod-2" } (NoQuorum)
+        replicas 3 bootstrapped own-nodes no-quorum; 0 voter unready on=a1; 1 voter unready on=b1; 2 learner unknown unschedulable on=b1; node a1; node b1
+            => (VolumeStranded)
         replicas 3 bootstrapped own-nodes no-quorum; 0 voter unready on=a1; 1 voter unknown unschedulable on=b1; 2 empty on=b1; node a1; node b1
             => Restart { ordinal: 2, pod: "pod-2" } (NoQuorum)
         replicas 3 bootstrapped even-zones no-quorum; 0 voter unready on=a1; 1 voter unknown unschedulable on=b1; 2 empty on=b2; node a1; node b1; node b2; node c1 down

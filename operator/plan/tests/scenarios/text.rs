@@ -178,6 +178,9 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         (_, true) => Health::Lagging,
         _ => Health::Healthy,
     };
+    if has("learner") {
+        observed.record.learners.insert(ordinal);
+    }
     if let Some(members) = observed
         .members
         .as_mut()

@@ -300,6 +300,8 @@ impl<'a> Episode<'a> {
         record.rollout = rollout::retained_status(&record.rollout, &self.observed.template);
         if let Some(members) = &self.observed.members {
             record.members = members.iter().map(|member| member.ordinal).collect();
+            let learners = members.iter().filter(|member| member.is_learner);
+            record.learners = learners.map(|member| member.ordinal).collect();
             record.survivor = None;
             record.cluster_id = Some(7);
         }

@@ -90,35 +90,32 @@ fn the_operator_can_crash_at_any_point_of_a_step() {
 
 #[test]
 fn members_on_local_volumes_outlast_their_nodes() {
-    for conditions in [
-        Conditions::Exact,
-        Conditions::Stale,
-        Conditions::Interrupted,
-    ] {
-        for seed in seeds(48) {
-            episode::nodes::run(conditions, seed)
-                .unwrap_or_else(|violation| panic!("seed {seed}, {conditions:?}: {violation}"));
-        }
-    }
+    assert_episodes(episode::nodes::run, 48);
+}
+
+#[test]
+#[ignore = "part of `make soak`"]
+fn soak_members_outlast_their_nodes_with_many_seeds() {
+    assert_episodes(episode::nodes::run, 500);
 }
 
 #[test]
 fn a_restore_stops_members_only_if_it_can_finish_without_the_failed_nodes() {
-    assert_rescues(rescues::restore_after_node_failures);
+    assert_episodes(rescues::restore_after_node_failures, 40);
 }
 
 #[test]
 fn a_cluster_is_recovered_in_the_remaining_one_of_two_zones() {
-    assert_rescues(rescues::recover_without_a_zone);
+    assert_episodes(rescues::recover_without_a_zone, 40);
 }
 
-fn assert_rescues(run: fn(Conditions, u64) -> Result<(), String>) {
+fn assert_episodes(run: fn(Conditions, u64) -> Result<(), String>, seed_count: u64) {
     for conditions in [
         Conditions::Exact,
         Conditions::Stale,
         Conditions::Interrupted,
     ] {
-        for seed in seeds(40) {
+        for seed in seeds(seed_count) {
             run(conditions, seed)
                 .unwrap_or_else(|violation| panic!("seed {seed}, {conditions:?}: {violation}"));
         }
