@@ -10,17 +10,7 @@ if [ $# -gt 0 ]; then MIN_PERCENT=0; else MIN_PERCENT=80; set -- --workspace --e
 # Benchmarks, tests and generated code.
 EXCLUDED='/(tests|benches|examples)/|/build\.rs$|/target/|/\.cargo/|/rustc/|/rustlib/'
 
-llvm="$(rustc --print target-libdir)/../bin"
-if [ ! -x "$llvm/llvm-cov" ]; then
-  say "measuring the coverage needs llvm-tools; installing them with rustup"
-  if ! rustup component add llvm-tools >&2; then
-    command -v micromamba >/dev/null || die "measuring the coverage needs llvm-tools, which rustup could not install"
-    version="$(rustc --version --verbose | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
-    llvm="$METASTORE_CACHE/llvm-tools-$version/bin"
-    [ -x "$llvm/llvm-cov" ] || micromamba create --yes --quiet --prefix "${llvm%/*}" --channel conda-forge "llvm-tools=$version" >&2 ||
-      die "measuring the coverage needs llvm-tools, which neither rustup nor micromamba could install"
-  fi
-fi
+llvm="$("$root/scripts/install-llvm-tools.sh")"
 "$root/tests/reference/build.sh" >/dev/null
 
 counts="$(mktemp -d "${TMPDIR:-/tmp}/metastore-coverage.XXXXXX")"

@@ -9,7 +9,7 @@ set -euo pipefail
 target="$(rustc --print host-tuple)"
 built="$CARGO_TARGET_DIR/$target/simulation/metastore-simulation"
 directory="$METASTORE_CACHE/simulation/profile"
-profdata="$(rustc --print target-libdir)/../bin/llvm-profdata"
+profdata="$("$root/scripts/install-llvm-tools.sh")/llvm-profdata"
 
 # build FLAG: cargo keeps the results for each flag.
 build() {
@@ -17,7 +17,6 @@ build() {
     --package metastore-simulation
 }
 
-[ -x "$profdata" ] || rustup component add llvm-tools >&2 || die "a profile needs llvm-tools, which rustup could not install"
 say "compiling the simulation for a profile"
 build "-Cprofile-generate=$directory/counts"
 # A new profile recompiles all crates, so it is only recorded for a changed binary.
