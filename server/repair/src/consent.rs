@@ -48,6 +48,13 @@ impl Receiver<'_> {
         }
     }
 
+    /// Returns whether an offer is a reason to keep waiting once the cluster has rejected the member. A sender that calls a stopped
+    /// member by its old id does not know of its removal.
+    pub(crate) fn is_expected(&self, offer: &OfferRequest) -> bool {
+        let has_old_id = self.old.ids.is_some_and(|(_, id)| id == offer.receiver);
+        self.find_refusal(offer).is_none() && (self.old.is_running || !has_old_id)
+    }
+
     fn find_refusal(&self, offer: &OfferRequest) -> Option<String> {
         let (cluster_id, old_id) = self.old.ids.unzip();
         let listed = offer
@@ -114,8 +121,12 @@ mod tests {
         }
     }
 
-    /// Member 2 of cluster 1 wants to return as member 9.
     fn answer(change: Change) -> Answer {
+        decide(change, |receiver, offer| receiver.answer(offer))
+    }
+
+    /// Member 2 of cluster 1 wants to return as member 9.
+    fn decide<T>(change: Change, decision: fn(&Receiver<'_>, &OfferRequest) -> T) -> T {
         let peer_urls = ["http://m2:2380".to_owned()];
         let mut receiver = Receiver {
             peer_urls: &peer_urls,
@@ -144,7 +155,19 @@ mod tests {
             ..OfferRequest::default()
         };
         change(&mut receiver, &mut offer);
-        receiver.answer(&offer)
+        decision(&receiver, &offer)
+    }
+
+    #[test]
+    fn an_outdated_member_list_does_not_keep_a_removed_member_waiting() {
+        let is_expected = |change| decide(change, |receiver, offer| receiver.is_expected(offer));
+        assert!(!is_expected(|_, _| {}));
+        assert!(!is_expected(|_, offer| offer.receiver = 3));
+        assert!(is_expected(
+            |_, offer| (offer.receiver, offer.removed) = (3, vec![2])
+        ));
+        assert!(is_expected(|own, _| own.old.is_running = true));
+        assert!(is_expected(|own, _| own.old = OldMember::default()));
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(crate) struct Service {
     pub(crate) phase: Mutex<Phase>,
     /// Whether a cluster has called while the member needed a repair.
     pub(crate) was_called: AtomicBool,
-    /// Whether one of those offers was not refused.
+    /// Whether one of those offers shows that the cluster waits for this member.
     pub(crate) is_expected: AtomicBool,
     /// The offer with which the member may join.
     replaced: watch::Sender<Option<OfferRequest>>,
@@ -135,11 +135,9 @@ impl Service {
             recent_repairs: self.count_recent_repairs().await?,
             old,
         };
-        let answer = receiver.answer(&offer);
-        if !matches!(answer, Answer::Refuse(_)) {
-            self.is_expected.store(true, Relaxed);
-        }
-        match answer {
+        self.is_expected
+            .fetch_or(receiver.is_expected(&offer), Relaxed);
+        match receiver.answer(&offer) {
             Answer::Refuse(reason) => anyhow::bail!(reason),
             Answer::Wait(_) if is_beside_leader => {}
             Answer::Wait(reason) => self.log_wait(&reason),
