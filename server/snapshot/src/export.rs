@@ -19,6 +19,7 @@ use crate::{Error, STORAGE_VERSION};
 pub struct Export {
     snapshot: Snapshot,
     head: FileHeader,
+    storage_version: String,
 }
 
 /// Receives the entries of a bucket in the order of their keys.
@@ -35,7 +36,12 @@ impl Export {
     /// Fails if the data cannot be read, or when `should_continue` returns false.
     pub fn new(snapshot: Snapshot, should_continue: &dyn Fn() -> bool) -> Result<Self, Error> {
         let (_, head) = write_pages(&snapshot, NullWriter { should_continue })?;
-        Ok(Self { snapshot, head })
+        let storage_version = storage_version(&ClusterState::read_from(&snapshot)?);
+        Ok(Self {
+            snapshot,
+            head,
+            storage_version,
+        })
     }
 
     /// Returns the size of the file without its checksum.
@@ -45,7 +51,7 @@ impl Export {
 
     /// Returns the version of etcd's storage format in the file.
     pub fn storage_version(&self) -> String {
-        storage_version()
+        self.storage_version.clone()
     }
 
     /// Writes the file and returns the checksum that the caller must append. Can block on the disk.
@@ -190,7 +196,10 @@ fn meta_rows(snapshot: &Snapshot, cluster: &ClusterState) -> Result<Vec<Row>, Er
             schema::CONF_STATE.to_vec(),
             schema::conf_state(&cluster.members),
         ),
-        (schema::STORAGE_VERSION.to_vec(), storage_version().into()),
+        (
+            schema::STORAGE_VERSION.to_vec(),
+            storage_version(cluster).into(),
+        ),
     ];
     if let Some(applied) = cluster.applied {
         // The first index of etcd's log is 1.
@@ -211,9 +220,15 @@ fn meta_rows(snapshot: &Snapshot, cluster: &ClusterState) -> Result<Vec<Row>, Er
     Ok(rows)
 }
 
-fn storage_version() -> String {
+/// During a downgrade, the file gets the previous version, as in etcd. That version has the same schema.
+fn storage_version(cluster: &ClusterState) -> String {
     let (major, minor) = STORAGE_VERSION;
-    format!("{major}.{minor}.0")
+    let previous = format!("{major}.{}.0", minor - 1);
+    if cluster.cluster_version.as_ref() == Some(&previous) {
+        previous
+    } else {
+        format!("{major}.{minor}.0")
+    }
 }
 
 /// Discards all written data. Fails after the export is cancelled.

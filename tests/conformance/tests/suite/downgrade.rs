@@ -4,7 +4,8 @@ use anyhow::Result;
 use metastore_conformance::{Session, Setup, check, check_with, expect, fails};
 use metastore_harness::eventually;
 use metastore_proto::etcdserverpb::downgrade_request::DowngradeAction;
-use metastore_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
+use metastore_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse, SnapshotResponse};
+use prost::Message as _;
 use tonic::{Code, Status};
 
 async fn downgrade(
@@ -64,6 +65,12 @@ fn a_cluster_has_the_older_version_until_the_downgrade_is_cancelled() -> Result<
     check_with(&Setup::three(), async |t| {
         downgrade(t, DowngradeAction::Enable, "3.6").await?;
         wait_for_cluster_version(t, "3.6.0").await?;
+        eventually("no snapshot has the older version", async || {
+            let method = "etcdserverpb.Maintenance/Snapshot";
+            let part = t.unrecorded().first_of_stream(method, &[]).await?;
+            Ok(SnapshotResponse::decode(part)?.version == "3.6.0")
+        })
+        .await?;
         t.status().await?;
         let rejection = downgrade(t, DowngradeAction::Enable, "3.5").await;
         let text = "etcdserver: cluster has a downgrade job in progress";
