@@ -10,8 +10,8 @@ use metastore_data_dir::change_archive::{
 };
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
-use crate::layout;
 pub use crate::layout::Backup;
+use crate::layout::{self, Name};
 
 /// Maximum number of windows in an error.
 const MAX_NAMED_WINDOWS: usize = 10;
@@ -77,19 +77,31 @@ impl Catalog {
         self.0.iter().map(last_revision).max().unwrap_or_default()
     }
 
+    /// Returns the last earlier backup after which the member got a new log and went back to a lower revision. The same revision
+    /// can have other data in that backup.
+    pub fn find_other_history(&self, selected: &Verified) -> Option<&Backup> {
+        let log_id = |backup: &Backup| Name::of_file(&backup.name).map(|name| name.log_id);
+        let first_revision = selected.snapshot?;
+        self.0.iter().rfind(|backup| {
+            backup.name < selected.backup.name
+                && log_id(backup) != log_id(&selected.backup)
+                && last_revision(backup) > first_revision
+        })
+    }
+
     /// Returns the newest backup that can restore the target.
     pub fn select(
         &self,
         target: RecoveryTarget,
         progress: ProgressCallback<'_>,
-    ) -> anyhow::Result<Backup> {
+    ) -> anyhow::Result<Verified> {
         let is_end = target == RecoveryTarget::End;
         let is_highest = self.0.last().map(last_revision) == Some(self.highest_revision());
         let mut rejected = Vec::new();
         for backup in self.0.iter().rev() {
             let verified = verify(backup, progress)?;
             if verified.can_restore(target) && (!is_end || is_highest && rejected.is_empty()) {
-                return Ok(verified.backup);
+                return Ok(verified);
             }
             rejected.push(verified);
         }

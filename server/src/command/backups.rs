@@ -70,8 +70,16 @@ pub(super) fn select(
 ) -> anyhow::Result<Recovery> {
     let catalog = Catalog::open(directory)?;
     let report = |backup: &Backup| progress.report(|| format!("verifying {}", backup.name));
-    let backup = catalog.select(target, &report)?;
+    let selected = catalog.select(target, &report)?;
+    let other_history = catalog.find_other_history(&selected);
+    let backup = selected.backup;
     progress.print(&format!("restoring the backup {}", backup.name));
+    if let Some(Backup { name, .. }) = other_history {
+        progress.print(&format!(
+            "warning: the revision went back after the backup {name}, so the member has started with other or no data: for the \
+             earlier data, pass a time of that backup to --until-time"
+        ));
+    }
     let by = bump.unwrap_or(DEFAULT_REVISION_BUMP);
     let seen = seen.max(catalog.highest_revision());
     Ok(Recovery {

@@ -169,6 +169,13 @@ impl Restore {
             return backups::select(path, target, self.bump_revision, seen, progress);
         }
         reject_directory(path)?;
+        let archive = path.with_extension("changes");
+        if self.changes.is_none() && archive.is_dir() {
+            progress.print(&format!(
+                "warning: the changes after this snapshot are not restored: for them, add --changes {}",
+                archive.display()
+            ));
+        }
         let by = self.bump_revision.filter(|by| *by > 0);
         Ok(Recovery {
             snapshot: path.clone(),

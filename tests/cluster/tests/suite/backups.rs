@@ -57,7 +57,7 @@ pub(crate) async fn wait_for_snapshot(directory: &Path, number: u64) -> Result<(
     .await
 }
 
-/// Runs `metastore snapshot` on backups, which take the place of `DIR`. Returns the output, or the messages as an error.
+/// Runs `metastore snapshot` on backups, which take the place of `DIR`. Returns the output of `status`, and otherwise the messages.
 fn snapshot(backups: &Path, arguments: &str) -> Result<String> {
     let backups = backups.to_str().context("a path")?;
     let replace = |argument| if argument == "DIR" { backups } else { argument };
@@ -70,7 +70,11 @@ fn snapshot(backups: &Path, arguments: &str) -> Result<String> {
     let output = run(&arguments)?;
     let messages = String::from_utf8(output.stderr)?;
     ensure!(output.status.success(), "{arguments:?}: {messages}");
-    Ok(String::from_utf8(output.stdout)?)
+    Ok(if arguments[1] == "status" {
+        String::from_utf8(output.stdout)?
+    } else {
+        messages
+    })
 }
 
 fn expect_error(result: Result<String>, text: &str) -> Result<()> {
@@ -148,7 +152,12 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
     cluster.member(0).start().await?;
     wait_for_snapshot(&backups, 4).await?;
     cluster.member(0).stop().await?;
-    expect_error(restore(cluster.member(0), ""), "other or no data")
+    expect_error(restore(cluster.member(0), ""), "other or no data")?;
+    for (revision, is_ambiguous) in [(1, true), (4, false)] {
+        let messages = restore(cluster.member(0), &format!(" --until-revision={revision}"))?;
+        ensure!(messages.contains("went back") == is_ambiguous, "{messages}");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
