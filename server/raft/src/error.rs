@@ -52,7 +52,7 @@ pub enum StartError {
     AlreadyBootstrapped(u64),
     /// The member has a state but no log. The log contains its vote and the entries that it has acknowledged.
     #[error(
-        "the log in {0} is empty, but the member's state is not: is --wal-dir as before, and its volume mounted?"
+        "the log in {0} is empty, but the member's state is not: is --wal-dir as in its last start or restore, and its volume mounted?"
     )]
     LogMissing(PathBuf),
     /// The log has purged entries that the state does not include.

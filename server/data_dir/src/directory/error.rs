@@ -52,7 +52,7 @@ pub enum Error {
     )]
     Unfinished(PathBuf),
     #[error(
-        "{} holds no log, but the member had one: is --wal-dir as before, and its volume mounted?",
+        "{} holds no log, but the member had one: is --wal-dir as in its last start or restore, and its volume mounted?",
         .0.display()
     )]
     LogMissing(PathBuf),
@@ -90,7 +90,7 @@ pub enum Error {
         .0.display()
     )]
     ImportLost(PathBuf),
-    #[error("{} holds no data of MetaStore", .0.display())]
+    #[error("{} holds no data of MetaStore: name the directory that contains `member`", .0.display())]
     Missing(PathBuf),
     #[error("{} is in use by another process", .0.display())]
     InUse(PathBuf),
