@@ -122,7 +122,7 @@ impl ClientApi {
             tracing,
             slow_log,
             status: status.clone(),
-            leader_lost: monitor_leader(status.clone(), options.election_timeout),
+            leaderless_checks: monitor_leader(status.clone(), options.election_timeout),
             stopping,
             message_limit: check::message_limit(node.limits().max_request_bytes),
         });

@@ -38,8 +38,8 @@ pub(crate) struct Interceptor {
     pub(crate) tracing: Tracing,
     pub(crate) slow_log: SlowLog,
     pub(crate) status: watch::Receiver<Status>,
-    /// Changes each time streams that require a leader must be cancelled.
-    pub(crate) leader_lost: watch::Receiver<u64>,
+    /// The number of consecutive checks that have found no leader.
+    pub(crate) leaderless_checks: watch::Receiver<u64>,
     /// Cancels endless streams when the server stops.
     pub(crate) stopping: CancellationToken,
     pub(crate) message_limit: usize,
@@ -175,10 +175,12 @@ impl Interceptor {
             .count_version(method.kind(), metadata.client_version);
         connection.count_request(metadata.token, |token| self.authorizer.known_user(token));
         if !status.has_leader() {
-            if metadata.requires_leader {
+            if !metadata.requires_leader {
+                check_damage(&self.authorizer.node, method)?;
+            } else if method.kind() == Kind::Unary {
+                // `run_stream` decides for streams.
                 return Err(error::NO_LEADER);
             }
-            check_damage(&self.authorizer.node, method)?;
         }
         Ok(CallMetadata {
             timeout: metadata.timeout,
@@ -259,6 +261,13 @@ impl Interceptor {
             call_metadata,
             mut request_metrics,
         } = call;
+        if call_metadata.requires_leader {
+            let (status, checks) = (self.status.clone(), self.leaderless_checks.clone());
+            if !leader_monitor::wait_for_election(status, checks).await {
+                request_metrics.finish(error::NO_LEADER.code());
+                return Err(error::NO_LEADER);
+            }
+        }
         let stream = self
             .services
             .stream(method, &call_metadata.credentials, request_stream, sink);
@@ -279,7 +288,7 @@ impl Interceptor {
     /// Resolves when a stream must end, so that its client moves to another member.
     async fn wait_unavailable(&self, method: Method, requires_leader: bool) -> RpcError {
         loop {
-            leader_monitor::wait_leader_lost(self.leader_lost.clone()).await;
+            leader_monitor::wait_leader_lost(self.leaderless_checks.clone()).await;
             if requires_leader {
                 return error::NO_LEADER;
             }

@@ -1,7 +1,7 @@
-//! Cancels streams that require a leader (`hasleader`) when the cluster has none.
+//! Rejects and cancels streams that require a leader (`hasleader`) when the cluster has none.
 //!
-//! New requests are rejected immediately. Existing streams are cancelled only after there was no leader for three
-//! election timeouts, because reconnecting them costs more (`monitorLeader` in `v3rpc/interceptor.go`).
+//! New streams are rejected after there was no leader for one election timeout. Existing streams are cancelled only
+//! after three, because reconnecting them costs more (`monitorLeader` in `v3rpc/interceptor.go`).
 
 use std::time::Duration;
 
@@ -9,24 +9,9 @@ use metastore_node::Status;
 use tokio::sync::watch;
 
 /// Number of consecutive checks without a leader after which streams are cancelled.
-const MAX_LEADERLESS_CHECKS: u32 = 3;
+const MAX_LEADERLESS_CHECKS: u64 = 3;
 
-#[derive(Debug, Default)]
-struct LeaderlessChecks(u32);
-
-impl LeaderlessChecks {
-    /// Records a check. Returns true when streams must be cancelled.
-    fn check(&mut self, has_leader: bool) -> bool {
-        self.0 = if has_leader {
-            0
-        } else {
-            self.0.saturating_add(1)
-        };
-        self.0 >= MAX_LEADERLESS_CHECKS
-    }
-}
-
-/// Monitors the member's status and increases the number each time streams must be cancelled. Stops when there are no
+/// Monitors the member's status, and publishes the number of consecutive checks without a leader. Stops when there are no
 /// receivers.
 pub(crate) fn monitor_leader(
     mut status: watch::Receiver<Status>,
@@ -34,15 +19,15 @@ pub(crate) fn monitor_leader(
 ) -> watch::Receiver<u64> {
     let (sender, receiver) = watch::channel(0);
     tokio::spawn(async move {
-        let mut checks = LeaderlessChecks::default();
         loop {
             tokio::select! {
                 () = wait_next_check(&mut status, election_timeout) => {}
                 () = sender.closed() => return,
             }
-            let has_leader = status.borrow().has_leader();
-            if checks.check(has_leader) {
-                sender.send_modify(|count| *count += 1);
+            if status.borrow().has_leader() {
+                sender.send_if_modified(|checks| std::mem::take(checks) > 0);
+            } else {
+                sender.send_modify(|checks| *checks += 1);
             }
         }
     });
@@ -56,32 +41,70 @@ async fn wait_next_check(status: &mut watch::Receiver<Status>, election_timeout:
     tokio::time::sleep(election_timeout).await;
 }
 
-pub(crate) async fn wait_leader_lost(mut receiver: watch::Receiver<u64>) {
-    receiver.mark_unchanged();
-    if receiver.changed().await.is_err() {
-        // The monitor has stopped because the API was dropped. That cancels its streams in another way.
-        std::future::pending().await
+/// Returns whether there is a leader, and first waits for the election if one was just lost.
+///
+/// The clients of a leader that has exited reconnect during that election, and would end their watches after a rejection.
+/// etcd accepts them, because its followers notice the exit only after an election timeout.
+pub(crate) async fn wait_for_election(
+    mut status: watch::Receiver<Status>,
+    mut checks: watch::Receiver<u64>,
+) -> bool {
+    tokio::select! {
+        biased;
+        elected = status.wait_for(Status::has_leader) => elected.is_ok(),
+        _ = checks.wait_for(|checks| *checks > 0) => false,
     }
+}
+
+/// Resolves at the next check after which streams must be cancelled.
+pub(crate) async fn wait_leader_lost(mut checks: watch::Receiver<u64>) {
+    checks.mark_unchanged();
+    while checks.changed().await.is_ok() {
+        if *checks.borrow() >= MAX_LEADERLESS_CHECKS {
+            return;
+        }
+    }
+    // The monitor has stopped because the API was dropped. That cancels its streams in another way.
+    std::future::pending().await
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::{Instant, sleep};
+
     use super::*;
 
-    #[test]
-    fn reports_a_loss_only_after_several_checks() {
-        let mut checks = LeaderlessChecks::default();
-        let samples = [false, false, true, false, false, false, false, true];
-        let results = samples.map(|has_leader| checks.check(has_leader));
-        assert_eq!(
-            results,
-            [false, false, false, false, false, true, true, false]
-        );
+    const TIMEOUT: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn cancels_streams_only_after_consecutive_checks_without_a_leader() {
+        let (sender, status) = watch::channel(Status::default());
+        let lost = tokio::spawn(wait_leader_lost(monitor_leader(status, TIMEOUT)));
+        sleep(TIMEOUT * 5 / 2).await;
+        sender.send_modify(|status| status.leader = 1);
+        sleep(TIMEOUT).await;
+        sender.send_modify(|status| status.leader = 0);
+        let since = Instant::now();
+        lost.await.expect("no panic");
+        assert_eq!(since.elapsed(), TIMEOUT * 3);
     }
 
-    #[tokio::test]
-    async fn notifies_streams_of_a_lost_leader() {
-        let (_status, status) = watch::channel(Status::default());
-        wait_leader_lost(monitor_leader(status, Duration::from_millis(1))).await;
+    #[tokio::test(start_paused = true)]
+    async fn new_streams_wait_only_during_the_first_election_timeout() {
+        let (sender, status) = watch::channel(Status::default());
+        let checks = monitor_leader(status.clone(), TIMEOUT);
+        let wait = || wait_for_election(status.clone(), checks.clone());
+        let early = tokio::spawn(wait());
+        sleep(TIMEOUT / 2).await;
+        sender.send_modify(|status| status.leader = 1);
+        assert!(early.await.expect("no panic"));
+
+        sleep(TIMEOUT).await;
+        sender.send_modify(|status| status.leader = 0);
+        let since = Instant::now();
+        for _ in 0..2 {
+            assert!(!wait().await);
+            assert_eq!(since.elapsed(), TIMEOUT);
+        }
     }
 }
