@@ -79,6 +79,7 @@ impl Collect for RaftHandle {
             Gauge "metastore_raft_last_term" = last.map_or(0, |id| id.committed_leader_id().term), "Term of the last entry of the raft log.";
             Gauge "metastore_raft_log_bytes" = replica.log.retained_bytes(), "Bytes of the raft log that are kept.";
             Gauge "metastore_storage_damage" = replica.shared.damage.severity() as u64, "Damage of the data files: 0 none, 1 being repaired, 2 reads fail, 3 entries are not applied, 4 the files are gone.";
+            Gauge "metastore_storage_full" = self.is_disk_full(), "1 while writes are rejected for lack of disk space.";
             Gauge "metastore_raft_voters" = replica.shared.voters(), "Members whose votes count; one that was added gets its vote when it has caught up.";
         }
     }

@@ -21,7 +21,7 @@ pub(crate) struct Observation {
     pub(crate) round_trip: Duration,
     /// The duration of the last sync of the log.
     pub(crate) sync_time: Duration,
-    /// Whether a sync of the log hangs while the other members keep up.
+    /// Whether the other members continue without this one, because its disk hangs or is full.
     pub(crate) is_log_stalled: bool,
     pub(crate) damage: Severity,
     /// Whether this member was restored, and has neither voted nor followed a leader since.

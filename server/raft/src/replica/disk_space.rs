@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use metastore_mvcc::{Health, Store};
@@ -40,6 +40,8 @@ pub(crate) struct DiskSpace {
     disk_full: AtomicBool,
     /// Whether any of the three is true.
     full: watch::Sender<bool>,
+    /// The length of the committed log when this member last rejected a part of it.
+    committed_at_rejection: AtomicU64,
     /// Why the engine has failed permanently.
     failure: watch::Sender<Option<Failure>>,
 }
@@ -52,6 +54,7 @@ impl DiskSpace {
             engine_full: AtomicBool::new(false),
             disk_full: AtomicBool::new(false),
             full: watch::Sender::default(),
+            committed_at_rejection: AtomicU64::new(0),
             failure: watch::Sender::default(),
         })
     }
@@ -105,6 +108,16 @@ impl DiskSpace {
         self.log_full.load(Relaxed)
             || self.engine_full.load(Relaxed)
             || self.disk_full.load(Relaxed)
+    }
+
+    /// Records that entries or a snapshot were rejected when the leader had committed at least this many entries.
+    pub(crate) fn record_rejection(&self, committed: u64) {
+        self.committed_at_rejection.store(committed, Relaxed);
+    }
+
+    /// Returns whether a log of this length lacks committed entries for which there is no space.
+    pub(crate) fn blocks_replication(&self, log_length: u64) -> bool {
+        self.is_full() && log_length < self.committed_at_rejection.load(Relaxed)
     }
 
     pub(crate) fn rejects_command(&self, command: &Command) -> bool {

@@ -76,7 +76,8 @@ fn observe(replica: &Replica) -> Observation {
         round_trip: replica.peers.longest_round_trip(),
         sync_time: replica.log.metrics().last_sync_time(),
         damage: replica.shared.damage.severity(),
-        is_log_stalled: replica.is_log_stalled.load(Relaxed),
+        is_log_stalled: replica.is_log_stalled.load(Relaxed)
+            || replica.disk_space.blocks_replication(replica.log.length()),
         is_newly_restored: replica.is_newly_restored(),
     }
 }

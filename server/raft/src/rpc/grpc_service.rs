@@ -156,6 +156,9 @@ impl Peer for PeerService {
         request: Request<Streaming<peerpb::SnapshotChunk>>,
     ) -> Result<Response<peerpb::SnapshotResponse>, Status> {
         if self.replica.disk_space.is_full() {
+            // A snapshot replaces committed entries that this member lacks.
+            let committed = self.replica.log.length() + 1;
+            self.replica.disk_space.record_rejection(committed);
             return Err(Status::resource_exhausted(NO_SPACE_MESSAGE));
         }
         let sender = request

@@ -114,6 +114,8 @@ impl PeerRequestHandler {
             }
             replica.shared.record(Event::LeaderContact(request.vote));
             if must_reject_for_space(&replica, &request) {
+                let committed = request.leader_commit.map_or(0, |id| id.index + 1);
+                replica.disk_space.record_rejection(committed);
                 return Err(rejection(Reason::NoRoom, NO_SPACE_MESSAGE));
             }
             let result = if is_heartbeat {

@@ -12,7 +12,7 @@ use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::revision_watcher::RevisionWatchers;
 use metastore_cluster_tests::verify::{urls, verify_writes};
 use metastore_harness::requests::{compaction, put};
-use metastore_harness::{Cluster, Engine, Exit, Spec, Target, eventually};
+use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target, eventually};
 use tonic::Code;
 
 use crate::backups::{snapshots, wait_for_snapshot};
@@ -190,7 +190,19 @@ async fn one_full_disk_of_three_blocks_only_its_member() -> Result<()> {
     // A longer load would fill the small disk with the log.
     let writes = load.finish().await?;
     ensure!(watchers.finish().await? > 0);
+    // The member is behind, so the clients that require a leader must leave it.
+    let wait_for_metrics = async |expected: [f64; 2]| {
+        eventually(&format!("the metrics are not {expected:?}"), async || {
+            let metrics = Metrics::scrape(&endpoints[2]).await?;
+            let is_full = metrics.value("metastore_storage_full")?;
+            Ok([is_full, metrics.value("etcd_server_has_leader")?] == expected)
+        })
+        .await
+    };
+    wait_for_metrics([1.0, 0.0]).await?;
+    wait_for_rejection(&endpoints[2]).await?;
     disk.free_space()?;
+    wait_for_metrics([0.0, 1.0]).await?;
     let mut third = lazy_clients(&endpoints[2])?.kv;
     retry("the third member accepts writes again", WAIT, async || {
         Ok(third.clone().put(put("probe", "v")).await?)
