@@ -35,6 +35,8 @@ const LARGE_ENTRY_BYTES: usize = 128 << 10;
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (2 << 20);
 /// Time after which an entry is proposed again that its leader has not appended.
 const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Interval between two checks of whether clients still wait for an entry whose response was lost.
+const LOST_RESPONSE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How much longer than the request timeout a command in flight waits for its outcome. A command that no leader has appended
 /// fails at the timeout, in the queue.
 const OUTCOME_GRACE_PERIOD: Duration = Duration::from_millis(100);
@@ -278,8 +280,14 @@ impl Attempt {
             if result != AttemptResult::Unknown {
                 return result;
             }
-            settled.await;
-            self.result_after_term()
+            // If only the response was lost, this member soon applies the entry. The attempt must then make room for the next.
+            while self.replica.shared.waiters.contains(self.sequence) {
+                let ended = tokio::time::timeout(LOST_RESPONSE_POLL_INTERVAL, &mut settled);
+                if ended.await.is_ok() {
+                    return self.result_after_term();
+                }
+            }
+            AttemptResult::Unknown
         };
         let limit = timeouts.request_timeout + OUTCOME_GRACE_PERIOD;
         let forwarded = tokio::time::timeout(limit, forwarded).await;
