@@ -28,6 +28,8 @@ use crate::types::Proposal;
 /// Maximum number of entries in flight. More would make each entry smaller; fewer would leave the disk idle while a
 /// batch crosses the network.
 const MAX_ENTRIES_IN_FLIGHT: usize = 2;
+/// Maximum number of entries in doubt that do not count as in flight. It limits their memory.
+const MAX_ENTRIES_IN_DOUBT: usize = 8;
 /// Size from which applying an entry takes long enough to write the next one meanwhile.
 const LARGE_ENTRY_BYTES: usize = 128 << 10;
 /// Maximum size of a command, regardless of `--max-request-bytes`: the members must accept each other's messages even
@@ -35,8 +37,6 @@ const LARGE_ENTRY_BYTES: usize = 128 << 10;
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (2 << 20);
 /// Time after which an entry is proposed again that its leader has not appended.
 const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval between two checks of whether clients still wait for an entry whose response was lost.
-const LOST_RESPONSE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How much longer than the request timeout a command in flight waits for its outcome. A command that no leader has appended
 /// fails at the timeout, in the queue.
 const OUTCOME_GRACE_PERIOD: Duration = Duration::from_millis(100);
@@ -70,6 +70,7 @@ impl Proposer {
     pub(crate) async fn run(mut self) {
         tokio::spawn(follow_leadership(self.queue.clone(), self.replica.clone()));
         let mut attempts = FutureSet::default();
+        let mut in_doubt = FutureSet::default();
         let mut tick = tokio::time::interval(EXPIRY_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.replica.shared.is_stopped() {
@@ -77,14 +78,19 @@ impl Proposer {
             let has_waiting =
                 attempts.len() + self.queue.len() + self.replica.shared.waiters.len() > 0;
             // Commands that have to wait for the end of an attempt do not wake this thread.
-            let can_start = self.can_start_attempt(attempts.len());
+            let can_start = self.can_start_attempt(attempts.len(), in_doubt.len());
             tokio::select! {
                 biased;
-                () = poll_fn(|context| attempts.poll_next(context)) => {}
+                attempt = poll_fn::<Option<Attempt>, _>(|context| attempts.poll_next(context)) => {
+                    if let Some(attempt) = attempt {
+                        in_doubt.push(attempt.resolve());
+                    }
+                }
+                () = poll_fn(|context| in_doubt.poll_next(context)), if !in_doubt.is_empty() => {}
                 () = self.queue.wait_non_empty(), if can_start => {}
                 _ = tick.tick(), if has_waiting => self.expire(),
             }
-            while self.can_start_attempt(attempts.len()) {
+            while self.can_start_attempt(attempts.len(), in_doubt.len()) {
                 let leadership = self.replica.shared.leadership();
                 if leadership.leader == 0 {
                     break;
@@ -115,14 +121,14 @@ impl Proposer {
     ///
     /// A leader that is the sole voter commits an entry with its own sync, and its disk syncs one after the other. So waiting
     /// commands lose little time in the queue, where later ones join them.
-    fn can_start_attempt(&self, in_flight: usize) -> bool {
+    fn can_start_attempt(&self, in_flight: usize, in_doubt: usize) -> bool {
         let is_sole_voter = self.replica.is_leader() && self.replica.shared.voters() == 1;
         let max_in_flight = if is_sole_voter && !self.is_busy {
             1
         } else {
             MAX_ENTRIES_IN_FLIGHT
         };
-        in_flight < max_in_flight
+        in_flight + in_doubt.saturating_sub(MAX_ENTRIES_IN_DOUBT) < max_in_flight
     }
 
     /// Creates an entry from a batch, for the current leader.
@@ -203,18 +209,21 @@ enum AttemptResult {
 }
 
 impl Attempt {
-    async fn deliver(self) {
+    /// Returns the attempt if its entry is in doubt: the leader may or may not have appended it.
+    async fn deliver(self) -> Option<Self> {
         let (replica, sequence, leadership) = (&self.replica, self.sequence, self.leadership);
         let waiters = &replica.shared.waiters;
         if replica.disk_space.rejects_proposal(&self.proposal) {
-            return waiters.fail(sequence, ProposeError::NoSpace);
+            waiters.fail(sequence, ProposeError::NoSpace);
+            return None;
         }
         let is_leader = leadership.leader == replica.shared.member_id;
         if self
             .decided_in
             .is_some_and(|term| !is_leader || term != leadership.term)
         {
-            return waiters.fail(sequence, ProposeError::TermEnded);
+            waiters.fail(sequence, ProposeError::TermEnded);
+            return None;
         }
         let result = if is_leader {
             self.append().await
@@ -224,7 +233,7 @@ impl Attempt {
         match result {
             AttemptResult::Committed | AttemptResult::TimedOut => {}
             AttemptResult::Failed(error) => waiters.fail(sequence, error),
-            AttemptResult::Unknown => waiters.fail(sequence, ProposeError::LeaderFailure),
+            AttemptResult::Unknown => return Some(self),
             AttemptResult::NotAppended if self.decided_in.is_some() => {
                 waiters.fail(sequence, ProposeError::TermEnded);
             }
@@ -235,6 +244,7 @@ impl Attempt {
                 self.put_back();
             }
         }
+        None
     }
 
     /// Returns the commands to the queue, unless their clients already have a response.
@@ -270,36 +280,32 @@ impl Attempt {
     /// might respond only after a network partition has healed.
     async fn forward(&self) -> AttemptResult {
         let (timeouts, term) = (&self.replica.timeouts, self.leadership.term);
-        let settled = self.replica.shared.wait_settled(term);
         let forwarded = async {
-            tokio::pin!(settled);
-            let result = tokio::select! {
+            tokio::select! {
                 result = self.forward_once() => result,
-                () = &mut settled => return self.result_after_term(),
-            };
-            if result != AttemptResult::Unknown {
-                return result;
+                () = self.replica.shared.wait_settled(term) => AttemptResult::Unknown,
             }
-            // If only the response was lost, this member soon applies the entry. The attempt must then make room for the next.
-            while self.replica.shared.waiters.contains(self.sequence) {
-                let ended = tokio::time::timeout(LOST_RESPONSE_POLL_INTERVAL, &mut settled);
-                if ended.await.is_ok() {
-                    return self.result_after_term();
-                }
-            }
-            AttemptResult::Unknown
         };
         let limit = timeouts.request_timeout + OUTCOME_GRACE_PERIOD;
         let forwarded = tokio::time::timeout(limit, forwarded).await;
         forwarded.unwrap_or(AttemptResult::TimedOut)
     }
 
-    /// Returns the result for an entry that this member has not applied, although it has applied one of a later term.
-    fn result_after_term(&self) -> AttemptResult {
-        if self.checked_term.load(Relaxed) == self.leadership.term {
-            AttemptResult::NotAppended
+    /// Waits until an entry in doubt has been applied, its commands have timed out, or its term has ended.
+    async fn resolve(self) {
+        let (shared, term) = (&self.replica.shared, self.leadership.term);
+        let settled = || tokio::time::timeout(EXPIRY_INTERVAL, shared.wait_settled(term));
+        while settled().await.is_err() {
+            if !shared.waiters.contains(self.sequence) {
+                return;
+            }
+        }
+        if self.checked_term.load(Relaxed) == term {
+            self.put_back();
         } else {
-            AttemptResult::Unknown
+            shared
+                .waiters
+                .fail(self.sequence, ProposeError::LeaderFailure);
         }
     }
 

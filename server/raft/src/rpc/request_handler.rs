@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use metastore_peer::{AppendFuture, AppendReply, Kind, RequestHandler, ResponseFuture};
 use metastore_proto::peerpb::{self, Refusal, propose_response, refusal::Reason};
-use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
+use openraft::{EntryPayload, LogIdOptionExt};
 use prost::Message;
 
 use crate::leadership::Event;
@@ -114,7 +114,7 @@ impl PeerRequestHandler {
             }
             replica.shared.record(Event::LeaderContact(request.vote));
             if must_reject_for_space(&replica, &request) {
-                let committed = request.leader_commit.map_or(0, |id| id.index + 1);
+                let committed = request.leader_commit.next_index();
                 replica.disk_space.record_rejection(committed);
                 return Err(rejection(Reason::NoRoom, NO_SPACE_MESSAGE));
             }

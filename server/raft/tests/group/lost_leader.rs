@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::load::{Load, check_no_lost_writes};
-use crate::member::{start_all, take_leader, until, wait_until_led_by};
+use crate::load::{Load, check_no_lost_writes, put};
+use crate::member::{start_all, take_leader, until, wait_until_led_by, within};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -45,4 +45,30 @@ async fn a_disconnected_follower_does_not_replace_a_working_leader() {
     members.push(leader);
     let written = load.finish().await;
     check_no_lost_writes(written.acknowledged.keys(), &members).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_lost_on_the_way_to_the_leader_do_not_block_later_writes() {
+    // Requests cannot time out during the test.
+    let times = (Duration::from_millis(200), Duration::from_secs(3_600));
+    let (_group, mut members) = start_all(&ALL, Some(times)).await;
+    let leader = take_leader(&mut members);
+    let (follower, link) = (&members[0], &members[0].network_link);
+    follower.put("first").await;
+    let mut lost = Vec::new();
+    for key in ["a", "b", "c"] {
+        let long_put = put(follower.raft.clone(), key.into(), 1 << 20);
+        let cut = within("the entry is lost", link.cut_long_message());
+        tokio::join!(biased; cut, async { lost.push(tokio::spawn(long_put)) });
+        // A read is repeated until there is a new connection.
+        follower.read().await;
+    }
+    follower.put("later").await;
+    // Only the end of the term shows that the leader has not appended them.
+    assert!(lost.iter().all(|put| !put.is_finished()));
+    leader.transfer_leadership_to(follower.id()).await;
+    for put in lost {
+        let result = within("the repeated put", put).await;
+        assert_eq!(result.expect("no panic"), Ok(()));
+    }
 }

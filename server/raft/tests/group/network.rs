@@ -44,6 +44,7 @@ struct Faults {
     /// Only the connections to these members are interrupted.
     disconnected: BTreeSet<u64>,
     is_slow: bool,
+    cuts_long_message: bool,
 }
 
 impl Faults {
@@ -85,6 +86,13 @@ impl NetworkLink {
         self.faults.send_modify(|faults| faults.is_slow = is_slow);
     }
 
+    /// Closes the next connection that carries more than [`SLOW_CONNECTION_BYTES`], and resolves then.
+    pub(crate) async fn cut_long_message(&self) {
+        self.faults
+            .send_modify(|faults| faults.cuts_long_message = true);
+        self.wait(|faults| !faults.cuts_long_message).await;
+    }
+
     async fn wait(&self, condition: impl FnMut(&Faults) -> bool) {
         // The sender lives in self, so the wait cannot end early.
         let _ = self.faults.subscribe().wait_for(condition).await;
@@ -106,6 +114,11 @@ impl ConnectionLinks {
             () = a.wait(|faults| faults.disconnects(b.id)) => {}
             () = b.wait(|faults| faults.disconnects(a.id)) => {}
         }
+    }
+
+    fn take_cut(&self) -> bool {
+        let take = |faults: &mut Faults| std::mem::take(&mut faults.cuts_long_message);
+        self.0.iter().any(|link| link.faults.send_if_modified(take))
     }
 
     async fn wait_fast(&self) {
@@ -195,6 +208,9 @@ async fn one_way(
         }
         transferred += count;
         if transferred > SLOW_CONNECTION_BYTES {
+            if links.take_cut() {
+                return Ok(());
+            }
             links.wait_fast().await;
         }
         to.write_all(&bytes[..count]).await?;
