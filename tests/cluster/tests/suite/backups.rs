@@ -125,6 +125,11 @@ async fn a_stopped_member_is_restored_from_the_backups_beside_it() -> Result<()>
     expect_error(snapshot(&data, "status DIR"), "without backups")?;
     let over_the_member = format!("restore DIR --data-dir={}", data.display());
     expect_error(snapshot(&backups, &over_the_member), "only its folder")?;
+    let mut files = fs::read_dir(&backups)?.flatten().map(|entry| entry.path());
+    let file = files.find(|path| path.extension() == Some("db".as_ref()));
+    let only_the_file = format!("{over_the_member}-copy --storage-engine=memory");
+    let messages = snapshot(&file.context("a snapshot")?, &only_the_file)?;
+    ensure!(messages.contains("add --changes"), "{messages}");
     restore(cluster.member(0), " --bump-revision=0")?;
     cluster.member(0).start().await?;
     ensure!(same_hashes(&urls).await?.hash == before.hash);
