@@ -10,7 +10,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use metastore_peer::{CallError, FutureSet, Kind, MAX_MESSAGE_BYTES};
@@ -47,9 +47,11 @@ pub(crate) struct Proposer {
     queue: Arc<Queue>,
     replica: Arc<Replica>,
     sequence: u64,
-    /// The last term whose leader has confirmed that it appends entries only in the requested term. Members of earlier
-    /// versions do not confirm it.
-    checked_term: Arc<AtomicU64>,
+    /// The term of the last attempt.
+    term: u64,
+    /// Whether the leader of `term` has confirmed that it appends entries only in the requested term. Members of earlier
+    /// versions do not confirm it. Each term has its own flag, because its attempts can outlast the next election.
+    checks_term: Arc<AtomicBool>,
     /// Whether the last entry was large, or could not take all waiting commands.
     is_busy: bool,
 }
@@ -61,7 +63,8 @@ impl Proposer {
             queue,
             replica,
             sequence: first_sequence,
-            checked_term: Arc::default(),
+            term: 0,
+            checks_term: Arc::default(),
             is_busy: false,
         }
     }
@@ -133,6 +136,9 @@ impl Proposer {
 
     /// Creates an entry from a batch, for the current leader.
     fn start_attempt(&mut self, batch: Batch, leadership: Leadership) -> Attempt {
+        if self.term != leadership.term {
+            (self.term, self.checks_term) = (leadership.term, Arc::default());
+        }
         self.sequence += 1;
         let entry = Entry {
             format: ENTRY_FORMAT,
@@ -147,7 +153,7 @@ impl Proposer {
         Attempt {
             queue: self.queue.clone(),
             replica: self.replica.clone(),
-            checked_term: self.checked_term.clone(),
+            checks_term: self.checks_term.clone(),
             sequence: self.sequence,
             proposal: Proposal::from_entry(entry),
             cost: batch.cost,
@@ -186,7 +192,7 @@ async fn follow_leadership(queue: Arc<Queue>, replica: Arc<Replica>) {
 struct Attempt {
     queue: Arc<Queue>,
     replica: Arc<Replica>,
-    checked_term: Arc<AtomicU64>,
+    checks_term: Arc<AtomicBool>,
     sequence: u64,
     proposal: Proposal,
     cost: u64,
@@ -300,7 +306,7 @@ impl Attempt {
                 return;
             }
         }
-        if self.checked_term.load(Relaxed) == term {
+        if self.checks_term.load(Relaxed) {
             self.put_back();
         } else {
             shared
@@ -322,7 +328,7 @@ impl Attempt {
         let response = links.control.call(Kind::Propose, &request).await;
         let response = response.map(|response: ProposeResponse| {
             if response.checks_term {
-                self.checked_term.store(term, Relaxed);
+                self.checks_term.store(true, Relaxed);
             }
             response.result()
         });
