@@ -59,7 +59,7 @@ pub fn run(seeds: &[u64], parallel: usize, has_automation: bool) -> Result<()> {
             }
         }
     }
-    total.lines().for_each(|line| println!("{line}"));
+    total.lines().for_each(|line| soak::report(&line));
     failed.sort_unstable();
     ensure!(
         failed.is_empty(),
@@ -67,11 +67,6 @@ pub fn run(seeds: &[u64], parallel: usize, has_automation: bool) -> Result<()> {
         failed.len(),
         seeds.len()
     );
-    let with = if has_automation { "with" } else { "without" };
-    soak::report(&format!(
-        "{} sequences {with} repairs and backups",
-        seeds.len()
-    ));
     Ok(())
 }
 
