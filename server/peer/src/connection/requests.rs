@@ -14,6 +14,9 @@ use super::frame::{Frame, Kind};
 use super::frame_writer::FrameWriter;
 use crate::peer_metrics::PeerMetrics;
 
+/// The number of the pings whose response no caller waits for.
+const PING_NUMBER: u64 = 0;
+
 /// Writes requests and delivers their responses. The connection's task reads the responses.
 pub(crate) struct OpenConnection {
     frame_writer: FrameWriter,
@@ -42,6 +45,8 @@ struct PendingSession {
     number: u64,
     responses: mpsc::Sender<Frame>,
     unanswered: usize,
+    /// Whether the other member has responded to a ping since the session last had all its responses.
+    is_slow: bool,
 }
 
 /// What has happened on a connection since the last check.
@@ -96,7 +101,7 @@ impl OpenConnection {
         }
         if is_receiving {
             // The other member's pings wait behind its long frame, so it gets their response now.
-            let _ = self.frame_writer.put(Kind::Response, 0, &());
+            let _ = self.frame_writer.put(Kind::Response, PING_NUMBER, &());
             return Activity::Received;
         }
         let is_unanswered = self.has_sent.load(Relaxed) || {
@@ -111,10 +116,17 @@ impl OpenConnection {
         }
     }
 
+    /// Returns whether appends are waiting for a member that has shown that it is still receiving or writing them.
+    pub(super) fn has_slow_session(&self) -> bool {
+        let pending = self.pending.lock();
+        let session = pending.session.as_ref();
+        session.is_some_and(|session| session.is_slow)
+    }
+
     /// Sends a ping. Any frame that arrives counts as its response.
     pub(super) fn ping(&self) {
         // A closed connection needs no ping.
-        let _ = self.write(Kind::Ping, 0, &());
+        let _ = self.write(Kind::Ping, PING_NUMBER, &());
     }
 
     pub(super) async fn send_request(
@@ -177,6 +189,7 @@ impl OpenConnection {
                 number,
                 responses: sender,
                 unanswered: 0,
+                is_slow: false,
             });
         }
         (number, receiver)
@@ -215,8 +228,13 @@ impl OpenConnection {
             && let Some(unanswered) = session.unanswered.checked_sub(1)
         {
             session.unanswered = unanswered;
+            session.is_slow &= unanswered > 0;
             // The channel has capacity for all requests that may wait for a response.
             let _ = session.responses.try_send(frame);
+        } else if let Some(session) = &mut pending.session
+            && frame.number == PING_NUMBER
+        {
+            session.is_slow = session.unanswered > 0;
         }
     }
 

@@ -9,6 +9,10 @@ use std::sync::Arc;
 use super::client::ConnectFuture;
 use super::requests::{Activity, OpenConnection};
 
+/// How many times longer responses may be missing in a slow append session. Its frames are so far apart that one lost packet
+/// would exceed the usual limit, and sending the entries again would put the follower further behind.
+const SLOW_SESSION_FACTOR: u32 = 3;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
     /// The member has sent something over a connection that carries requests to it.
@@ -69,6 +73,11 @@ impl ObservedConnection {
             Activity::Idle => self.quiet = self.quiet.saturating_add(1),
         }
         activity
+    }
+
+    fn has_timed_out(&self, limit: u32) -> bool {
+        self.unanswered >= limit.saturating_mul(SLOW_SESSION_FACTOR)
+            || (self.unanswered >= limit && !self.connection.has_slow_session())
     }
 
     /// Returns whether a frame has arrived here since the last one on `other`.
@@ -190,7 +199,7 @@ impl ConnectionSelector {
         if let (Some(opened), Some(accepted)) = (opened.as_deref(), accepted) {
             self.prefers_accepted = opened.unanswered >= suspect_limit && accepted.outlives(opened);
             for (unresponsive, other) in [(opened, accepted), (accepted, opened)] {
-                if unresponsive.unanswered >= limit && other.outlives(unresponsive) {
+                if unresponsive.has_timed_out(limit) && other.outlives(unresponsive) {
                     unresponsive.connection.abandon();
                 }
             }
