@@ -35,6 +35,12 @@ fn little_bandwidth() {
     endures("bandwidth:100");
 }
 
+/// The entries would be sent twice over a link that is already full.
+#[test]
+fn a_lost_packet_does_not_end_a_slow_append_session() {
+    simulate(2, 5, 41, "bandwidth:100");
+}
+
 #[test]
 fn few_processor_cycles() {
     endures("throttle:300");
@@ -51,6 +57,12 @@ fn no_new_connections() {
 fn hanging_syncs() {
     endures("hanging-sync:2");
     endures("hanging-sync:5");
+}
+
+/// The first append of the new leader hangs, and openraft has the second one ready.
+#[test]
+fn a_hanging_follower_postpones_a_purge_only_once() {
+    simulate(23, 5, 1, "hanging-sync:1");
 }
 
 #[test]

@@ -33,6 +33,8 @@ const MIN_RETAINED_ENTRIES: u64 = 10_000;
 const RETAINED_BYTES_WHEN_FULL: u64 = 16 << 20;
 /// How long a follower that acknowledges nothing can postpone a purge. If its sync hangs, it rejects snapshots by then.
 const FOLLOWER_TIMEOUT: Duration = SYNC_STALL_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// For how long the requests to such a follower are abandoned. openraft can have another one ready behind the one that hangs.
+const RELEASE_TIME: Duration = POLL_INTERVAL.saturating_mul(2);
 
 pub(crate) struct LogRetention {
     pub(crate) replica: Arc<Replica>,
@@ -219,10 +221,14 @@ impl RequestedPurge {
         for (id, matched) in progress {
             self.behind.entry(id).or_insert((matched, now));
         }
-        let stalled = self
-            .behind
-            .extract_if(.., |_, (_, since)| now - *since >= FOLLOWER_TIMEOUT);
-        stalled.map(|(id, _)| id).collect()
+        let mut stalled = Vec::new();
+        self.behind.retain(|id, (_, since)| {
+            if now - *since >= FOLLOWER_TIMEOUT {
+                stalled.push(*id);
+            }
+            now - *since < FOLLOWER_TIMEOUT + RELEASE_TIME
+        });
+        stalled
     }
 }
 
@@ -314,7 +320,8 @@ mod tests {
         assert!(stalled(10, Duration::ZERO).is_empty());
         assert!(stalled(11, FOLLOWER_TIMEOUT / 2).is_empty());
         assert_eq!(stalled(11, FOLLOWER_TIMEOUT), [3]);
-        assert!(stalled(12, FOLLOWER_TIMEOUT + POLL_INTERVAL).is_empty());
+        assert_eq!(stalled(12, FOLLOWER_TIMEOUT + RELEASE_TIME), [3]);
+        assert!(stalled(12, FOLLOWER_TIMEOUT + RELEASE_TIME + POLL_INTERVAL).is_empty());
     }
 
     #[test]
