@@ -216,7 +216,10 @@ fn leave_follower_behind(cluster: &mut Cluster, leader: Address) -> Result<Membe
         .world
         .network
         .set_cut(leader, follower.address, true);
-    cluster.grow_log()?;
+    // Only whole segments are purged, and the follower may lack nothing of the first one. These writes fill the second.
+    for _ in 0..3 {
+        cluster.grow_log()?;
+    }
     cluster.run(PURGE_TIME);
     Ok(follower)
 }
