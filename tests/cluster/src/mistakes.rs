@@ -59,7 +59,8 @@ pub fn run(seeds: &[u64], parallel: usize, has_automation: bool) -> Result<()> {
             }
         }
     }
-    total.lines().for_each(|line| soak::report(&line));
+    total.lines().for_each(|line| eprintln!("{line}"));
+    soak::report(&format!("{} sequences", seeds.len()));
     failed.sort_unstable();
     ensure!(
         failed.is_empty(),
