@@ -83,8 +83,11 @@ fn check_takeover(cluster: &mut Cluster, hanging: &[Member], working: &[Member])
         cluster.grow_log()?;
         cluster.grow_log()?;
         cluster.run(PURGE_TIME + REACTION_TIME);
+        let (id, _) = common_leader(working).context("no leader")?;
+        let is_leader = |member: &&Member| cluster.id(member.address) == Some(id);
+        let leader = working.iter().find(is_leader).context("the leader hangs")?;
         ensure!(
-            have_similar_logs(working),
+            has_shortest_log(leader, working),
             "the leader purges its log less than its followers"
         );
     }
@@ -95,11 +98,12 @@ fn check_takeover(cluster: &mut Cluster, hanging: &[Member], working: &[Member])
     Ok(())
 }
 
-fn have_similar_logs(members: &[Member]) -> bool {
+/// A follower can have a longer log until its next flush, if it had not applied all entries at the last one.
+fn has_shortest_log(leader: &Member, members: &[Member]) -> bool {
     let log_bytes = |member: &Member| member.metric("metastore_raft_log_bytes");
-    members.windows(2).all(|pair| {
-        let sizes = log_bytes(&pair[0]).zip(log_bytes(&pair[1]));
-        sizes.is_some_and(|(one, other)| (one - other).abs() < MAX_LOG_DIFFERENCE)
+    members.iter().all(|member| {
+        let sizes = log_bytes(leader).zip(log_bytes(member));
+        sizes.is_some_and(|(own, other)| own - other < MAX_LOG_DIFFERENCE)
     })
 }
 
