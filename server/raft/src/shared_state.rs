@@ -190,8 +190,13 @@ impl SharedState {
         }
     }
 
-    /// Resolves when an entry of a later term than `term` has been applied. After that no other entry of a leader of
+    /// Returns whether an entry of a later term than `term` has been applied. After that no other entry of a leader of
     /// `term` can be applied.
+    pub(crate) fn is_settled(&self, term: u64) -> bool {
+        *self.settled.borrow() > term
+    }
+
+    /// Resolves when `term` is [settled](Self::is_settled).
     pub(crate) async fn wait_settled(&self, term: u64) {
         // The sender lives in self, so the wait cannot end early.
         let mut settled = self.settled.subscribe();

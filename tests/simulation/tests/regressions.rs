@@ -87,3 +87,17 @@ fn a_leader_that_resumes_out_of_reach_of_its_successor_returns_no_old_values() {
         ]);
     }
 }
+
+/// Such an attempt ends at once, so the follower would repeat it in a busy loop, and the simulation would never end.
+#[test]
+fn a_follower_with_a_slow_disk_proposes_nothing_in_a_term_that_has_ended() {
+    for seed in 1..=10 {
+        simulate(&[
+            &format!("--seed={seed}"),
+            "--members=3",
+            "--seconds=6",
+            "--clients=registers",
+            "--fault-list=transfer:2:0@0..500,slow-disk:1:2000@1000..6000,transfer:3:0@1100..1100,transfer:2:0@3300..3300",
+        ]);
+    }
+}

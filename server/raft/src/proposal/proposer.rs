@@ -95,7 +95,8 @@ impl Proposer {
             }
             while self.can_start_attempt(attempts.len(), in_doubt.len()) {
                 let leadership = self.replica.shared.leadership();
-                if leadership.leader == 0 {
+                // While raft waits for a sync, this member can apply entries of a term that raft has not published yet.
+                if leadership.leader == 0 || self.replica.shared.is_settled(leadership.term) {
                     break;
                 }
                 let Some(batch) = self.queue.take_batch(MAX_ENTRY_COST) else {
