@@ -17,6 +17,7 @@ use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{
     DefragmentRequest, LeaseGrantRequest, PutRequest, SnapshotRequest,
 };
+use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::sample::Sample;
@@ -153,6 +154,14 @@ where
     Ok(percentiles(latencies, started.elapsed()))
 }
 
+/// etcd ends requests that have waited for seven seconds. Their time counts like that of a response.
+pub(crate) fn allow_timeout<T>(result: Result<T, Status>) -> Result<()> {
+    match result {
+        Err(status) if !status.message().contains("request timed out") => Err(status.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Puts at a steady rate for a time, however long the responses take: latencies count from the time at which a put was
 /// due.
 pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> Result<Sample> {
@@ -166,7 +175,7 @@ pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> R
                 let mut kv = kv.clone();
                 number += 1;
                 let put = put(format!("steady-{}", number % 10_000), value.clone());
-                waiting.push(async move { kv.put(put).await.map(|_| due.elapsed()) });
+                waiting.push(async move { allow_timeout(kv.put(put).await).map(|()| due.elapsed()) });
             }
             Some(response) = waiting.next(), if !waiting.is_empty() => latencies.push(response?.as_secs_f64() * 1e3),
         }

@@ -14,7 +14,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::bench::Bench;
-use crate::client::{connect, grant};
+use crate::client::{allow_timeout, connect, grant};
 use crate::sample::Sample;
 
 /// The lease that is renewed meanwhile.
@@ -56,14 +56,6 @@ where
     sample.set("memory_before_mib", before as f64 / mib);
     sample.set("memory_mib", peak as f64 / mib);
     Ok(sample)
-}
-
-/// etcd ends requests that have waited for seven seconds. Their time counts like that of a response.
-fn allow_timeout<T>(result: Result<T, Status>) -> Result<()> {
-    match result {
-        Err(status) if !status.message().contains("request timed out") => Err(status.into()),
-        _ => Ok(()),
-    }
 }
 
 fn milliseconds(time: Duration) -> f64 {
