@@ -24,6 +24,7 @@ use crate::sample::Sample;
 
 /// Number of random bytes of which values are parts. Adjacent keys get different parts, which cannot be compressed together.
 const RANDOM_BYTES: usize = 1 << 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watchers, and the puts that they receive.
 #[derive(Debug, Clone, Copy)]
@@ -162,6 +163,18 @@ pub(crate) fn allow_timeout<T>(result: Result<T, Status>) -> Result<()> {
     }
 }
 
+/// etcd rejects writes at once while 5,000 entries wait to be applied. Without a retry, they would count as fast ones.
+async fn put_until_accepted(mut kv: KvClient<Channel>, put: PutRequest) -> Result<()> {
+    loop {
+        match kv.put(put.clone()).await {
+            Err(status) if status.message().contains("too many requests") => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            result => return allow_timeout(result),
+        }
+    }
+}
+
 /// Puts at a steady rate for a time, however long the responses take: latencies count from the time at which a put was
 /// due.
 pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> Result<Sample> {
@@ -172,10 +185,10 @@ pub(crate) async fn steady_puts(url: &str, per_second: u64, time: Duration) -> R
     while started.elapsed() < time {
         tokio::select! {
             due = tick.tick() => {
-                let mut kv = kv.clone();
+                let kv = kv.clone();
                 number += 1;
                 let put = put(format!("steady-{}", number % 10_000), value.clone());
-                waiting.push(async move { allow_timeout(kv.put(put).await).map(|()| due.elapsed()) });
+                waiting.push(async move { put_until_accepted(kv, put).await.map(|()| due.elapsed()) });
             }
             Some(response) = waiting.next(), if !waiting.is_empty() => latencies.push(response?.as_secs_f64() * 1e3),
         }
