@@ -25,6 +25,7 @@ use crate::sample::Sample;
 /// Number of random bytes of which values are parts. Adjacent keys get different parts, which cannot be compressed together.
 const RANDOM_BYTES: usize = 1 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Watchers, and the puts that they receive.
 #[derive(Debug, Clone, Copy)]
@@ -165,9 +166,11 @@ pub(crate) fn allow_timeout<T>(result: Result<T, Status>) -> Result<()> {
 
 /// etcd rejects writes at once while 5,000 entries wait to be applied. Without a retry, they would count as fast ones.
 async fn put_until_accepted(mut kv: KvClient<Channel>, put: PutRequest) -> Result<()> {
+    let started = Instant::now();
     loop {
         match kv.put(put.clone()).await {
             Err(status) if status.message().contains("too many requests") => {
+                ensure!(started.elapsed() < RETRY_TIMEOUT, status);
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
             result => return allow_timeout(result),
