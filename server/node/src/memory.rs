@@ -15,6 +15,9 @@ const WORKER_BYTES: u64 = 2 << 20;
 const CACHE_PERCENT: u64 = 125;
 /// Memory of a key in the index, in addition to its length.
 const KEY_BYTES: u64 = 112;
+/// Memory of the bytes of keys in percent of their length. The buffers of the index have up to an eighth of spare capacity, and
+/// the allocator rounds up by at most a quarter.
+const KEY_LENGTH_PERCENT: u64 = 140;
 /// Memory of an older revision of a key, until it is compacted.
 const OLD_REVISION_BYTES: u64 = 64;
 /// Memory of a lease, on the leader.
@@ -55,10 +58,11 @@ impl MemoryDemand {
             BASE_BYTES,
             self.workers.saturating_sub(BASE_WORKERS) * WORKER_BYTES,
             caches.saturating_mul(CACHE_PERCENT) / 100,
-            self.keys * KEY_BYTES + self.key_bytes,
+            self.keys * KEY_BYTES,
+            (self.key_bytes + self.leases.key_bytes) * KEY_LENGTH_PERCENT / 100,
             self.old_revisions * OLD_REVISION_BYTES,
             self.leases.leases * LEASE_BYTES,
-            self.leases.keys * LEASED_KEY_BYTES + self.leases.key_bytes,
+            self.leases.keys * LEASED_KEY_BYTES,
             self.watches * WATCH_BYTES,
             self.connections * CONNECTION_BYTES,
         ]
@@ -78,6 +82,7 @@ mod tests {
             format!("| {} MiB |", WORKER_BYTES >> 20),
             format!("| {CACHE_PERCENT} % "),
             format!("| {KEY_BYTES} bytes"),
+            format!(" {KEY_LENGTH_PERCENT} % "),
             format!("| {OLD_REVISION_BYTES} bytes |"),
             format!("| {LEASE_BYTES} bytes |"),
             format!("| {LEASED_KEY_BYTES} bytes"),
