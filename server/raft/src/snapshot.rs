@@ -23,7 +23,6 @@ use crate::wire;
 pub(crate) use cache::{PinnedSnapshot, SnapshotCache};
 pub(crate) use chunks::first_row;
 
-use cache::TransferGuard;
 use chunks::read_chunks;
 
 /// Number of chunks that are read ahead of the network.
@@ -48,6 +47,7 @@ pub(crate) async fn send(
     vote: Vote,
     history: HistoryReport,
     snapshot: SnapshotOf,
+    cache: &SnapshotCache,
 ) -> Result<Vote, Status> {
     let SnapshotData::Pinned(pinned) = snapshot.snapshot else {
         return Err(Status::internal(
@@ -60,7 +60,10 @@ pub(crate) async fn send(
     // This is repeated ten times a second while the receiver is down, so its failure is not logged.
     let skip = client.snapshot_progress(request).await?.into_inner().chunks;
     // From the receiver's first response until it has installed the state, the log after the snapshot is retained.
-    let _transfer = TransferGuard::begin(pinned.clone());
+    // If that response comes too late for this state, openraft tries again with a newer one.
+    let _transfer = cache
+        .begin_transfer(&pinned)
+        .ok_or_else(|| Status::aborted("the snapshot has expired before its transfer"))?;
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let header = SnapshotHeader {
         format: FORMAT,

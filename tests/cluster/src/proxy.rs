@@ -29,6 +29,7 @@ pub struct Proxy {
     /// A new value closes the connections of the previous one.
     generation: watch::Sender<(u64, State)>,
     pace: watch::Sender<Duration>,
+    is_holding: watch::Sender<bool>,
     accepting: JoinHandle<()>,
     /// The port that was reserved for the member or for the proxy.
     _port: Port,
@@ -71,9 +72,12 @@ impl Proxy {
         let forwarded = Arc::new(AtomicU64::new(0));
         let (generation, generation_receiver) = watch::channel((0, State::Open));
         let (pace, pace_receiver) = watch::channel(pace);
+        let (is_holding, mut holding_receiver) = watch::channel(false);
         let count = forwarded.clone();
         let accepting = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
+                // This fails only if the proxy was dropped.
+                let _ = holding_receiver.wait_for(|is_holding| !is_holding).await;
                 let (count, generation_receiver) = (count.clone(), generation_receiver.clone());
                 let pace = pace_receiver.clone();
                 tokio::spawn(async move {
@@ -88,6 +92,7 @@ impl Proxy {
             forwarded,
             generation,
             pace,
+            is_holding,
             accepting,
             _port: port,
         }
@@ -101,6 +106,15 @@ impl Proxy {
     /// Changes the pauses of connections, including current ones.
     pub fn set_pace(&self, pace: Duration) {
         self.pace.send_replace(pace);
+    }
+
+    /// Lets new connections wait until [`Self::release`], like a member that is starting.
+    pub fn hold(&self) {
+        self.is_holding.send_replace(true);
+    }
+
+    pub fn release(&self) {
+        self.is_holding.send_replace(false);
     }
 
     /// Closes every open connection; new ones are forwarded.

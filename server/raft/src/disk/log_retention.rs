@@ -192,10 +192,10 @@ impl LogRetention {
                 .purge_index_for(max_bytes)
                 .map(|index| index + 1)
                 .max(damaged_end),
-            transfer: self.snapshot_cache.first_needed_index(),
             full: self.replica.disk_space.is_full(),
         };
-        let end = retained.purge_end();
+        let select_end = |transfer| retained.purge_end(transfer);
+        let end = self.snapshot_cache.plan_purge(select_end);
         if end > 0 {
             let _ = self.replica.raft.trigger().purge_log(end - 1).await;
         }
@@ -241,18 +241,17 @@ struct RetentionNeeds {
     followers: Option<u64>,
     /// Up to here the log exceeds its limit; none if it does not.
     too_many_bytes: Option<u64>,
-    /// The receiver of a snapshot will need the log from here on.
-    transfer: Option<u64>,
     full: bool,
 }
 
 impl RetentionNeeds {
-    /// Returns the index after the last entry to purge; 0 if there is none.
-    fn purge_end(self) -> u64 {
+    /// Returns the index after the last entry to purge; 0 if there is none. The receiver of a snapshot will need the log
+    /// from `transfer` on.
+    fn purge_end(self, transfer: Option<u64>) -> u64 {
         let idle = self.durable.saturating_sub(MIN_RETAINED_ENTRIES);
         let unneeded = idle.min(self.followers.unwrap_or(idle));
         let end = unneeded.max(self.too_many_bytes.unwrap_or(0));
-        let end = match self.transfer {
+        let end = match transfer {
             Some(needed) if !self.full => end.min(needed),
             _ => end,
         };
@@ -279,7 +278,6 @@ mod tests {
         durable: 100_000,
         followers: None,
         too_many_bytes: None,
-        transfer: None,
         full: false,
     };
 
@@ -290,9 +288,9 @@ mod tests {
             full: true,
             ..NEEDS
         };
-        assert_eq!(retained.purge_end(), 100_000);
+        assert_eq!(retained.purge_end(None), 100_000);
         retained.durable = 0;
-        assert_eq!(retained.purge_end(), 0);
+        assert_eq!(retained.purge_end(None), 0);
     }
 
     #[test]
@@ -301,10 +299,10 @@ mod tests {
             followers: Some(5_000),
             ..NEEDS
         };
-        assert_eq!(NEEDS.purge_end(), 90_000);
-        assert_eq!(retained.purge_end(), 5_000);
+        assert_eq!(NEEDS.purge_end(None), 90_000);
+        assert_eq!(retained.purge_end(None), 5_000);
         retained.too_many_bytes = Some(60_000);
-        assert_eq!(retained.purge_end(), 60_000);
+        assert_eq!(retained.purge_end(None), 60_000);
     }
 
     #[test]
@@ -328,11 +326,10 @@ mod tests {
     fn entries_for_a_snapshot_transfer_are_kept_unless_the_disk_is_full() {
         let mut retained = RetentionNeeds {
             too_many_bytes: Some(95_000),
-            transfer: Some(40_000),
             ..NEEDS
         };
-        assert_eq!(retained.purge_end(), 40_000);
+        assert_eq!(retained.purge_end(Some(40_000)), 40_000);
         retained.full = true;
-        assert_eq!(retained.purge_end(), 95_000);
+        assert_eq!(retained.purge_end(Some(40_000)), 95_000);
     }
 }

@@ -132,8 +132,7 @@ async fn open_replica(
     }
     disk_space.follow_store_health(store);
     let flusher = Arc::new(StateFlusher::new(store.clone(), &log).map_err(other)?);
-    let purged_log = log.clone();
-    let snapshot_cache = Arc::new(SnapshotCache::new(move || purged_log.purged()));
+    let snapshot_cache = Arc::new(SnapshotCache::default());
     let applied = machine.applied().map_or(0, |position| position.index + 1);
     let view = machine.view();
     let times = Timeouts::new(options.settings.heartbeat, options.settings.election);
@@ -160,7 +159,13 @@ async fn open_replica(
         flusher: flusher.clone(),
         snapshot_cache: snapshot_cache.clone(),
     };
-    let network = NetworkFactory::new(peers.clone(), shared.clone(), history.clone(), times);
+    let network = NetworkFactory::new(
+        peers.clone(),
+        shared.clone(),
+        history.clone(),
+        snapshot_cache.clone(),
+        times,
+    );
     let has_published = options.identity.has_published(shared.member_id);
     let history = HistoryCheck::new(history, &log, has_published, directory.path(), times);
     let raft = start_raft(options, times, network, &log, adapter).await?;

@@ -28,7 +28,7 @@ use crate::leadership::Event;
 use crate::rpc::heartbeat::HeartbeatSender;
 use crate::rpc::known_entries::omit_known;
 use crate::shared_state::SharedState;
-use crate::snapshot::{self, SnapshotData};
+use crate::snapshot::{self, SnapshotCache, SnapshotData};
 use crate::timeouts::Timeouts;
 use crate::types::{PeerNode, TypeConfig};
 use crate::wire;
@@ -43,6 +43,7 @@ pub(crate) struct NetworkFactory {
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
     history: Arc<HistoryRecorder>,
+    snapshot_cache: Arc<SnapshotCache>,
     timeouts: Timeouts,
 }
 
@@ -51,12 +52,14 @@ impl NetworkFactory {
         peers: Arc<Peers>,
         shared: Arc<SharedState>,
         history: Arc<HistoryRecorder>,
+        snapshot_cache: Arc<SnapshotCache>,
         timeouts: Timeouts,
     ) -> Self {
         Self {
             peers,
             shared,
             history,
+            snapshot_cache,
             timeouts,
         }
     }
@@ -69,6 +72,7 @@ impl NetworkFactory {
             peers: self.peers.clone(),
             shared: self.shared.clone(),
             history: self.history.clone(),
+            snapshot_cache: self.snapshot_cache.clone(),
             heartbeats: None,
             has_accepted_history: false,
             matched_end: 0,
@@ -105,6 +109,7 @@ pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
     history: Arc<HistoryRecorder>,
+    snapshot_cache: Arc<SnapshotCache>,
 }
 
 impl PeerNetwork {
@@ -245,7 +250,8 @@ impl NetSnapshot<C> for PeerNetwork {
         let remote_peer_id = format!("{:x}", self.target);
         let snapshot_index = snapshot.meta.last_log_id.next_index();
         let (client, history) = (self.links.bulk.clone(), self.history.report());
-        let sending = snapshot::send(client, self.target, vote, history, snapshot);
+        let cache = &self.snapshot_cache;
+        let sending = snapshot::send(client, self.target, vote, history, snapshot, cache);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => match sent {

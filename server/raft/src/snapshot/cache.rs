@@ -1,12 +1,14 @@
 //! The pinned state that is sent to other members.
 //!
 //! While a state is pinned, the engine keeps all replaced rows, and the log all later entries. So it is released when
-//! no transfer can need it any more.
+//! no transfer can need it any more. A transfer begins only with the state in this cache, because only that one retains
+//! the log and can be resumed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metastore_engine::{EngineSnapshot, Keyspace};
+use openraft::LogIdOptionExt;
 use parking_lot::Mutex;
 
 use crate::types::SnapshotMeta;
@@ -71,20 +73,14 @@ impl PinnedSnapshot {
         usage.transfers > 0 || usage.last.is_some_and(|last| last.elapsed() < within)
     }
 
-    fn index(&self) -> Option<u64> {
-        self.meta.last_log_id.map(|id| id.index)
+    /// Returns the index of the first log entry that the state lacks.
+    fn next_index(&self) -> u64 {
+        self.meta.last_log_id.next_index()
     }
 }
 
 /// A transfer in progress. After it is dropped, the state is kept for a while so that the transfer can resume.
 pub(super) struct TransferGuard(Arc<PinnedSnapshot>);
-
-impl TransferGuard {
-    pub(super) fn begin(pinned: Arc<PinnedSnapshot>) -> Self {
-        pinned.usage.lock().transfers += 1;
-        Self(pinned)
-    }
-}
 
 impl Drop for TransferGuard {
     fn drop(&mut self) {
@@ -94,55 +90,65 @@ impl Drop for TransferGuard {
     }
 }
 
-/// Returns the index of the last purged log entry.
-type PurgedIndex = Box<dyn Fn() -> Option<u64> + Send + Sync>;
+#[derive(Default)]
+pub(crate) struct SnapshotCache(Mutex<Contents>);
 
-pub(crate) struct SnapshotCache {
-    current: Mutex<Option<Arc<PinnedSnapshot>>>,
-    purged: PurgedIndex,
+#[derive(Default)]
+struct Contents {
+    pinned: Option<Arc<PinnedSnapshot>>,
+    /// The index after the last entry whose purge has been requested. openraft may purge it much later.
+    purge_end: u64,
+}
+
+impl Contents {
+    fn reusable(&self) -> Option<&Arc<PinnedSnapshot>> {
+        self.pinned.as_ref().filter(|pinned| {
+            let is_recent = pinned.is_used(SNAPSHOT_TTL) || pinned.since.elapsed() < MAX_REUSE_AGE;
+            is_recent && self.purge_end <= pinned.next_index()
+        })
+    }
 }
 
 impl SnapshotCache {
-    /// `purged` returns the index of the last purged log entry.
-    pub(crate) fn new(purged: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
-        Self {
-            current: Mutex::default(),
-            purged: Box::new(purged),
-        }
-    }
-
-    /// Returns the pinned state if a transfer can start or resume with it, which requires that the log still contains
-    /// all later entries.
+    /// Returns the pinned state if a transfer can start or resume with it, which requires that the log keeps all later
+    /// entries.
     pub(crate) fn reusable(&self) -> Option<Arc<PinnedSnapshot>> {
-        let current = self.current.lock().clone()?;
-        let log_continues = (self.purged)() <= current.index();
-        let is_recent = current.is_used(SNAPSHOT_TTL) || current.since.elapsed() < MAX_REUSE_AGE;
-        (log_continues && is_recent).then_some(current)
+        self.0.lock().reusable().cloned()
     }
 
-    /// Stores a state. If no transfer uses it, the next [`Self::expire`] removes it.
+    /// Stores a state. If no transfer uses it, [`Self::expire`] removes it after [`MAX_REUSE_AGE`].
     pub(crate) fn set(&self, pinned: Arc<PinnedSnapshot>) {
-        *self.current.lock() = Some(pinned);
+        self.0.lock().pinned = Some(pinned);
     }
 
     pub(crate) fn clear(&self) {
-        *self.current.lock() = None;
+        self.0.lock().pinned = None;
     }
 
-    /// Releases the state if no transfer needs it. To be called regularly.
+    /// Releases the state if no transfer can start or resume with it. To be called regularly.
     pub(crate) fn expire(&self) {
-        self.current.lock().take_if(|pinned| {
-            !pinned.is_used(SNAPSHOT_TTL) && pinned.since.elapsed() > MAX_REUSE_AGE
-        });
+        let mut contents = self.0.lock();
+        contents.pinned = contents.reusable().cloned();
     }
 
-    /// Returns the index of the first log entry that the receiver of a transfer will need.
-    pub(crate) fn first_needed_index(&self) -> Option<u64> {
-        let current = self.current.lock();
-        let pinned = current
-            .as_ref()
-            .filter(|pinned| pinned.is_used(LOG_RETENTION_AFTER_TRANSFER))?;
-        Some(pinned.index().map_or(0, |index| index + 1))
+    /// Begins a transfer of `pinned`; none if that state is no longer reusable.
+    pub(super) fn begin_transfer(&self, pinned: &Arc<PinnedSnapshot>) -> Option<TransferGuard> {
+        let contents = self.0.lock();
+        let pinned = contents.reusable().filter(|own| own.id == pinned.id)?;
+        pinned.usage.lock().transfers += 1;
+        Some(TransferGuard(pinned.clone()))
+    }
+
+    /// Returns the index after the last entry to purge, which `select_end` selects while no transfer can begin. Its
+    /// argument is the index of the first entry that the receiver of a transfer will need.
+    pub(crate) fn plan_purge(&self, select_end: impl FnOnce(Option<u64>) -> u64) -> u64 {
+        let mut contents = self.0.lock();
+        let transferred = contents
+            .reusable()
+            .filter(|pinned| pinned.is_used(LOG_RETENTION_AFTER_TRANSFER));
+        let end = select_end(transferred.map(|pinned| pinned.next_index()));
+        contents.purge_end = contents.purge_end.max(end);
+        end
     }
 }
 
@@ -169,34 +175,51 @@ pub(super) mod tests {
         PinnedSnapshot::new(meta, "memory", view)
     }
 
+    fn cache_with_state() -> (SnapshotCache, Arc<PinnedSnapshot>) {
+        let cache = SnapshotCache::default();
+        let state = pinned(&Batch::new());
+        cache.set(state.clone());
+        (cache, state)
+    }
+
+    /// Plans a purge of the entries before 100, apart from those that a transfer needs.
+    fn plan_long_purge(cache: &SnapshotCache) -> u64 {
+        cache.plan_purge(|needed| needed.unwrap_or(100))
+    }
+
     #[test]
     fn retains_no_log_without_a_transfer() {
-        let snapshot_cache = SnapshotCache::new(|| None);
-        assert!(snapshot_cache.reusable().is_none());
-        snapshot_cache.set(pinned(&Batch::new()));
-        assert!(snapshot_cache.reusable().is_some());
-        assert_eq!(snapshot_cache.first_needed_index(), None);
+        let (cache, _state) = cache_with_state();
+        assert!(cache.reusable().is_some());
+        assert_eq!(plan_long_purge(&cache), 100);
     }
 
     #[test]
     fn keeps_the_snapshot_during_and_after_a_transfer() {
-        let snapshot_cache = SnapshotCache::new(|| Some(7));
-        let state = pinned(&Batch::new());
-        snapshot_cache.set(state.clone());
-        let transfer = TransferGuard::begin(state);
-        assert_eq!(snapshot_cache.first_needed_index(), Some(8));
+        let (cache, state) = cache_with_state();
+        let transfer = cache.begin_transfer(&state).expect("reusable");
+        assert_eq!(plan_long_purge(&cache), 8);
         drop(transfer);
-        snapshot_cache.expire();
-        assert!(snapshot_cache.reusable().is_some());
-        assert_eq!(snapshot_cache.first_needed_index(), Some(8));
+        cache.expire();
+        assert_eq!(plan_long_purge(&cache), 8);
+        assert!(cache.begin_transfer(&state).is_some());
     }
 
     #[test]
     fn a_snapshot_without_its_following_log_is_not_reused() {
-        let snapshot_cache = SnapshotCache::new(|| Some(8));
-        let state = pinned(&Batch::new());
-        snapshot_cache.set(state.clone());
-        let _transfer = TransferGuard::begin(state);
-        assert!(snapshot_cache.reusable().is_none());
+        let (cache, state) = cache_with_state();
+        let _transfer = cache.begin_transfer(&state).expect("reusable");
+        cache.plan_purge(|_| 9);
+        assert!(cache.reusable().is_none());
+        assert!(cache.begin_transfer(&state).is_none());
+    }
+
+    #[test]
+    fn no_transfer_begins_with_a_snapshot_that_was_released_or_replaced() {
+        let (cache, state) = cache_with_state();
+        cache.clear();
+        assert!(cache.begin_transfer(&state).is_none());
+        cache.set(pinned(&Batch::new()));
+        assert!(cache.begin_transfer(&state).is_none());
     }
 }

@@ -22,7 +22,7 @@ pub(crate) const SENT: &str = "\"msg\":\"sending database snapshot\"";
 /// The time for 64 KiB, so slow that the test can interrupt a transfer.
 const PACE: Duration = Duration::from_millis(2);
 /// Longer than the leader offers the same state to a member that it cannot reach.
-const MAX_STATE_REUSE_AGE: Duration = Duration::from_secs(11);
+const MAX_STATE_REUSE_AGE: Duration = Duration::from_secs(12);
 /// The pause of writers that have filled the log, and only continue during a transfer.
 pub(crate) const SLOW_WRITES: Duration = Duration::from_millis(50);
 
@@ -147,15 +147,14 @@ async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration
     let load_started = Instant::now();
     let load = proxied.leave_behind().await?;
     let loaded = Instant::now();
-    // Until a transfer has begun, a purge can pass its state, and the leader then sends another one. So the writers add
-    // less than the retained log for as long as the leader reuses a state.
-    load.set_pause(Duration::from_secs(2));
-    tokio::time::sleep(MAX_STATE_REUSE_AGE).await;
-    let before = proxied.proxy.forwarded();
-    let restarted = Instant::now();
+    // The member responds so late that the state which the leader has offered first could not be resumed.
+    proxied.proxy.hold();
     proxied.cluster.member(THIRD).launch()?;
-    proxied.wait_for_transfer(before, MIB).await?;
+    tokio::time::sleep(MAX_STATE_REUSE_AGE).await;
     load.set_pause(pause);
+    let before = proxied.proxy.forwarded();
+    let released = Instant::now();
+    proxied.proxy.release();
     proxied.wait_for_transfer(before, 20 * MIB).await?;
     proxied.proxy.cut();
     proxied.cluster.member(THIRD).ready().await?;
@@ -170,7 +169,7 @@ async fn interrupt_transfer(engine: Engine, pause: Duration) -> Result<(Duration
     let writes = finish_and_verify(load, &urls(&proxied.cluster)).await?;
     Ok((
         writes.quantile(0.99, load_started, loaded),
-        writes.quantile(0.99, restarted, ended),
+        writes.quantile(0.99, released, ended),
     ))
 }
 
