@@ -9,6 +9,7 @@ use metastore_proto::etcdserverpb::HashKvRequest;
 
 use super::processes::path_flag;
 use super::{Sequence, TIMEOUT};
+use crate::mistakes::files;
 use crate::mistakes::step::Node;
 use crate::mistakes::verdict::{Violation, require};
 
@@ -57,8 +58,10 @@ impl Sequence {
     /// Restores both ends of each window.
     async fn check_backups(&mut self, node: Node) -> Result<()> {
         let directory = self.backup_dir(node);
+        // A member that is starting can prepare the directory while the command runs.
+        let was_empty = files::list(&directory).is_empty();
         let (lines, is_intact) = self.output("snapshot status", &directory).await?;
-        let has_no_backup = !directory.exists() || lines.concat().contains("no complete backup");
+        let has_no_backup = was_empty || lines.concat().contains("no complete backup");
         require(is_intact || has_no_backup, Violation::WrongBackup(node))?;
         let windows = lines.iter().filter(|_| is_intact);
         for time in windows.flat_map(|line| line.split(", ").skip(1).take(2)) {
