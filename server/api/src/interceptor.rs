@@ -16,12 +16,13 @@ use hyper::body::Incoming;
 use metastore_grpc::{
     self as grpc, Body, Code, ConnectionBudget, Encoding, RequestStream, ResponseSink,
 };
-use metastore_node::{Node, Severity, Status};
+use metastore_node::Status;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::caller::{Authorizer, Credentials};
 use crate::connection::ConnectionState;
+use crate::damage::check_damage;
 use crate::error::{self, RpcError};
 use crate::metrics::{CallMetrics, RequestMetricsGuard};
 use crate::rpc::{Kind, Method, OnLearner};
@@ -297,24 +298,6 @@ impl Interceptor {
             }
         }
     }
-}
-
-/// Rejects a call that a member cannot serve because of its files. Such a member reports no leader. The caller is not
-/// authenticated yet, so the error names no path.
-#[cold]
-fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> {
-    let text = match (node.damage().map(|damage| damage.severity), method) {
-        (_, Method::Status | Method::MemberList) | (Some(Severity::Gone), Method::Snapshot) => {
-            return Ok(());
-        }
-        (_, Method::Authenticate) if node.is_last_copy() => return Ok(()),
-        (Some(Severity::Halted), _) => "metastore: data files are damaged; use another member",
-        (Some(Severity::Gone), _) => {
-            "metastore: data files are gone; read the log of this member before you stop it"
-        }
-        _ => return Ok(()),
-    };
-    Err(RpcError::new(Code::Unavailable, text))
 }
 
 /// Waits until `timeout` after `since`; forever if there is no timeout.

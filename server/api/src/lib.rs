@@ -15,6 +15,7 @@ mod check;
 mod client_api;
 mod clients;
 mod connection;
+mod damage;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

@@ -14,6 +14,7 @@ use metastore_state_machine::Members;
 
 use super::Reply;
 use crate::caller::{Authorizer, Credentials};
+use crate::damage::check_can_catch_up;
 use crate::error::{self, RpcError};
 use crate::metrics::Metrics;
 
@@ -32,6 +33,7 @@ impl ClusterService {
     pub(super) async fn member_list(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: MemberListRequest = decode(message)?;
         if request.linearizable {
+            check_can_catch_up(&self.node)?;
             self.node.read_barrier().await?;
         }
         self.authorizer.require_authenticated(credentials).await?;

@@ -228,6 +228,15 @@ async fn a_member_acknowledges_nothing_in_a_replaced_directory_and_leaves_it_alo
     Ok(())
 }
 
+async fn expect_rejected_member_list(member: &Member, reason: &str) -> Result<()> {
+    let mut cluster = lazy_clients(member.client_url())?.cluster;
+    let list = cluster.member_list(MemberListRequest { linearizable: true });
+    let status = tokio::time::timeout(WAIT, list).await?.err();
+    let status = status.context("a damaged member has listed the members")?;
+    ensure!(status.message().contains(reason), "{status}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_its_segment_leaves_the_quorum() -> Result<()> {
     let mut cluster = start(Engine::Memory, 3).await?;
@@ -240,13 +249,7 @@ async fn a_leader_without_its_segment_leaves_the_quorum() -> Result<()> {
     )?;
     wait_for_metric(cluster.member(0), DAMAGE, 4.0).await?;
     write(cluster.member(1).client_url(), "key", VALUE).await?;
-    let list = MemberListRequest { linearizable: true };
-    let mut clients = lazy_clients(cluster.member(0).client_url())?;
-    ensure!(
-        tokio::time::timeout(WAIT, clients.cluster.member_list(list))
-            .await?
-            .is_err()
-    );
+    expect_rejected_member_list(cluster.member(0), "data files are gone").await?;
     cluster.member(2).kill()?;
     wait_for_metric(cluster.member(1), "etcd_server_has_leader", 0.0).await
 }
@@ -288,6 +291,19 @@ async fn two_members_with_a_bad_block_keep_the_quorum() -> Result<()> {
     for member in &cluster.members()[..2] {
         wait_for_metric(member, DAMAGE, 3.0).await?;
     }
+    expect_rejected_member_list(cluster.member(0), REPORT).await?;
+    let file = cluster.directory().join("damaged.db");
+    let saved = etcdctl(
+        cluster.member(0),
+        &["snapshot", "save", &file.to_string_lossy()],
+    );
+    let error = saved
+        .err()
+        .context("a snapshot of damaged data")?
+        .to_string();
+    // etcdctl repeats the call after `Unavailable`.
+    ensure!(error.contains("code = FailedPrecondition"), "{error:.2000}");
+
     // The quorum now depends on a member that has started with its damage.
     cluster.member(0).stop().await?;
     cluster

@@ -1,0 +1,44 @@
+//! Rejects the calls that a member cannot serve because of its files. Such a member reports no leader. The caller may not be
+//! authenticated yet, so the errors name no path.
+
+use metastore_grpc::Code;
+use metastore_node::{Node, Severity};
+
+use crate::error::RpcError;
+use crate::rpc::Method;
+
+/// Rejects a call, unless a damaged member can still serve its method.
+#[cold]
+pub(crate) fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> {
+    match (severity(node), method) {
+        (_, Method::Status | Method::MemberList) | (Severity::Gone, Method::Snapshot) => Ok(()),
+        (_, Method::Authenticate) if node.is_last_copy() => Ok(()),
+        // After `Unavailable`, etcdctl asks the same member for a snapshot again without end.
+        (severity, Method::Snapshot) => reject(severity, Code::FailedPrecondition),
+        (severity, _) => reject(severity, Code::Unavailable),
+    }
+}
+
+/// Rejects a linearizable read that would wait for entries which this member does not apply.
+pub(crate) fn check_can_catch_up(node: &Node) -> Result<(), RpcError> {
+    if node.is_last_copy() {
+        return Ok(());
+    }
+    reject(severity(node), Code::Unavailable)
+}
+
+fn severity(node: &Node) -> Severity {
+    let damage = node.damage();
+    damage.map_or(Severity::Intact, |damage| damage.severity)
+}
+
+fn reject(severity: Severity, code: Code) -> Result<(), RpcError> {
+    let text = match severity {
+        Severity::Intact | Severity::Repairing | Severity::Corrupt => return Ok(()),
+        Severity::Halted => "metastore: data files are damaged; use another member",
+        Severity::Gone => {
+            "metastore: data files are gone; read the log of this member before you stop it"
+        }
+    };
+    Err(RpcError::new(code, text))
+}
