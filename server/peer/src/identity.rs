@@ -1,5 +1,7 @@
 //! Every request names the cluster, its sender and its receiver. The receiver rejects requests with other ids.
 
+use std::sync::{Arc, Once};
+
 use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -36,11 +38,21 @@ impl Interceptor for PeerHeaders {
 /// Rejects requests from other clusters and for other members.
 #[derive(Clone)]
 pub struct PeerHeaderCheck {
-    pub cluster_id: u64,
-    pub member_id: u64,
+    cluster_id: u64,
+    member_id: u64,
+    /// Only the first call from another cluster is logged, because its members repeat them.
+    other_cluster: Arc<Once>,
 }
 
 impl PeerHeaderCheck {
+    pub fn new(cluster_id: u64, member_id: u64) -> Self {
+        Self {
+            cluster_id,
+            member_id,
+            other_cluster: Arc::new(Once::new()),
+        }
+    }
+
     /// Returns why a request with these ids (by metadata key) is rejected; none if it is accepted.
     pub fn mismatch(&self, number: impl Fn(&'static str) -> Option<u64>) -> Option<String> {
         match (number(CLUSTER_ID_KEY), number(RECEIVER_KEY)) {
@@ -61,6 +73,16 @@ impl Interceptor for PeerHeaderCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata();
         let number = |key| metadata.get(key)?.to_str().ok()?.parse::<u64>().ok();
+        if let Some(cluster) = number(CLUSTER_ID_KEY).filter(|id| *id != self.cluster_id) {
+            self.other_cluster.call_once(|| {
+                tracing::warn!(
+                    local_member_id = format_args!("{:x}", self.member_id),
+                    local_member_cluster_id = format_args!("{:x}", self.cluster_id),
+                    remote_peer_cluster_id = format_args!("{cluster:x}"),
+                    "request cluster ID mismatch"
+                );
+            });
+        }
         match self.mismatch(number) {
             Some(reason) => Err(Status::failed_precondition(reason)),
             None => Ok(request),

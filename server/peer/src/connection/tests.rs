@@ -100,10 +100,7 @@ async fn listen<F>(stream: DuplexStream, member_id: u64, serve: impl Fn(PeerUpgr
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let check = PeerHeaderCheck {
-        cluster_id: 1,
-        member_id,
-    };
+    let check = PeerHeaderCheck::new(1, member_id);
     let service = service_fn(move |request| {
         let (response, upgrade) = PeerUpgrade::accept(&check, request);
         if let Some(upgrade) = upgrade {

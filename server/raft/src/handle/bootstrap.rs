@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use metastore_peer::{client_without_identity, hello_request};
+use metastore_peer::{Connect, client_without_identity, hello_request};
 use metastore_proto::peerpb::HelloResponse;
 use tokio::runtime::Handle;
 
 use crate::error::StartError;
-use crate::handle::Options;
+use crate::handle::{Options, Settings};
 use crate::replica::Replica;
 
 /// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same time wait for it.
 const MIN_HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Bootstraps the cluster on an empty member, unless it already runs.
 ///
@@ -26,10 +27,13 @@ pub(crate) async fn initialize_empty_member(
 ) -> Result<(), StartError> {
     let initialized = replica.raft.is_initialized().await;
     let initialized = initialized.map_err(|error| StartError::Other(error.to_string()))?;
-    if initialized || options.initial_members.is_empty() {
+    if options.initial_members.is_empty() {
         return Ok(());
     }
-    if is_cluster_running(options).await? || options.joins {
+    if initialized || is_cluster_running(options).await? || options.joins {
+        if !knows_members(replica) {
+            runtime.spawn(poll_removal(replica.clone(), InitialPeers::new(options)));
+        }
         return Ok(());
     }
     let rank = options
@@ -56,12 +60,8 @@ pub(crate) async fn initialize_empty_member(
 
 /// Returns whether one of the other members reports that the cluster already runs.
 async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
-    let members = options.initial_members.iter();
-    let others = members.filter(|(id, _)| **id != options.member_id);
-    let urls = others.flat_map(|(id, node)| node.peer_urls.iter().map(|url| (*id, url.clone())));
-    let calls: Vec<_> = urls.map(|(id, url)| call_hello(id, url, options)).collect();
     let mut is_running = false;
-    for (id, response) in join_all(calls).await.into_iter().flatten() {
+    for (id, response) in InitialPeers::new(options).call_all().await {
         check_peer(id, &response, options)?;
         // A member that is initialized but finds no leader may never get one. Then this member bootstraps in its turn, with
         // the same entry.
@@ -72,13 +72,68 @@ async fn is_cluster_running(options: &Options) -> Result<bool, StartError> {
     Ok(is_running)
 }
 
-async fn call_hello(id: u64, url: String, options: &Options) -> Option<(u64, HelloResponse)> {
-    let connect = options.connect.clone();
-    let mut client = client_without_identity(connect, url, options.settings.peer_idle_timeout);
-    let call = client.hello(hello_request(options.cluster_id, options.member_id));
-    let response =
-        tokio::time::timeout(options.settings.election.max(MIN_HELLO_TIMEOUT), call).await;
-    Some((id, response.ok()?.ok()?.into_inner()))
+fn knows_members(replica: &Replica) -> bool {
+    replica.membership().nodes().next().is_some()
+}
+
+/// Asks the initial members whether this one was removed, until a log or a snapshot has told raft the members. From then on
+/// the prober asks those.
+async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
+    loop {
+        tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
+        if replica.shared.is_stopped() || knows_members(&replica) {
+            return;
+        }
+        for (_, response) in peers.call_all().await {
+            if response.cluster_id == peers.cluster_id && response.asker_removed {
+                replica.shared.set_removed();
+                return;
+            }
+        }
+    }
+}
+
+/// The other initial members.
+struct InitialPeers {
+    cluster_id: u64,
+    local_id: u64,
+    urls: Vec<(u64, String)>,
+    connect: Connect,
+    settings: Settings,
+}
+
+impl InitialPeers {
+    fn new(options: &Options) -> Self {
+        let members = options.initial_members.iter();
+        let others = members.filter(|(id, _)| **id != options.member_id);
+        let urls =
+            others.flat_map(|(id, node)| node.peer_urls.iter().map(|url| (*id, url.clone())));
+        Self {
+            cluster_id: options.cluster_id,
+            local_id: options.member_id,
+            urls: urls.collect(),
+            connect: options.connect.clone(),
+            settings: options.settings,
+        }
+    }
+
+    /// Sends a Hello request to each URL, and returns the responses with the ids of their members.
+    async fn call_all(&self) -> Vec<(u64, HelloResponse)> {
+        let mut calls = Vec::new();
+        for (id, url) in &self.urls {
+            calls.push(self.call(*id, url.clone()));
+        }
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    async fn call(&self, id: u64, url: String) -> Option<(u64, HelloResponse)> {
+        let connect = self.connect.clone();
+        let mut client = client_without_identity(connect, url, self.settings.peer_idle_timeout);
+        let call = client.hello(hello_request(self.cluster_id, self.local_id));
+        let timeout = self.settings.election.max(MIN_HELLO_TIMEOUT);
+        let response = tokio::time::timeout(timeout, call).await;
+        Some((id, response.ok()?.ok()?.into_inner()))
+    }
 }
 
 /// Checks whether this member can form a cluster with the one that has responded. A member of another cluster will be

@@ -13,10 +13,8 @@ use super::RaftHandle;
 
 impl RaftHandle {
     fn peer_header_check(&self) -> PeerHeaderCheck {
-        PeerHeaderCheck {
-            cluster_id: self.replica.peers.cluster_id(),
-            member_id: self.replica.shared.member_id,
-        }
+        let replica = &self.replica;
+        PeerHeaderCheck::new(replica.peers.cluster_id(), replica.shared.member_id)
     }
 
     /// Returns the routes of the peer port: gRPC calls and connections.

@@ -9,7 +9,7 @@ use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{finish_and_verify, verify_writes};
 use metastore_cluster_tests::{STABLE_LEADER, seeded_random, soak};
 use metastore_harness::requests::{get, put};
-use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target};
+use metastore_harness::{Cluster, Engine, Exit, Metrics, Port, Spec, Target};
 use metastore_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MoveLeaderRequest,
@@ -530,5 +530,37 @@ async fn leadership_moves_to_any_member_under_load() -> Result<()> {
         .await?;
     }
     finish_and_verify(load, &membership.urls()).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_is_removed_before_it_has_a_log_exits() -> Result<()> {
+    let mut membership = ChangingCluster::start(Engine::Memory, 1, 1).await?;
+    membership.add(1, true).await?;
+    // The leader does not know this port.
+    let port = Port::reserve()?;
+    let learner = membership.cluster.member(1);
+    learner.add_flag(format!("--listen-peer-urls={}", port.url()));
+    learner.launch()?;
+    retry("the learner has started", WAIT, async || {
+        metastore_harness::get(&port.url(), "/version").await
+    })
+    .await?;
+    membership.remove(1).await?;
+    membership.wait_for_exit(1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_founds_a_cluster_instead_of_joining_logs_the_mismatch() -> Result<()> {
+    let mut membership = ChangingCluster::start(Engine::Memory, 1, 1).await?;
+    membership.add(1, true).await?;
+    membership.cluster.set_initial_cluster(1, &[]);
+    let stray = membership.cluster.member(1);
+    stray.add_flag("--initial-cluster-state=new");
+    stray.launch()?;
+    let process = stray.process()?;
+    process
+        .wait_for_text("request cluster ID mismatch", WAIT)
+        .await?;
     Ok(())
 }
