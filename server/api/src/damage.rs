@@ -13,8 +13,8 @@ pub(crate) fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> 
     match (severity(node), method) {
         (_, Method::Status | Method::MemberList) | (Severity::Gone, Method::Snapshot) => Ok(()),
         (_, Method::Authenticate) if node.is_last_copy() => Ok(()),
-        // After `Unavailable`, etcdctl asks the same member for a snapshot again without end.
-        (severity, Method::Snapshot) => reject(severity, Code::FailedPrecondition),
+        // After `Unavailable`, etcdctl asks the same member again without end. A bad block gives this code, too.
+        (severity, Method::Snapshot) => reject(severity, Code::Unknown),
         (severity, _) => reject(severity, Code::Unavailable),
     }
 }

@@ -302,7 +302,8 @@ async fn two_members_with_a_bad_block_keep_the_quorum() -> Result<()> {
         .context("a snapshot of damaged data")?
         .to_string();
     // etcdctl repeats the call after `Unavailable`.
-    ensure!(error.contains("code = FailedPrecondition"), "{error:.2000}");
+    let expected = format!("code = Unknown desc = {REPORT}");
+    ensure!(error.contains(&expected), "{error:.2000}");
 
     // The quorum now depends on a member that has started with its damage.
     cluster.member(0).stop().await?;
