@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 
 use crate::error::StartError;
 use crate::handle::{Options, Settings};
+use crate::membership::removal::confirms_removal;
 use crate::replica::Replica;
 
 /// Minimum timeout for the Hello requests (etcd: BootstrapTimeout). Members that start at the same time wait for it.
@@ -85,7 +86,7 @@ async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
             return;
         }
         for (_, response) in peers.call_all().await {
-            if response.cluster_id == peers.cluster_id && response.asker_removed {
+            if response.cluster_id == peers.cluster_id && confirms_removal(&response) {
                 replica.shared.set_removed();
                 return;
             }

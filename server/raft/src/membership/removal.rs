@@ -74,7 +74,7 @@ where
 
 /// One confirmation is enough, because it reflects committed entries. Other members may lag behind, or have been
 /// removed too.
-fn confirms_removal(response: &HelloResponse) -> bool {
+pub(crate) fn confirms_removal(response: &HelloResponse) -> bool {
     response.asker_removed && !response.asker_votes
 }
 
