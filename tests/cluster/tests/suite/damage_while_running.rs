@@ -291,6 +291,8 @@ async fn two_members_with_a_bad_block_keep_the_quorum() -> Result<()> {
     for member in &cluster.members()[..2] {
         wait_for_metric(member, DAMAGE, 3.0).await?;
     }
+    // The member rejects calls once it has published that it has no leader.
+    wait_for_metric(cluster.member(0), "etcd_server_has_leader", 0.0).await?;
     expect_rejected_member_list(cluster.member(0), REPORT).await?;
     let file = cluster.directory().join("damaged.db");
     let saved = etcdctl(
