@@ -57,11 +57,11 @@ pub(crate) async fn send(
     let request = SnapshotProgressRequest {
         snapshot_id: pinned.id,
     };
-    // This is repeated ten times a second while the receiver is down, so its failure is not logged.
+    // This is repeated ten times a second while the receiver is down or its disk is full, so its failure is not logged.
     let skip = client.snapshot_progress(request).await?.into_inner().chunks;
     // From the receiver's first response until it has installed the state, the log after the snapshot is retained.
     // If that response comes too late for this state, openraft tries again with a newer one.
-    let _transfer = cache
+    let transfer = cache
         .begin_transfer(&pinned)
         .ok_or_else(|| Status::aborted("the snapshot has expired before its transfer"))?;
     let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
@@ -88,5 +88,6 @@ pub(crate) async fn send(
     let response = response.inspect_err(|error| {
         tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
     })?;
+    transfer.succeed();
     Ok(wire::from_vote(response.into_inner().vote)?)
 }

@@ -155,12 +155,6 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<peerpb::SnapshotChunk>>,
     ) -> Result<Response<peerpb::SnapshotResponse>, Status> {
-        if self.replica.disk_space.is_full() {
-            // A snapshot replaces committed entries that this member lacks.
-            let committed = self.replica.log.length() + 1;
-            self.replica.disk_space.record_rejection(committed);
-            return Err(Status::resource_exhausted(NO_SPACE_MESSAGE));
-        }
         let sender = request
             .metadata()
             .get(SENDER_KEY)
@@ -196,6 +190,12 @@ impl Peer for PeerService {
             return Err(Status::unavailable(
                 "fdatasync has not returned on the receiver",
             ));
+        }
+        if self.replica.disk_space.is_full() {
+            // A snapshot replaces committed entries that this member lacks.
+            let committed = self.replica.log.length() + 1;
+            self.replica.disk_space.record_rejection(committed);
+            return Err(Status::resource_exhausted(NO_SPACE_MESSAGE));
         }
         let chunks = self.receiver.progress(request.into_inner().snapshot_id);
         Ok(Response::new(peerpb::SnapshotProgressResponse { chunks }))

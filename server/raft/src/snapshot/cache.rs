@@ -42,6 +42,7 @@ pub(crate) struct PinnedSnapshot {
 #[derive(Default)]
 struct SnapshotUse {
     transfers: usize,
+    /// The end of the last transfer that was the first, advanced further than all earlier ones, or succeeded.
     last: Option<Instant>,
 }
 
@@ -79,14 +80,29 @@ impl PinnedSnapshot {
     }
 }
 
-/// A transfer in progress. After it is dropped, the state is kept for a while so that the transfer can resume.
-pub(super) struct TransferGuard(Arc<PinnedSnapshot>);
+/// A transfer in progress. After it is dropped, the state is kept for a while so that the transfer can resume. A retry
+/// without progress does not extend that time, because a receiver can reject the state without end.
+pub(super) struct TransferGuard {
+    pinned: Arc<PinnedSnapshot>,
+    /// The number of known chunk starts when the transfer began.
+    known_starts: usize,
+}
+
+impl TransferGuard {
+    /// Ends a transfer whose state the receiver has installed.
+    pub(super) fn succeed(self) {
+        self.pinned.usage.lock().last = Some(Instant::now());
+    }
+}
 
 impl Drop for TransferGuard {
     fn drop(&mut self) {
-        let mut usage = self.0.usage.lock();
+        let has_advanced = self.pinned.starts.lock().len() > self.known_starts;
+        let mut usage = self.pinned.usage.lock();
         usage.transfers -= 1;
-        usage.last = Some(Instant::now());
+        if has_advanced || usage.last.is_none() {
+            usage.last = Some(Instant::now());
+        }
     }
 }
 
@@ -136,7 +152,11 @@ impl SnapshotCache {
         let contents = self.0.lock();
         let pinned = contents.reusable().filter(|own| own.id == pinned.id)?;
         pinned.usage.lock().transfers += 1;
-        Some(TransferGuard(pinned.clone()))
+        let known_starts = pinned.starts.lock().len();
+        Some(TransferGuard {
+            pinned: pinned.clone(),
+            known_starts,
+        })
     }
 
     /// Returns the index after the last entry to purge, which `select_end` selects while no transfer can begin. Its
@@ -203,6 +223,29 @@ pub(super) mod tests {
         cache.expire();
         assert_eq!(plan_long_purge(&cache), 8);
         assert!(cache.begin_transfer(&state).is_some());
+    }
+
+    /// Returns the end of a purge after a retry, which begins when the first transfer no longer retains the log.
+    fn purge_after_retry(end: impl FnOnce(TransferGuard)) -> u64 {
+        let (cache, state) = cache_with_state();
+        state.usage.lock().last = Instant::now().checked_sub(LOG_RETENTION_AFTER_TRANSFER);
+        end(cache.begin_transfer(&state).expect("reusable"));
+        plan_long_purge(&cache)
+    }
+
+    #[test]
+    fn a_retry_retains_the_log_only_if_it_advances_or_succeeds() {
+        assert_eq!(purge_after_retry(drop), 100);
+        assert_eq!(purge_after_retry(TransferGuard::succeed), 8);
+        let advance = |transfer: TransferGuard| {
+            let (space, key) = (Keyspace::ALL[0], Vec::new());
+            transfer
+                .pinned
+                .starts
+                .lock()
+                .push(ChunkStart { space, key });
+        };
+        assert_eq!(purge_after_retry(advance), 8);
     }
 
     #[test]

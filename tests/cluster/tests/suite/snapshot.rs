@@ -96,7 +96,7 @@ fn log_of(member: &Member) -> PathBuf {
 }
 
 /// The number of the newest segment of a member's log.
-fn newest_segment(member: &Member) -> Result<u64> {
+pub(crate) fn newest_segment(member: &Member) -> Result<u64> {
     let mut newest = 0;
     for entry in fs::read_dir(log_of(member))? {
         let name = entry?.file_name().into_string().unwrap_or_default();

@@ -5,18 +5,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use metastore_cluster_tests::STABLE_LEADER;
 use metastore_cluster_tests::client::{lazy_clients, retry};
 use metastore_cluster_tests::disk::SmallDisk;
 use metastore_cluster_tests::faults::leader;
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::revision_watcher::RevisionWatchers;
-use metastore_cluster_tests::verify::{urls, verify_writes};
+use metastore_cluster_tests::verify::{finish_and_verify, urls, verify_writes};
 use metastore_harness::requests::{compaction, put};
 use metastore_harness::{Cluster, Engine, Exit, Metrics, Spec, Target, eventually};
 use tonic::Code;
 
 use crate::backups::{snapshots, wait_for_snapshot};
 use crate::offline::{fill, run, save};
+use crate::snapshot::{self, SENT, newest_segment, wait_for_purge};
 
 const REFUSAL: &str = "etcdserver: no space left on device";
 const WAIT: Duration = Duration::from_secs(90);
@@ -210,6 +212,35 @@ async fn one_full_disk_of_three_blocks_only_its_member() -> Result<()> {
     .await?;
     third.put(put("probe", "w")).await?;
     verify_writes(&endpoints, &writes).await?;
+    cluster.member(2).kill()?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_without_space_for_a_snapshot_prevents_no_purge() -> Result<()> {
+    let disk = SmallDisk::new(MEBIBYTES)?;
+    let flags = ["--raft-log-retention-bytes=4194304", STABLE_LEADER];
+    let spec = Spec::new(Target::MetaStore(Engine::RocksDb), 3).with_flags(flags);
+    let mut cluster = Cluster::prepare(&spec)?;
+    place_on_disk(&mut cluster, 2, SmallDiskContent::All, &disk.path());
+    cluster.start_members(0..2).await?;
+    let leader = leader(&cluster).await?;
+    cluster.member(2).start().await?;
+    let endpoints = urls(&cluster);
+    disk.fill(0)?;
+    wait_for_rejection(&endpoints[2]).await?;
+    let load = Load::start("behind", &endpoints[..2], &large_writes())?;
+    // After the first purge, the follower needs a snapshot.
+    for _ in 0..2 {
+        let segment = newest_segment(cluster.member(leader))?;
+        wait_for_purge(&cluster, &[leader], segment).await?;
+    }
+    load.set_pause(snapshot::SLOW_WRITES);
+    let lines = cluster.member(leader).process()?.lines();
+    ensure!(!lines.iter().any(|line| line.contains(SENT)));
+    disk.free_space()?;
+    snapshot::wait_for_snapshot(cluster.member(2)).await?;
+    finish_and_verify(load, &endpoints).await?;
     cluster.member(2).kill()?;
     Ok(())
 }
