@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::load::{Load, check_no_lost_writes, put};
-use crate::member::{start_all, take_leader, until, wait_until_led_by, within};
+use crate::member::{Member, start_all, take_leader, until, wait_until_led_by, within};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -16,13 +16,18 @@ async fn a_failed_leader_is_replaced_without_an_election_timeout() {
     let (id, term) = (leader.id(), leader.term());
     let load = Load::start(&[&members[0], &members[1]]);
     load.progress(50).await;
+    let written = load.finish().await;
+    // An append that a follower handles between the poll and the vote would make the first election fail.
+    let committed = leader.raft.log_indexes().committed;
+    let has_applied = |member: &Member| member.raft.log_indexes().applied >= committed;
+    until("the last append", || members.iter().all(has_applied)).await;
     drop(leader);
+    tokio::join!(members[0].put("a"), members[1].put("b"));
     for member in &members {
         member.wait_for_successor(id).await;
     }
     let now = members[0].raft.leadership();
     assert_eq!(now.term, term + 1, "the first election was won: {now:?}");
-    let written = load.finish().await;
     check_no_lost_writes(written.acknowledged.keys(), &members).await;
 }
 
