@@ -11,6 +11,7 @@ use metastore_transport::stream::Stream;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::pool::{Pool, RESPONSE_TIMEOUT, SendError, Traffic, health_check};
@@ -94,18 +95,14 @@ impl Member {
         }
     }
 
-    /// Returns the status of the response if it has no message.
     async fn request_health(&self) -> Result<Option<Status>, Status> {
         loop {
             let stream = self.pool(Traffic::HealthChecks).reserve().await?;
-            let response = match stream.send(health_check()).await {
-                Ok(response) => response,
-                Err(SendError::NotSent(_)) => continue,
+            match stream.send(health_check()).await {
+                Ok(response) => return read_status(response).await,
+                Err(SendError::NotSent(_)) => {}
                 Err(SendError::Failed(status)) => return Err(status),
-            };
-            let status = Status::from_header_map(response.headers());
-            response.into_body().collect().await?;
-            return Ok(status);
+            }
         }
     }
 
@@ -134,6 +131,30 @@ impl Member {
                 }
             }
             sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+/// Reads a response to its end, and returns its status. With TLS, etcd sends even an immediate error in the trailers.
+async fn read_status(response: http::Response<Body>) -> Result<Option<Status>, Status> {
+    let (head, body) = response.into_parts();
+    let body = body.collect().await?;
+    let fields = body.trailers().unwrap_or(&head.headers);
+    Ok(Status::from_header_map(fields))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_status_is_read_from_the_headers_or_the_trailers() {
+        let in_headers = Status::unavailable(NO_LEADER).into_http::<Body>();
+        let trailers = std::future::ready(Some(Ok(in_headers.headers().clone())));
+        let in_trailers = http::Response::new(Body::new(Body::empty().with_trailers(trailers)));
+        for response in [in_headers, in_trailers] {
+            let status = read_status(response).await.expect("a complete response");
+            assert_eq!(status.expect("a status").message(), NO_LEADER);
         }
     }
 }
