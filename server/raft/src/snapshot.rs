@@ -4,6 +4,7 @@
 //! order, and split into numbered chunks with checksums. The receiver writes the chunks into a staged engine as they
 //! arrive. An interrupted transfer resumes after the last received chunk. Both members keep serving requests.
 
+mod backoff;
 mod cache;
 mod chunks;
 
@@ -20,6 +21,7 @@ use crate::state_directory::StagedEngine;
 use crate::types::{self, TypeConfig, Vote};
 use crate::wire;
 
+pub(crate) use backoff::RejectionBackoff;
 pub(crate) use cache::{PinnedSnapshot, SnapshotCache};
 pub(crate) use chunks::first_row;
 
@@ -48,6 +50,7 @@ pub(crate) async fn send(
     history: HistoryReport,
     snapshot: SnapshotOf,
     cache: &SnapshotCache,
+    backoff: &mut RejectionBackoff,
 ) -> Result<Vote, Status> {
     let SnapshotData::Pinned(pinned) = snapshot.snapshot else {
         return Err(Status::internal(
@@ -87,6 +90,7 @@ pub(crate) async fn send(
     let response = client.snapshot(ReceiverStream::new(receiver)).await;
     let response = response.inspect_err(|error| {
         tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
+        backoff.record_failure(error.code());
     })?;
     transfer.succeed();
     Ok(wire::from_vote(response.into_inner().vote)?)

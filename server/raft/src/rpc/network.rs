@@ -28,7 +28,7 @@ use crate::leadership::Event;
 use crate::rpc::heartbeat::HeartbeatSender;
 use crate::rpc::known_entries::omit_known;
 use crate::shared_state::SharedState;
-use crate::snapshot::{self, SnapshotCache, SnapshotData};
+use crate::snapshot::{self, RejectionBackoff, SnapshotCache, SnapshotData};
 use crate::timeouts::Timeouts;
 use crate::types::{PeerNode, TypeConfig};
 use crate::wire;
@@ -76,6 +76,7 @@ impl NetworkFactory {
             heartbeats: None,
             has_accepted_history: false,
             matched_end: 0,
+            snapshot_backoff: RejectionBackoff::default(),
         }
     }
 }
@@ -105,6 +106,7 @@ pub(crate) struct PeerNetwork {
     has_accepted_history: bool,
     /// The index after the last entry that the target has acknowledged. A network lasts for at most one term.
     matched_end: u64,
+    snapshot_backoff: RejectionBackoff,
     links: PeerLinks,
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
@@ -154,6 +156,32 @@ impl PeerNetwork {
         self.has_accepted_history = response.is_ok();
         let response = self.append_result(response);
         Ok(futures::stream::iter([response]).boxed())
+    }
+
+    async fn send_snapshot(
+        &mut self,
+        vote: VoteOf<C>,
+        snapshot: SnapshotOf<C, SnapshotData>,
+    ) -> Result<SnapshotResponse<C>, tonic::Status> {
+        let peer_metrics = self.peers.metrics(self.target);
+        let transfer = peer_metrics
+            .as_ref()
+            .map(|peer_metrics| peer_metrics.states_sent.begin());
+        let since = Instant::now();
+        let remote_peer_id = format!("{:x}", self.target);
+        let snapshot_index = snapshot.meta.last_log_id.next_index();
+        let (client, history) = (self.links.bulk.clone(), self.history.report());
+        let cache = &self.snapshot_cache;
+        let backoff = &mut self.snapshot_backoff;
+        let sending = snapshot::send(client, self.target, vote, history, snapshot, cache, backoff);
+        let vote = sending.await?;
+        let durations = &self.shared.group_metrics.state_sending;
+        durations.observe_duration(since.elapsed());
+        if let Some(transfer) = transfer {
+            transfer.succeed();
+        }
+        tracing::info!(snapshot_index, remote_peer_id, "sent database snapshot");
+        Ok(SnapshotResponse::new(vote))
     }
 
     fn append_result(
@@ -242,29 +270,14 @@ impl NetSnapshot<C> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
-        let peer_metrics = self.peers.metrics(self.target);
-        let transfer = peer_metrics
-            .as_ref()
-            .map(|peer_metrics| peer_metrics.states_sent.begin());
-        let since = Instant::now();
-        let remote_peer_id = format!("{:x}", self.target);
-        let snapshot_index = snapshot.meta.last_log_id.next_index();
-        let (client, history) = (self.links.bulk.clone(), self.history.report());
-        let cache = &self.snapshot_cache;
-        let sending = snapshot::send(client, self.target, vote, history, snapshot, cache);
+        let sending = async {
+            let sent = self.send_snapshot(vote, snapshot).await;
+            self.snapshot_backoff.wait().await;
+            sent.map_err(|error| Unreachable::new(&AnyError::error(error)))
+        };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = sending => match sent {
-                Ok(vote) => {
-                    self.shared.group_metrics.state_sending.observe_duration(since.elapsed());
-                    if let Some(transfer) = transfer {
-                        transfer.succeed();
-                    }
-                    tracing::info!(snapshot_index, remote_peer_id, "sent database snapshot");
-                    Ok(SnapshotResponse::new(vote))
-                }
-                Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&AnyError::error(error)))),
-            },
+            sent = sending => sent.map_err(StreamingError::Unreachable),
         }
     }
 }
