@@ -21,9 +21,6 @@ pub(crate) fn check_damage(node: &Node, method: Method) -> Result<(), RpcError> 
 
 /// Rejects a linearizable read that would wait for entries which this member does not apply.
 pub(crate) fn check_can_catch_up(node: &Node) -> Result<(), RpcError> {
-    if node.is_last_copy() {
-        return Ok(());
-    }
     reject(severity(node), Code::Unavailable)
 }
 

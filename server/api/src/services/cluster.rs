@@ -32,7 +32,8 @@ impl ClusterService {
     /// As in etcd, the header has no revision.
     pub(super) async fn member_list(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let request: MemberListRequest = decode(message)?;
-        if request.linearizable {
+        // Raft has stopped on the last copy, whose state cannot change any more.
+        if request.linearizable && !self.node.is_last_copy() {
             check_can_catch_up(&self.node)?;
             self.node.read_barrier().await?;
         }

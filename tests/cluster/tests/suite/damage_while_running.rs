@@ -191,6 +191,7 @@ async fn the_only_member_gives_a_snapshot_after_its_directory_is_deleted() -> Re
     let file = cluster.directory().join("last.db");
     etcdctl(member, &[root, "snapshot", "save", &file.to_string_lossy()])?;
     ensure!(find(&fs::read(file)?, VALUE).is_some());
+    etcdctl(member, &[root, "member", "list"])?;
     ensure!(etcdctl(member, &["--user=root:wrong", "endpoint", "status"]).is_err());
     Ok(())
 }
