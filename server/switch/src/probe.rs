@@ -10,8 +10,11 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use metastore_proto::peerpb::HelloRequest;
+use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_transport::dial::Dialer;
 use metastore_transport::url::Url;
+use tonic::transport::Endpoint;
 
 use crate::decision::{Peer, Peers};
 use crate::peer_routes::{LEASES_PATH, SWITCH_PATH, SWITCHED_MEMBERS_PATH};
@@ -76,6 +79,18 @@ pub async fn find_etcd_cluster<'u>(dialer: &Dialer, urls: &[&'u str]) -> Option<
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(url)
     });
     join_all(probes).await.into_iter().flatten().next()
+}
+
+/// Returns the name of the storage engine at a URL; none unless MetaStore answers there.
+pub(crate) async fn probe_engine(dialer: Dialer, url: String) -> Option<String> {
+    let connector = tower::service_fn(move |_| {
+        let (dialer, url) = (dialer.clone(), url.clone());
+        async move { dialer.connect(&url).await.map(TokioIo::new) }
+    });
+    let channel = Endpoint::from_static("http://peer").connect_with_connector_lazy(connector);
+    let mut client = PeerClient::new(channel);
+    let response = tokio::time::timeout(PROBE_TIMEOUT, client.hello(HelloRequest::default())).await;
+    Some(response.ok()?.ok()?.into_inner().engine)
 }
 
 /// Returns the id of the cluster at a URL, and what runs there.

@@ -111,6 +111,8 @@ async fn it_follows_the_state_of_the_other_members() -> Result<()> {
     expect_result(&mut cluster, 0, &[], 1, "would have no quorum").await?;
     switch_and_forward(cluster.member(0)).await?;
     expect_result(&mut cluster, 1, &[], 0, "will serve them itself").await?;
+    let memory = ["--storage-engine=memory"];
+    expect_result(&mut cluster, 1, &memory, 1, "need the same engine").await?;
     for index in [0, 1] {
         cluster.member(index).kill()?;
     }
