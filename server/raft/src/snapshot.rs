@@ -4,9 +4,9 @@
 //! order, and split into numbered chunks with checksums. The receiver writes the chunks into a staged engine as they
 //! arrive. An interrupted transfer resumes after the last received chunk. Both members keep serving requests.
 
-mod backoff;
 mod cache;
 mod chunks;
+mod rejections;
 
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ use metastore_proto::peerpb::{HistoryReport, SnapshotHeader, SnapshotProgressReq
 use openraft::LogIdOptionExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::state_directory::StagedEngine;
 use crate::types::{self, TypeConfig, Vote};
 use crate::wire;
 
-pub(crate) use backoff::RejectionBackoff;
 pub(crate) use cache::{PinnedSnapshot, SnapshotCache};
 pub(crate) use chunks::first_row;
+pub(crate) use rejections::Rejections;
 
 use chunks::read_chunks;
 
@@ -50,7 +50,7 @@ pub(crate) async fn send(
     history: HistoryReport,
     snapshot: SnapshotOf,
     cache: &SnapshotCache,
-    backoff: &mut RejectionBackoff,
+    rejections: &mut Rejections,
 ) -> Result<Vote, Status> {
     let SnapshotData::Pinned(pinned) = snapshot.snapshot else {
         return Err(Status::internal(
@@ -60,8 +60,20 @@ pub(crate) async fn send(
     let request = SnapshotProgressRequest {
         snapshot_id: pinned.id,
     };
-    // This is repeated ten times a second while the receiver is down or its disk is full, so its failure is not logged.
-    let skip = client.snapshot_progress(request).await?.into_inner().chunks;
+    let snapshot_index = pinned.meta.last_log_id.next_index();
+    let remote_peer_id = format!("{target:x}");
+    let log_failure = |error: &Status| {
+        tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
+    };
+    // This is repeated ten times a second while the receiver is down or its disk is full, so that it catches up at once.
+    let progress = client.snapshot_progress(request).await;
+    let progress = progress.inspect_err(|error| {
+        if error.code() == Code::ResourceExhausted && rejections.record_full_disk() {
+            log_failure(error);
+        }
+    });
+    let skip = progress?.into_inner().chunks;
+    rejections.record_free_space();
     // From the receiver's first response until it has installed the state, the log after the snapshot is retained.
     // If that response comes too late for this state, openraft tries again with a newer one.
     let transfer = cache
@@ -77,8 +89,6 @@ pub(crate) async fn send(
         engine: pinned.engine.to_owned(),
         history: Some(history.into()),
     };
-    let snapshot_index = pinned.meta.last_log_id.next_index();
-    let remote_peer_id = format!("{target:x}");
     tracing::info!(
         snapshot_index,
         remote_peer_id,
@@ -89,8 +99,8 @@ pub(crate) async fn send(
     metastore_blocking::spawn_blocking(move || read_chunks(&pinned, header, skip, &sender));
     let response = client.snapshot(ReceiverStream::new(receiver)).await;
     let response = response.inspect_err(|error| {
-        tracing::warn!(snapshot_index, remote_peer_id, %error, "failed to send database snapshot");
-        backoff.record_failure(error.code());
+        log_failure(error);
+        rejections.record_failure(error.code());
     })?;
     transfer.succeed();
     Ok(wire::from_vote(response.into_inner().vote)?)

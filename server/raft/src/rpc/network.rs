@@ -28,7 +28,7 @@ use crate::leadership::Event;
 use crate::rpc::heartbeat::HeartbeatSender;
 use crate::rpc::known_entries::omit_known;
 use crate::shared_state::SharedState;
-use crate::snapshot::{self, RejectionBackoff, SnapshotCache, SnapshotData};
+use crate::snapshot::{self, Rejections, SnapshotCache, SnapshotData};
 use crate::timeouts::Timeouts;
 use crate::types::{PeerNode, TypeConfig};
 use crate::wire;
@@ -76,7 +76,7 @@ impl NetworkFactory {
             heartbeats: None,
             has_accepted_history: false,
             matched_end: 0,
-            snapshot_backoff: RejectionBackoff::default(),
+            snapshot_rejections: Rejections::default(),
         }
     }
 }
@@ -106,7 +106,7 @@ pub(crate) struct PeerNetwork {
     has_accepted_history: bool,
     /// The index after the last entry that the target has acknowledged. A network lasts for at most one term.
     matched_end: u64,
-    snapshot_backoff: RejectionBackoff,
+    snapshot_rejections: Rejections,
     links: PeerLinks,
     peers: Arc<Peers>,
     shared: Arc<SharedState>,
@@ -172,8 +172,16 @@ impl PeerNetwork {
         let snapshot_index = snapshot.meta.last_log_id.next_index();
         let (client, history) = (self.links.bulk.clone(), self.history.report());
         let cache = &self.snapshot_cache;
-        let backoff = &mut self.snapshot_backoff;
-        let sending = snapshot::send(client, self.target, vote, history, snapshot, cache, backoff);
+        let rejections = &mut self.snapshot_rejections;
+        let sending = snapshot::send(
+            client,
+            self.target,
+            vote,
+            history,
+            snapshot,
+            cache,
+            rejections,
+        );
         let vote = sending.await?;
         let durations = &self.shared.group_metrics.state_sending;
         durations.observe_duration(since.elapsed());
@@ -272,7 +280,7 @@ impl NetSnapshot<C> for PeerNetwork {
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         let sending = async {
             let sent = self.send_snapshot(vote, snapshot).await;
-            self.snapshot_backoff.wait().await;
+            self.snapshot_rejections.wait().await;
             sent.map_err(|error| Unreachable::new(&AnyError::error(error)))
         };
         tokio::select! {

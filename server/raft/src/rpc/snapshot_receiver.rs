@@ -177,7 +177,9 @@ impl SnapshotReceiver {
             *self.partial.lock() = Some(same);
             return Ok(());
         }
-        let staged = self.directory.stage().map_err(internal)?;
+        // This usually fails for lack of space, inodes, descriptors or threads. The code makes the leader back off.
+        let staged = self.directory.stage();
+        let staged = staged.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         if let Some(sizes) = self.store.changed_sizes() {
             staged.engine.set_memory_budget(sizes.engine_bytes);
         }

@@ -238,6 +238,12 @@ async fn a_follower_without_space_for_a_snapshot_prevents_no_purge() -> Result<(
     load.set_pause(snapshot::SLOW_WRITES);
     let lines = cluster.member(leader).process()?.lines();
     ensure!(!lines.iter().any(|line| line.contains(SENT)));
+    let is_rejection = |line: &&String| line.contains("failed to send database snapshot");
+    let rejections: Vec<_> = lines.iter().filter(is_rejection).collect();
+    ensure!(
+        matches!(rejections[..], [line] if line.contains("no space left")),
+        "{rejections:?}"
+    );
     disk.free_space()?;
     snapshot::wait_for_snapshot(cluster.member(2)).await?;
     finish_and_verify(load, &endpoints).await?;
