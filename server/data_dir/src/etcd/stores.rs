@@ -72,7 +72,11 @@ impl Stores {
         let data_dir = self.layout.data_dir.display();
         let import = self.import.display();
         match self.state() {
-            State::Empty => anyhow!("{data_dir} holds no data of etcd"),
+            // A directory without permissions looks empty, too.
+            State::Empty => match self.files.database().try_exists() {
+                Ok(_) => anyhow!("{data_dir} holds no data of etcd"),
+                Err(error) => anyhow!("cannot read {data_dir}: {error}"),
+            },
             State::Native | State::Started => anyhow!("{data_dir} already belongs to MetaStore"),
             State::Etcd => anyhow!(
                 "{data_dir} holds data of etcd, which MetaStore does not change: use the etcdutl of etcd"

@@ -59,6 +59,8 @@ async fn it_reports_version_flags_and_disk_space_and_changes_nothing() -> Result
     let unknown = ["--", &wal_flag, "--experimental-memory-mlock"];
     check(&data_dir, &unknown, 1, &["flags: FAILED"])?;
     check(&wal_dir, &["--", "--name=m1"], 1, &["version: FAILED"])?;
+    let file = data_dir.join("member/snap/db");
+    check(&file, &[], 1, &["cannot read", "Not a directory"])?;
     let after = [list(&data_dir)?, list(&wal_dir)?];
     ensure!(after == before, "{after:#?} instead of {before:#?}");
     member.resume()?;
