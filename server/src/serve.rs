@@ -219,7 +219,8 @@ fn serve_peers(
 ) -> JoinSet<()> {
     let mut router = peer_port::router(node);
     if has_imported {
-        router = router.merge(metastore_switch::started_routes());
+        let engine = node.store().engine().kind().name();
+        router = router.merge(metastore_switch::started_routes(engine));
     }
     if let Some(repairer) = repairer {
         router = router.merge(repairer.attach(node));

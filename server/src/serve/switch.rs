@@ -84,6 +84,9 @@ pub(super) async fn wait_for_majority(
         }
         Outcome::Removed => Ok(ControlFlow::Break(ExitReason::removed())),
         Outcome::Returned(found) => Err(found.into()),
+        Outcome::OtherEngine(found) => anyhow::bail!(
+            "{found}. Run `metastore import revert` on this member only, and start it with that engine; or start etcd on it again"
+        ),
         Outcome::PendingChange => anyhow::bail!(
             "etcd was stopped directly after a change of its members: start etcd on this member again, wait until it is \
              healthy, and stop it with SIGTERM"

@@ -22,6 +22,8 @@ pub enum Peer {
         members: Vec<Member>,
         switched: Vec<u64>,
     },
+    /// MetaStore, which has imported into a storage engine with this name, unlike this member.
+    OtherEngine(String),
 }
 
 /// The other members that have answered, by id.
@@ -38,6 +40,18 @@ pub enum Outcome {
     PendingChange,
     /// This member has started before, and has forgotten its votes and entries since.
     Returned(PartialReturn),
+    /// Another member has switched before this one, with another storage engine.
+    OtherEngine(EngineMismatch),
+}
+
+/// Members with different storage engines cannot exchange snapshots, so they would form a majority that never serves.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{member} has switched with --storage-engine={engine}, and all members need the same engine"
+)]
+pub struct EngineMismatch {
+    member: String,
+    engine: String,
 }
 
 /// A member has returned to the data of etcd, and another one has not. Raft would keep the writes of only one of them.
@@ -66,8 +80,19 @@ pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
         // Another member may have started between its own answer and that of the witness, which the next round shows.
         (found.returned_id == own.member_id).then_some(Outcome::Returned(found))
     } else {
-        has_majority(own, peers).then_some(Outcome::Start)
+        let can_start = has_majority(own, peers) && find_engine_mismatch(own, peers).is_none();
+        can_start.then_some(Outcome::Start)
     }
+}
+
+pub(crate) fn find_engine_mismatch(own: &WaitRecord, peers: &Peers) -> Option<EngineMismatch> {
+    peers.iter().find_map(|(id, peer)| match peer {
+        Peer::OtherEngine(engine) => Some(EngineMismatch {
+            member: own.name_of(*id),
+            engine: engine.clone(),
+        }),
+        _ => None,
+    })
 }
 
 /// Finds a member that runs etcd or waits, although a peer knows that it has started. This member comes first.
@@ -75,17 +100,13 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
     let others = peers.iter().filter_map(|(id, peer)| {
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(*id)
     });
-    // The witness may be a replacement, which answers at the URL of the member with this id.
-    let name = |id| {
-        let member = own.members.iter().find(|member| member.id == id);
-        member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
-    };
     std::iter::once(own.member_id).chain(others).find_map(|id| {
         let (&witness, _) = peers.iter().find(|(_, peer)| peer.knows_as_switched(id))?;
         Some(PartialReturn {
             returned_id: id,
-            returned: name(id),
-            witness: name(witness),
+            returned: own.name_of(id),
+            // The witness may be a replacement, which answers at the URL of the member with this id.
+            witness: own.name_of(witness),
         })
     })
 }
@@ -101,7 +122,7 @@ pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
         Some(peer @ Peer::Started { .. }) => has_started(peer),
         // It can only have joined if the majority has switched.
         Some(Peer::WithoutImport { .. }) => peers.values().any(has_started),
-        Some(Peer::Etcd { .. }) | None => **id == own.member_id,
+        Some(Peer::Etcd { .. } | Peer::OtherEngine(_)) | None => **id == own.member_id,
     };
     let is_majority =
         |voters: &BTreeSet<u64>| voters.iter().filter(runs_metastore).count() > voters.len() / 2;
@@ -169,8 +190,8 @@ impl Peer {
         match self {
             Self::Etcd { members } | Self::Started { members, .. } => members,
             Self::Waiting(record) => &record.members,
-            // Its members may be those of another cluster with the same ids.
-            Self::WithoutImport { .. } => &[],
+            // The members of one without an import may be those of another cluster with the same ids.
+            Self::WithoutImport { .. } | Self::OtherEngine(_) => &[],
         }
     }
 
@@ -180,7 +201,7 @@ impl Peer {
                 // A removed member causes no conflict, because the peer no longer works with it.
                 switched.contains(&id) && members.iter().any(|member| member.id == id)
             }
-            Self::Etcd { .. } | Self::Waiting(_) => false,
+            Self::Etcd { .. } | Self::Waiting(_) | Self::OtherEngine(_) => false,
         }
     }
 
@@ -265,6 +286,19 @@ mod tests {
             let after_removal = started(&[1, 3], &[2, 3]);
             assert_eq!(beside(after_removal), Some(Outcome::Start));
         }
+    }
+
+    #[test]
+    fn no_member_starts_beside_one_with_another_engine() {
+        let own = WaitRecord {
+            member_id: 1,
+            voters: (1..=3).collect(),
+            ..WaitRecord::default()
+        };
+        let mut peers = Peers::from([(2, Peer::Waiting(own.clone()))]);
+        assert_eq!(decide(&own, &peers), Some(Outcome::Start));
+        peers.insert(3, Peer::OtherEngine("memory".to_owned()));
+        assert_eq!(decide(&own, &peers), None);
     }
 
     #[test]

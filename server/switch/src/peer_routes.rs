@@ -15,14 +15,17 @@ use crate::state::WaitingMember;
 
 /// A waiting member responds with its record.
 pub(crate) const SWITCH_PATH: &str = "/metastore/switch";
+/// A member that has imported names its storage engine in this header of that response. Earlier versions do not.
+pub(crate) const ENGINE_HEADER: &str = "x-metastore-engine";
 /// A member that takes part in raft responds with the ids of those that it knows to have switched.
 pub(crate) const SWITCHED_MEMBERS_PATH: &str = "/metastore/switched-members";
 /// A member that has imported responds with "unavailable", and other members of MetaStore with "not found".
 pub(crate) const LEASES_PATH: &str = "/leases";
 
 /// Returns the routes of a member that has started with an import. "Gone" lets an earlier version create its fence, too.
-pub fn started_routes() -> Router {
-    former_leader_routes().route(SWITCH_PATH, get(async || StatusCode::GONE))
+pub fn started_routes(engine: &'static str) -> Router {
+    let gone = async move || (StatusCode::GONE, [(ENGINE_HEADER, engine)]);
+    former_leader_routes().route(SWITCH_PATH, get(gone))
 }
 
 /// Returns a route for every member that takes part in raft, because one without an import may have joined after a switch.
@@ -47,7 +50,9 @@ impl WaitingMember {
     pub fn peer_routes(self: &Arc<Self>) -> Router {
         let member = self.clone();
         let record = async move || {
-            serde_json::to_string(&member.record()).expect("plain structs always become JSON")
+            let record = serde_json::to_string(&member.record());
+            let record = record.expect("plain structs always become JSON");
+            ([(ENGINE_HEADER, member.options.engine)], record)
         };
         let member = self.clone();
         let hello = tower::service_fn(move |request| std::future::ready(member.hello(&request)));

@@ -10,15 +10,13 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use metastore_proto::peerpb::HelloRequest;
-use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_transport::dial::Dialer;
 use metastore_transport::url::Url;
-use tonic::transport::Endpoint;
 
 use crate::decision::{Peer, Peers};
-use crate::peer_routes::{LEASES_PATH, SWITCH_PATH, SWITCHED_MEMBERS_PATH};
+use crate::peer_routes::{ENGINE_HEADER, LEASES_PATH, SWITCH_PATH, SWITCHED_MEMBERS_PATH};
 use crate::record::{Member, WaitRecord};
+use crate::state::Options;
 
 /// Timeout for all requests to one URL. A member that imports its data accepts connections, but does not answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,26 +27,36 @@ const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
 
 type ProbeError = Box<dyn Error + Send + Sync>;
 
+/// What a peer port has reported.
+pub(crate) struct Report {
+    cluster_id: u64,
+    peer: Peer,
+    engine: Option<String>,
+}
+
 /// Probes all other members of a record at the same time.
-pub(crate) async fn probe_members(dialer: &Dialer, record: &WaitRecord) -> Peers {
+pub(crate) async fn probe_members(options: &Options, record: &WaitRecord) -> Peers {
     let members = record.members.iter();
     let others = members.filter(|member| member.id != record.member_id);
     let probes = others.map(|member| async move {
-        Some((member.id, probe(dialer, record.cluster_id, member).await?))
+        Some((member.id, probe(options, record.cluster_id, member).await?))
     });
     join_all(probes).await.into_iter().flatten().collect()
 }
 
 /// Returns what runs at the first URL of `member` that answers as a member of this cluster.
-pub(crate) async fn probe(dialer: &Dialer, cluster_id: u64, member: &Member) -> Option<Peer> {
+pub(crate) async fn probe(options: &Options, cluster_id: u64, member: &Member) -> Option<Peer> {
     for url in &member.peer_urls {
-        match probe_url(dialer, url).await {
-            Some((id, _)) if id != cluster_id => tracing::debug!(url, "another cluster answers"),
-            Some((_, Peer::Waiting(record))) if record.member_id != member.id => {
-                tracing::debug!(url, "another member answers");
-            }
-            Some((_, peer)) => return Some(peer),
-            None => {}
+        let Some(report) = probe_url(&options.peer_dialer, url).await else {
+            continue;
+        };
+        if report.cluster_id != cluster_id {
+            tracing::debug!(url, "another cluster answers");
+        } else if matches!(&report.peer, Peer::Waiting(record) if record.member_id != member.id) {
+            tracing::debug!(url, "another member answers");
+        } else {
+            let other_engine = report.engine.filter(|engine| engine != options.engine);
+            return Some(other_engine.map_or(report.peer, Peer::OtherEngine));
         }
     }
     None
@@ -65,9 +73,10 @@ pub async fn find_former_cluster<'f>(
     let others = founders.iter().filter(|founder| founder.id != member_id);
     let urls = others.flat_map(|founder| &founder.peer_urls);
     let probes = urls.map(|url| async move {
-        let (id, peer) = probe_url(dialer, url).await?;
-        peer.knows_as_etcd(own, id == cluster_id)
-            .then_some(url.as_str())
+        let report = probe_url(dialer, url).await?;
+        let is_same_cluster = report.cluster_id == cluster_id;
+        let is_known = report.peer.knows_as_etcd(own, is_same_cluster);
+        is_known.then_some(url.as_str())
     });
     join_all(probes).await.into_iter().flatten().next()
 }
@@ -75,30 +84,17 @@ pub async fn find_former_cluster<'f>(
 /// Returns one of these peer URLs at which etcd or a waiting member answers.
 pub async fn find_etcd_cluster<'u>(dialer: &Dialer, urls: &[&'u str]) -> Option<&'u str> {
     let probes = urls.iter().map(|&url| async move {
-        let (_, peer) = probe_url(dialer, url).await?;
+        let peer = probe_url(dialer, url).await?.peer;
         matches!(peer, Peer::Etcd { .. } | Peer::Waiting(_)).then_some(url)
     });
     join_all(probes).await.into_iter().flatten().next()
 }
 
-/// Returns the name of the storage engine at a URL; none unless MetaStore answers there.
-pub(crate) async fn probe_engine(dialer: Dialer, url: String) -> Option<String> {
-    let connector = tower::service_fn(move |_| {
-        let (dialer, url) = (dialer.clone(), url.clone());
-        async move { dialer.connect(&url).await.map(TokioIo::new) }
-    });
-    let channel = Endpoint::from_static("http://peer").connect_with_connector_lazy(connector);
-    let mut client = PeerClient::new(channel);
-    let response = tokio::time::timeout(PROBE_TIMEOUT, client.hello(HelloRequest::default())).await;
-    Some(response.ok()?.ok()?.into_inner().engine)
-}
-
-/// Returns the id of the cluster at a URL, and what runs there.
-pub(crate) async fn try_probe_url(dialer: &Dialer, url: &str) -> Result<(u64, Peer), ProbeError> {
+pub(crate) async fn try_probe_url(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
     tokio::time::timeout(PROBE_TIMEOUT, identify(dialer, url)).await?
 }
 
-async fn probe_url(dialer: &Dialer, url: &str) -> Option<(u64, Peer)> {
+async fn probe_url(dialer: &Dialer, url: &str) -> Option<Report> {
     try_probe_url(dialer, url)
         .await
         .inspect_err(|error| tracing::debug!(url, %error, "failed to probe a member"))
@@ -106,16 +102,22 @@ async fn probe_url(dialer: &Dialer, url: &str) -> Option<(u64, Peer)> {
 }
 
 /// All requests use one connection, so that one process answers them.
-async fn identify(dialer: &Dialer, url: &str) -> Result<(u64, Peer), ProbeError> {
+async fn identify(dialer: &Dialer, url: &str) -> Result<Report, ProbeError> {
     let host = Url::parse(url)?.authority().to_owned();
     let (sender, connection) = http1::handshake(TokioIo::new(dialer.connect(url).await?)).await?;
     // The connection ends with its sender.
     tokio::spawn(connection);
     let mut peer_port = PeerPort { sender, host };
     let switch = peer_port.get(SWITCH_PATH).await?;
+    let engine = switch.headers().get(ENGINE_HEADER);
+    let engine = engine.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned());
     if switch.status() == StatusCode::OK {
         let record: WaitRecord = serde_json::from_slice(switch.body())?;
-        return Ok((record.cluster_id, Peer::Waiting(record)));
+        return Ok(Report {
+            cluster_id: record.cluster_id,
+            peer: Peer::Waiting(record),
+            engine,
+        });
     }
     let list = peer_port.get("/members").await?;
     let reported_id = list.headers().get(CLUSTER_ID_HEADER);
@@ -129,7 +131,11 @@ async fn identify(dialer: &Dialer, url: &str) -> Result<(u64, Peer), ProbeError>
         StatusCode::NOT_FOUND => peer_port.identify_metastore(members).await?,
         status => return Err(format!("{ETCD_PATH} responds with {status}").into()),
     };
-    Ok((cluster_id, peer))
+    Ok(Report {
+        cluster_id,
+        peer,
+        engine,
+    })
 }
 
 struct PeerPort {

@@ -50,6 +50,12 @@ pub struct WaitRecord {
 }
 
 impl WaitRecord {
+    /// Returns the name of a member, or its id if the member is unknown.
+    pub(crate) fn name_of(&self, id: u64) -> String {
+        let member = self.members.iter().find(|member| member.id == id);
+        member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+    }
+
     /// Returns whether only other members have this name and one of these peer URLs. A member can share both with the
     /// one that it has replaced.
     pub fn is_other_member(&self, name: &str, is_peer_url: impl Fn(&str) -> bool) -> bool {

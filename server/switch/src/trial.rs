@@ -9,11 +9,11 @@ use metastore_transport::tls::verify_same_hosts;
 use metastore_transport::url::Url;
 
 use crate::decision::{
-    PartialReturn, Peer, Peers, find_partial_return, has_majority, members_of_etcd,
-    tolerated_faults, updated_record,
+    EngineMismatch, PartialReturn, find_engine_mismatch, find_partial_return, has_majority,
+    members_of_etcd, tolerated_faults, updated_record,
 };
 use crate::forward::check_anonymous_access;
-use crate::probe::{probe_engine, probe_members, try_probe_url};
+use crate::probe::{probe_members, try_probe_url};
 use crate::record::Member;
 use crate::state::{AnonymousAccess, WaitingMember};
 use crate::upstream::{NoRoute, Transport};
@@ -39,10 +39,7 @@ pub enum TrialOutcome {
     /// It would not start beside these members.
     Refuses(PartialReturn),
     /// A member that has switched uses another storage engine, so they could not form a cluster.
-    OtherEngine {
-        member: String,
-        engine: String,
-    },
+    OtherEngine(EngineMismatch),
 }
 
 /// Why the member would not serve its clients during the wait.
@@ -72,13 +69,13 @@ impl WaitingMember {
         expected: Option<&ExpectedCertificate>,
     ) -> Result<TrialOutcome, TrialError> {
         let dialer = &self.options.peer_dialer;
-        let peers = probe_members(dialer, &self.record()).await;
+        let peers = probe_members(&self.options, &self.record()).await;
         let record = updated_record(&self.record(), &peers);
         if let Some(found) = find_partial_return(&record, &peers) {
             return Ok(TrialOutcome::Refuses(found));
         }
-        if let Some(outcome) = self.find_other_engine(&record.members, &peers).await {
-            return Ok(outcome);
+        if let Some(found) = find_engine_mismatch(&record, &peers) {
+            return Ok(TrialOutcome::OtherEngine(found));
         }
         if has_majority(&record, &peers) {
             return Ok(TrialOutcome::Starts);
@@ -104,25 +101,6 @@ impl WaitingMember {
         self.update_view(record, peers, self.channel(Transport::OwnTls))
             .await;
         self.try_ports(expected).await
-    }
-
-    async fn find_other_engine(&self, members: &[Member], peers: &Peers) -> Option<TrialOutcome> {
-        let has_switched = |member: &&Member| {
-            matches!(
-                peers.get(&member.id),
-                Some(Peer::Waiting(_) | Peer::Started { .. })
-            )
-        };
-        for member in members.iter().filter(has_switched) {
-            for url in &member.peer_urls {
-                let engine = probe_engine(self.options.peer_dialer.clone(), url.clone()).await;
-                if let Some(engine) = engine.filter(|engine| engine != self.options.engine) {
-                    let member = member.name.clone();
-                    return Some(TrialOutcome::OtherEngine { member, engine });
-                }
-            }
-        }
-        None
     }
 
     async fn try_ports(

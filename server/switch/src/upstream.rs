@@ -143,7 +143,7 @@ impl WaitingMember {
                 }
             };
             // MetaStore may have replaced etcd since the last probe. If etcd answers now, the connection is its own, or dead.
-            let peer = probe(&self.options.peer_dialer, cluster_id, &member).await;
+            let peer = probe(&self.options, cluster_id, &member).await;
             if matches!(peer, Some(Peer::Etcd { .. })) {
                 return Ok(stream);
             }

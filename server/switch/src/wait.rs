@@ -7,8 +7,8 @@ use metastore_transport::url::Url;
 use tonic::transport::Channel;
 
 use crate::decision::{
-    Outcome, PartialReturn, Peer, Peers, decide, find_partial_return, members_of_etcd,
-    tolerated_faults, updated_record,
+    EngineMismatch, Outcome, PartialReturn, Peer, Peers, decide, find_engine_mismatch,
+    find_partial_return, members_of_etcd, tolerated_faults, updated_record,
 };
 use crate::forward::check_anonymous_access;
 use crate::probe::probe_members;
@@ -35,6 +35,7 @@ struct Summary {
     can_forward: bool,
     routes: Result<(), NoRoute>,
     partial_return: Option<PartialReturn>,
+    engine_mismatch: Option<EngineMismatch>,
     tolerated_faults: Option<usize>,
     /// Whether there are ports with TLS whose connections pass unchanged.
     tls_passthrough: bool,
@@ -58,7 +59,13 @@ impl WaitingMember {
         let mut logged = None;
         loop {
             let previous = self.record();
-            let peers = probe_members(&self.options.peer_dialer, &previous).await;
+            let peers = probe_members(&self.options, &previous).await;
+            // The member that comes later exits in its first round, and the others go on waiting.
+            if logged.is_none()
+                && let Some(found) = find_engine_mismatch(&previous, &peers)
+            {
+                return Ok(Outcome::OtherEngine(found));
+            }
             let record = updated_record(&previous, &peers);
             if record != previous {
                 observer.save(&record)?;
@@ -105,6 +112,7 @@ impl Summary {
             can_forward: view.can_forward(),
             routes: view.check_routes(ports),
             partial_return: find_partial_return(&view.record, &view.peers),
+            engine_mismatch: find_engine_mismatch(&view.record, &view.peers),
             tolerated_faults: tolerated_faults(&view.peers),
             tls_passthrough: has_tls && view.access != AnonymousAccess::Allowed,
             etcd: Vec::new(),
@@ -154,6 +162,9 @@ impl Summary {
             tracing::warn!(%error, "a client port is not served; the member is not ready");
         }
         if let Some(error) = &self.partial_return {
+            tracing::warn!(%error, "the member waits even if a majority runs MetaStore");
+        }
+        if let Some(error) = &self.engine_mismatch {
             tracing::warn!(%error, "the member waits even if a majority runs MetaStore");
         }
     }

@@ -138,9 +138,9 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
     let outcome = outcome.map_err(advise)?;
     let text = match outcome {
         TrialOutcome::Refuses(found) => return Err(found.into()),
-        TrialOutcome::OtherEngine { member, engine } => anyhow::bail!(
-            "{member} has switched with --storage-engine={engine}, and all members need the same engine. Use it for this member, \
-             too, and check again with all flags after `--`; or return {member} to etcd if it still waits"
+        TrialOutcome::OtherEngine(found) => anyhow::bail!(
+            "{found}. Use it for this member, too, and check again with all flags after `--`; or return that member to etcd if it \
+             still waits"
         ),
         TrialOutcome::Starts => "the member will serve them itself, as part of a majority",
         TrialOutcome::Forwards => "the member can forward them to etcd",

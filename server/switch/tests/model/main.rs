@@ -164,6 +164,7 @@ impl Group {
                 self.return_to_etcd(id);
             }
             Some(Outcome::Returned(_)) => unreachable!("no node reports switched members"),
+            Some(Outcome::OtherEngine(_)) => unreachable!("all nodes have one engine"),
             None => {}
         }
     }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::faults::expect_failed_start;
 use metastore_harness::requests::{RangeExt, get};
-use metastore_harness::{Clients, Member, Metrics, begin_post, first_lines, post};
+use metastore_harness::{Clients, Engine, Member, Metrics, Target, begin_post, first_lines, post};
 use metastore_proto::etcdserverpb::{AlarmRequest, DefragmentRequest, MemberListRequest};
 
 use super::{
@@ -168,6 +168,25 @@ async fn it_shows_its_own_index_and_is_forced_to_be_a_cluster_only_after_revert(
     import("revert", member)?;
     member.start().await?;
     write(&url, "key", "alone").await
+}
+
+#[tokio::test]
+async fn a_member_with_another_engine_exits_without_ending_the_wait() -> Result<()> {
+    let mut cluster = start_etcd_cluster().await?;
+    let url = cluster.members()[0].client_url().to_owned();
+    switch_and_forward(cluster.member(0)).await?;
+    // The second member meets one that waits, and the third two that have started.
+    for index in [1, 2] {
+        let member = cluster.member(index);
+        member.stop().await?;
+        member.set_target(Target::MetaStore(Engine::Memory));
+        expect_failed_start(member, 1, "has switched with --storage-engine=rocksdb").await?;
+        ensure!(!member.data_dir().join("proxy").exists(), "it has started");
+        import("revert", member)?;
+        switch_and_start(member).await?;
+        write(&url, "key", "value").await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]
