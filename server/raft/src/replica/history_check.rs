@@ -211,13 +211,24 @@ impl Replica {
         self.history.fail_permanently(reason, Some(lost.index))
     }
 
-    /// Checks the entries that a leader of an earlier version names, which sends no report.
-    pub(crate) fn check_entries(&self, request: &AppendEntriesRequest<TypeConfig>) -> Checked {
+    /// Checks the entries that a leader names. An earlier version sends no report, and the report of an upgraded leader
+    /// does not cover the entries that such a version has applied.
+    pub(crate) fn check_entries(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        has_report: bool,
+    ) -> Checked {
         let mut ids = request
             .prev_log_id
             .into_iter()
             .chain(request.entries.iter().map(|entry| entry.log_id));
-        let other = ids.find(|id| self.log.has_committed_other(*id));
+        let other = if has_report {
+            // This runs for each append, so it only looks for a later term at a committed index, and not into the log.
+            let committed = self.log.committed();
+            ids.find(|id| committed.is_some_and(|own| id.index <= own.index && *id > own))
+        } else {
+            ids.find(|id| self.log.has_committed_other(*id))
+        };
         let Some(other) = other.filter(|_| Some(request.vote) >= self.log.vote()) else {
             return Ok(());
         };

@@ -102,9 +102,9 @@ impl PeerRequestHandler {
             replica
                 .check_leader(request.vote, evidence)
                 .map_err(unavailable)?;
-            if !has_report {
-                replica.check_entries(&request).map_err(unavailable)?;
-            }
+            replica
+                .check_entries(&request, has_report)
+                .map_err(unavailable)?;
             if is_heartbeat && !is_question {
                 replica.check_acknowledged(&request).map_err(unavailable)?;
                 replica.shared.record(Event::QuorumReported {

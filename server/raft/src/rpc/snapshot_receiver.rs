@@ -177,7 +177,7 @@ impl SnapshotReceiver {
             *self.partial.lock() = Some(same);
             return Ok(());
         }
-        // This usually fails for lack of space, inodes, descriptors or threads. The code makes the leader back off.
+        // This usually fails for lack of space, inodes, descriptors or threads. After this status, the leader backs off.
         let staged = self.directory.stage();
         let staged = staged.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         if let Some(sizes) = self.store.changed_sizes() {
