@@ -95,6 +95,8 @@ pub(crate) struct Disk {
     is_unused: bool,
     /// Whether the previous release has run on it since the tested binary last served from it.
     is_from_previous: bool,
+    /// Whether an etcd that knew nothing of the data has run on it. No repair moves its files, which may have writes.
+    has_files_of_stranger: bool,
 }
 
 /// Whether etcd refuses the directory.

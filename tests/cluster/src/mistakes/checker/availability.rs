@@ -66,6 +66,7 @@ impl Checker {
         disk.is_suspect
             // The others do not call a member that has never been ready.
             && !disk.is_unused
+            && !disk.has_files_of_stranger
             && self.can_replace(node)
             && (0..self.setup.size).all(|other| other == node || can_help(other))
             && !disk.has(Mark::Foreign)

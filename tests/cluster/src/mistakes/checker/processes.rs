@@ -48,6 +48,7 @@ impl Checker {
             self.disks[node].writes_of_etcd.get_or_insert_default();
         }
         self.disks[node].is_suspect |= self.is_stranger(node);
+        self.disks[node].has_files_of_stranger |= self.is_stranger(node);
         self.disks[node].is_from_previous |= binary == Binary::Previous;
 
         let mut switched = self.running_nodes();
