@@ -34,6 +34,19 @@ fn serves_the_right_data_or_none() -> Result<()> {
     mistakes::run(&SEEDS.map(|(seed, _)| seed), SEEDS.len(), false)
 }
 
+/// The previous release helps a rolled-back member to a second history. After its upgrade, its report has a gap where
+/// the histories fork. The outcome depends on timing, so the sequence runs four times.
+#[test]
+#[ignore = "needs the previous release"]
+fn soak_a_diverged_member_refuses_an_upgraded_leader() -> Result<()> {
+    const SEED: u64 = 1_248_836_917;
+    ensure!(
+        mistakes::motifs(SEED) == [Motif::LossBesideLaggingMember; 2],
+        "seed {SEED} has other motifs now: select one that fails without `check_entries`"
+    );
+    mistakes::run(&[SEED; 4], 4, false)
+}
+
 #[test]
 #[ignore = "takes minutes, and needs the previous release"]
 fn soak_serves_the_right_data_or_none() -> Result<()> {
