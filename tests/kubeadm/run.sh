@@ -33,7 +33,7 @@ main() {
 step_build() {
   local release
   for release in "$FROM" "$TO"; do [ -d "$release" ] || build_release "$release" >/dev/null; done
-  pack_metastore "${METASTORE_BIN:-$(make --silent --directory="$root" build)}"
+  pack_metastore "${METASTORE_BIN:-$(make --silent --no-print-directory --directory="$root" build)}"
 }
 
 step_create() {
