@@ -5,7 +5,7 @@ set -euo pipefail
 # These tests take longer to optimise than to run. cargo has only one level for a library and its tests.
 if [[ " $* " == *" --test "* ]]; then
   case "${CARGO_PKG_NAME#metastore-}/$CARGO_CRATE_NAME" in
-    api/* | data-dir/* | node/* | peer/* | plan/scenarios | proto/* | raft/* | simulation/* | transport/*) set -- "$@" -C opt-level=0 ;;
+    api/* | change-archive/* | data-dir/* | migration/* | node/* | peer/* | plan/scenarios | proto/* | raft/* | simulation/* | transport/*) set -- "$@" -C opt-level=0 ;;
   esac
 fi
 exec clippy-driver "$@"

@@ -28,7 +28,7 @@ static DECODERS: &[Decoder] = &[
     metastore_archive::fuzzing::BACKUP,
     metastore_archive::fuzzing::DESCRIPTION,
     metastore_bbolt::fuzzing::DATABASE,
-    metastore_data_dir::change_archive::fuzzing::ARCHIVE,
+    metastore_change_archive::fuzzing::ARCHIVE,
     metastore_data_dir::fuzzing::MEMBER,
     metastore_engine::fuzzing::MEMORY,
     metastore_etcd_wal::fuzzing::LOG,

@@ -48,7 +48,10 @@ forbid metastore-node metastore-api
 forbid metastore-proxy metastore metastore-engine metastore-raft metastore-node metastore-api openraft
 forbid metastore-switch metastore-engine metastore-raft openraft
 for crate in metastore-backup metastore-repair; do forbid "$crate" metastore metastore-api clap; done
-forbid metastore-data-dir metastore metastore-node metastore-api clap
+for crate in metastore-data-dir metastore-migration metastore-change-archive; do
+  forbid "$crate" metastore metastore-node metastore-api clap
+done
+forbid metastore-data-dir metastore-migration metastore-change-archive
 forbid metastore-concurrency metastore metastore-api metastore-node metastore-proto
 workspace=operator
 for crate in metastore-crd metastore-plan; do forbid "$crate" tokio tonic kube-client; done

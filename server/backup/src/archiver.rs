@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use metastore_data_dir::change_archive::{ArchiveDirectory, ArchiveProgress, archive_changes};
+use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, archive_changes};
 use metastore_node::Node;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};

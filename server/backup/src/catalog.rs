@@ -4,10 +4,10 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use metastore_data_dir::BACKUPS_MARKER;
-use metastore_data_dir::change_archive::{
+use metastore_change_archive::{
     ArchiveDirectory, ArchiveReader, Coverage, RecoveryTarget, format_time, read_coverage,
 };
+use metastore_data_dir::BACKUPS_MARKER;
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
 pub use crate::layout::Backup;

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
-use metastore_data_dir::change_archive::{ArchiveDirectory, disk_bytes};
+use metastore_change_archive::{ArchiveDirectory, disk_bytes};
 use metastore_data_dir::{BACKUPS_MARKER, Location};
 use metastore_engine::sync_parent;
 

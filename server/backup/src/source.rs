@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use metastore_data_dir::change_archive::{ChangeSource, ChangeWatch};
+use metastore_change_archive::{ChangeSource, ChangeWatch};
 use metastore_node::Node;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchCreateRequest, WatchResponse};
 use metastore_state_machine::Lease;

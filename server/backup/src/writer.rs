@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use metastore_change_archive::unix_time;
 use metastore_data_dir::Location;
-use metastore_data_dir::change_archive::unix_time;
 use metastore_engine::sync_parent;
 use metastore_node::Node;
 use metastore_snapshot::{Integrity, SnapshotFile, read_auth};

@@ -106,7 +106,8 @@ pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> a
     Ok(engine.write(&batch)?)
 }
 
-pub(crate) fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
+/// Returns the state of an engine that no store has opened.
+pub fn state_of(engine: &Arc<dyn Engine>) -> anyhow::Result<Snapshot> {
     let mut state = Snapshot::of(engine.snapshot()?)?;
     state.applied = None;
     Ok(state)
@@ -144,7 +145,7 @@ fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
 }
 
 /// Returns an error if the file system of a directory has fewer free bytes.
-pub(crate) fn check_free_space(directory: &Path, bytes: u64) -> anyhow::Result<()> {
+pub fn check_free_space(directory: &Path, bytes: u64) -> anyhow::Result<()> {
     let free = free_bytes(directory).context("free space")?;
     if free < bytes {
         bail!(

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use metastore_data_dir::change_archive::{self, ArchiveDirectory, ArchiveProgress, HistoryLost};
-use metastore_data_dir::migrate::SourceCluster;
+use metastore_change_archive::{ArchiveDirectory, ArchiveProgress, HistoryLost};
+use metastore_migration::SourceCluster;
 
 use super::cluster::ClusterArgs;
 use super::print;
@@ -73,7 +73,7 @@ fn archive_changes(arguments: &Arguments) -> anyhow::Result<()> {
         progress.signal_count() == 0
     };
     let interval = Duration::from_secs(arguments.every);
-    runtime.block_on(change_archive::archive_changes(
+    runtime.block_on(metastore_change_archive::archive_changes(
         &mut source,
         &archive,
         arguments.after,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::ensure;
 use metastore_backup::catalog::{Backup, Catalog, Verified};
-use metastore_data_dir::change_archive::{RecoveryTarget, format_time};
+use metastore_change_archive::{RecoveryTarget, format_time};
 use metastore_data_dir::snapshot::save_built;
 use metastore_engine::Kind;
 use metastore_snapshot::{Integrity, RevisionBump};

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
-use metastore_data_dir::migrate::{self, MigrationControl, SourceCluster, Stage};
 use metastore_data_dir::{build_data_dir, snapshot};
+use metastore_migration::{MigrationControl, SourceCluster, Stage};
 use serde_json::json;
 
 use super::auth_override::AuthOverrideArgs;
@@ -81,7 +81,8 @@ fn migrate(arguments: &Arguments) -> anyhow::Result<()> {
     let identity = config.identity_in_new_cluster()?;
     let (revision, hash) =
         build_data_dir(&config.data.location, &identity, 0, |engine, scratch| {
-            let migrated = migrate::migrate(&runtime, &mut source, scratch, engine, &mut observe)?;
+            let migrated =
+                metastore_migration::migrate(&runtime, &mut source, scratch, engine, &mut observe)?;
             arguments.auth_override.apply(migrated.users, &**engine)?;
             if let Some(path) = &arguments.save {
                 snapshot::save(engine, path).with_context(|| format!("save {}", path.display()))?;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
-use metastore_data_dir::change_archive::{
-    ArchiveReader, ReachedTime, RecoveryTarget, Replayed, format_time, parse_time, unix_millis,
+use metastore_change_archive::{
+    ArchiveReader, ReachedTime, RecoveryTarget, Replayed, RestoreStage, Restored, format_time,
+    parse_time, restore, unix_millis,
 };
-use metastore_data_dir::snapshot::{RestoreStage, Restored, restore};
 use metastore_engine::Engine;
 use metastore_snapshot::{Integrity, RevisionBump, SnapshotFile};
 

@@ -7,8 +7,7 @@ use std::process::ExitCode;
 
 use clap::{ArgAction, Args, Parser, Subcommand};
 use metastore_backup::catalog::is_backup_directory;
-use metastore_data_dir::change_archive::RecoveryTarget;
-use metastore_data_dir::snapshot::Restored;
+use metastore_change_archive::{RecoveryTarget, Restored};
 use metastore_data_dir::{SavedMember, build_data_dir, save_member};
 use metastore_raft::AtGap;
 use metastore_snapshot::{Integrity, RevisionBump, Status, read_auth};

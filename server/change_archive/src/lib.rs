@@ -17,6 +17,7 @@ mod history;
 mod pieces;
 mod recorder;
 mod replay;
+mod restore;
 mod source;
 mod timeline;
 mod timestamp;
@@ -25,7 +26,7 @@ pub use archiver::{ArchiveProgress, HistoryLost, ProgressCallback, archive_chang
 pub use coverage::{Coverage, Window, read_coverage};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
 pub use replay::{RecoveryTarget, Replayed};
-pub(crate) use replay::{compact_replayed, replay};
+pub use restore::{RestoreStage, Restored, restore};
 pub use source::{ChangeSource, ChangeWatch};
 pub use timeline::ReachedTime;
 pub use timestamp::{format_time, parse_time, unix_millis, unix_time};

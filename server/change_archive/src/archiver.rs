@@ -14,10 +14,10 @@ use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::files::{ArchiveDirectory, ArchiveEnd};
-use super::recorder::{Probe, Recorder};
-use super::source::{ChangeSource, ChangeWatch};
-use super::timestamp::unix_millis;
+use crate::files::{ArchiveDirectory, ArchiveEnd};
+use crate::recorder::{Probe, Recorder};
+use crate::source::{ChangeSource, ChangeWatch};
+use crate::timestamp::unix_millis;
 
 /// Interval between two checks of whether the archiver should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,8 +6,8 @@
 use anyhow::{bail, ensure};
 use metastore_proto::changespb::Piece;
 
-use super::pieces::{events, is_legacy, revision};
-use super::timestamp::format_time;
+use crate::pieces::{events, is_legacy, revision};
+use crate::timestamp::format_time;
 
 /// Earlier versions mark no change as late, but write a file a minute after the last one, plus up to `--every`.
 const MAX_LEGACY_SILENCE_MS: i64 = 130_000;
@@ -24,7 +24,7 @@ pub enum ReachedTime {
 }
 
 #[derive(Default)]
-pub(super) struct Timeline {
+pub(crate) struct Timeline {
     snapshot: i64,
     /// The newest revision so far, which may be older than the snapshot.
     revision: i64,
@@ -39,19 +39,19 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    pub(super) fn after(snapshot: i64) -> Self {
+    pub(crate) fn after(snapshot: i64) -> Self {
         Self {
             snapshot,
             ..Self::default()
         }
     }
 
-    pub(super) fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         self.revision
     }
 
     /// Records what a piece says about the time before its changes.
-    pub(super) fn begin_piece(&mut self, piece: &Piece) {
+    pub(crate) fn begin_piece(&mut self, piece: &Piece) {
         let (previous, current_ms) = if !is_legacy(piece) {
             (piece.previous_revision, piece.current_ms)
         } else if piece.changes.is_some() || piece.hash.is_some() {
@@ -70,7 +70,7 @@ impl Timeline {
     }
 
     /// Records the changes of a piece up to the revision `end`.
-    pub(super) fn add_changes(&mut self, piece: &Piece, end: i64) {
+    pub(crate) fn add_changes(&mut self, piece: &Piece, end: i64) {
         let last = events(piece).last().map_or(0, revision).min(end);
         let is_timely = last > self.revision && !self.is_late(piece);
         self.advance(last, piece.heard_ms);
@@ -93,23 +93,23 @@ impl Timeline {
     }
 
     /// Returns the first and the last time that are not in a gap; none before the revision of the snapshot.
-    pub(super) fn bounds(&self) -> Option<(i64, i64)> {
+    pub(crate) fn bounds(&self) -> Option<(i64, i64)> {
         Some((self.start_ms?, self.covered_ms))
     }
 
-    pub(super) fn is_late(&self, piece: &Piece) -> bool {
+    pub(crate) fn is_late(&self, piece: &Piece) -> bool {
         let previous_ms = self.covered_ms.max(self.received_ms);
         let silence_ms = piece.heard_ms.saturating_sub(previous_ms);
         piece.is_late || is_legacy(piece) && previous_ms > 0 && silence_ms > MAX_LEGACY_SILENCE_MS
     }
 
     /// Returns whether all further changes are known to be from after this time.
-    pub(super) fn is_past(&self, time_ms: i64) -> bool {
+    pub(crate) fn is_past(&self, time_ms: i64) -> bool {
         self.revision >= self.snapshot && self.covered_ms > time_ms
     }
 
     /// Checks that the state so far is the one at a time. `next` has the next changes, which were received after it.
-    pub(super) fn check_time(&self, time_ms: i64, next: Option<&Piece>) -> anyhow::Result<()> {
+    pub(crate) fn check_time(&self, time_ms: i64, next: Option<&Piece>) -> anyhow::Result<()> {
         let mut revisions = next.into_iter().flat_map(events).map(revision);
         let is_in_snapshot = |next| next > self.revision && next <= self.snapshot;
         ensure!(!revisions.any(is_in_snapshot), SNAPSHOT_TOO_NEW);
@@ -142,7 +142,7 @@ impl Timeline {
         }
     }
 
-    pub(super) fn reached_time(&self) -> ReachedTime {
+    pub(crate) fn reached_time(&self) -> ReachedTime {
         match (self.start_ms, self.current_ms) {
             (None, _) => ReachedTime::Unknown,
             (Some(_), Some(time_ms)) => ReachedTime::At(time_ms),

@@ -8,8 +8,8 @@ use metastore_proto::changespb::Piece;
 use metastore_proto::etcdserverpb::{LeaseGrantRequest, WatchResponse};
 use metastore_proto::mvccpb::{Event, KeyValue, event::EventType};
 
-use super::pieces::{PieceReader, encode_file, encode_legacy_file, events};
-use super::{RecoveryTarget, replay};
+use crate::pieces::{PieceReader, encode_file, encode_legacy_file, events};
+use crate::replay::{RecoveryTarget, replay};
 
 /// Applies the changes in a file to an empty engine.
 pub const ARCHIVE: Decoder = Decoder {

@@ -23,8 +23,8 @@ use metastore_state_machine::exported_state::{AuthState, clear_leases, put_lease
 use tokio::runtime::Runtime;
 use tonic::{Code, Status};
 
-use crate::builder::check_free_space;
-pub(crate) use changes::{WatchedChanges, record_of};
+pub use changes::{WatchedChanges, record_of};
+use metastore_data_dir::check_free_space;
 pub use source::SourceCluster;
 
 /// Interval between two checks of whether to stop, while no change arrives.
@@ -334,7 +334,7 @@ fn retry_next_member(
 }
 
 /// Compacts at the same revision as the source, and compares the hashes.
-pub(crate) fn compare_hashes(
+pub fn compare_hashes(
     engine: &Arc<dyn Engine>,
     source_hash: &HashKvResponse,
 ) -> anyhow::Result<()> {

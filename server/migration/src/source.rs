@@ -76,7 +76,7 @@ impl SourceCluster {
     }
 
     /// Returns the newest revision with a linearizable read.
-    pub(crate) async fn revision(&self) -> anyhow::Result<i64> {
+    pub async fn revision(&self) -> anyhow::Result<i64> {
         self.read_at(0).await
     }
 
@@ -99,7 +99,7 @@ impl SourceCluster {
     }
 
     /// Returns the compact revision, which was `compacted` or 0 before, and the newest revision.
-    pub(crate) async fn revision_range(&self, compacted: i64) -> anyhow::Result<(i64, i64)> {
+    pub async fn revision_range(&self, compacted: i64) -> anyhow::Result<(i64, i64)> {
         let oldest = compacted.max(1);
         match self.read_at(oldest).await {
             Err(error) if error.downcast_ref().map(Status::code) == Some(Code::OutOfRange) => {}
@@ -123,7 +123,7 @@ impl SourceCluster {
     }
 
     /// Returns the hash of everything up to a revision; with 0, up to the member's newest.
-    pub(crate) async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
+    pub async fn hash_kv(&self, revision: i64) -> anyhow::Result<HashKvResponse> {
         let token = self.remote.authenticate().await?;
         let request = self
             .remote
@@ -175,7 +175,7 @@ impl SourceCluster {
     }
 
     /// Watches all changes from a revision on.
-    pub(crate) async fn watch(&self, revision: i64) -> anyhow::Result<Streaming<WatchResponse>> {
+    pub async fn watch(&self, revision: i64) -> anyhow::Result<Streaming<WatchResponse>> {
         let create = WatchCreateRequest {
             key: ALL_KEYS.into(),
             range_end: ALL_KEYS.into(),
@@ -205,7 +205,7 @@ impl SourceCluster {
     }
 
     /// Returns those of the given leases that exist, with their granted TTL, in any order.
-    pub(crate) async fn existing_leases(
+    pub async fn existing_leases(
         &self,
         ids: impl Iterator<Item = i64> + Clone,
     ) -> anyhow::Result<Vec<Lease>> {

@@ -10,7 +10,7 @@ use metastore_proto::etcdserverpb::WatchResponse;
 use metastore_proto::mvccpb::{Event, event::EventType};
 
 /// The changes that have been received.
-pub(crate) struct WatchedChanges {
+pub struct WatchedChanges {
     /// All changes up to this revision.
     complete_through: i64,
     /// The position of the next change, if it belongs to the same transaction.
@@ -18,7 +18,7 @@ pub(crate) struct WatchedChanges {
 }
 
 impl WatchedChanges {
-    pub(crate) fn after(revision: i64) -> Self {
+    pub fn after(revision: i64) -> Self {
         Self {
             complete_through: revision,
             next: Revision::start_of(revision + 1),
@@ -26,17 +26,17 @@ impl WatchedChanges {
     }
 
     /// Returns the newest revision of which all changes have been received.
-    pub(crate) fn complete_through(&self) -> i64 {
+    pub fn complete_through(&self) -> i64 {
         self.complete_through
     }
 
     /// Records that a later revision has been received, so that everything up to `revision` is complete.
-    pub(crate) fn mark_complete_through(&mut self, revision: i64) {
+    pub fn mark_complete_through(&mut self, revision: i64) {
         self.complete_through = revision;
     }
 
     /// Records that the watch has ended. The next one starts after [`Self::complete_through`].
-    pub(crate) fn watch_restarted(&mut self) {
+    pub fn watch_restarted(&mut self) {
         self.next = Revision::start_of(self.complete_through + 1);
     }
 
@@ -44,7 +44,7 @@ impl WatchedChanges {
     ///
     /// # Errors
     /// The source has cancelled the watch permanently.
-    pub(crate) fn apply_response(
+    pub fn apply_response(
         &mut self,
         response: &WatchResponse,
         batch: &mut Batch,
@@ -82,7 +82,7 @@ impl WatchedChanges {
 }
 
 /// Returns the record that a store has for a change.
-pub(crate) fn record_of(event: &Event) -> anyhow::Result<KeyValue<'_>> {
+pub fn record_of(event: &Event) -> anyhow::Result<KeyValue<'_>> {
     let kv = event.kv.as_ref().context("an event without a key")?;
     let mut stored = KeyValue {
         key: &kv.key,

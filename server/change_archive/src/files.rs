@@ -13,7 +13,7 @@ use metastore_engine::sync_parent;
 use metastore_proto::changespb::Piece;
 use metastore_proto::mvccpb::Event;
 
-use super::pieces::{PieceReader, TRUNCATED, encode_file, events, revision};
+use crate::pieces::{PieceReader, TRUNCATED, encode_file, events, revision};
 
 const COMPLETE_SUFFIX: &str = ".changes";
 const PARTIAL_EXTENSION: &str = "part";
@@ -22,10 +22,10 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The name of a file. Names sort in the order of the changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FileName {
+pub(crate) struct FileName {
     /// The archive is complete up to this revision.
-    pub(super) revision: i64,
-    pub(super) written_ms: i64,
+    pub(crate) revision: i64,
+    pub(crate) written_ms: i64,
 }
 
 impl FileName {
@@ -42,10 +42,10 @@ impl FileName {
 
 /// The end of the archived changes.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct ArchiveEnd {
-    pub(super) file: FileName,
+pub(crate) struct ArchiveEnd {
+    pub(crate) file: FileName,
     /// The last change, if it is known. It identifies the cluster's history.
-    pub(super) newest: Option<Event>,
+    pub(crate) newest: Option<Event>,
 }
 
 /// A directory to which files of changes are added. Only their owner can read them.
@@ -99,7 +99,7 @@ impl ArchiveDirectory {
     }
 
     /// Returns the end of the archived changes; `None` if there are none.
-    pub(super) fn archive_end(&self) -> anyhow::Result<Option<ArchiveEnd>> {
+    pub(crate) fn archive_end(&self) -> anyhow::Result<Option<ArchiveEnd>> {
         let directory = self.path();
         let mut files = list(&directory).with_context(|| directory.display().to_string())?;
         let Some((Some(file), path)) = files.pop() else {
@@ -120,7 +120,7 @@ impl ArchiveDirectory {
     }
 
     /// Adds a file, atomically.
-    pub(super) fn write_file(&self, name: FileName, pieces: Vec<Piece>) -> anyhow::Result<()> {
+    pub(crate) fn write_file(&self, name: FileName, pieces: Vec<Piece>) -> anyhow::Result<()> {
         let name = format!(
             "{:020}-{:013}{COMPLETE_SUFFIX}",
             name.revision, name.written_ms

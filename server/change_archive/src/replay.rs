@@ -16,11 +16,11 @@ use metastore_state_machine::exported_state::{
     ClusterState, delete_alarm, for_each_lease, put_lease,
 };
 
-use super::history::HistoryCheck;
-use super::pieces::{events, is_legacy, next_revision, revision};
-use super::timeline::{ReachedTime, Timeline};
-use crate::builder::state_of;
-use crate::migrate::WatchedChanges;
+use crate::history::HistoryCheck;
+use crate::pieces::{events, is_legacy, next_revision, revision};
+use crate::timeline::{ReachedTime, Timeline};
+use metastore_data_dir::state_of;
+use metastore_migration::WatchedChanges;
 
 const BATCH_BYTES: usize = 1 << 20;
 /// Interval between two checks of whether a compaction should be cancelled.

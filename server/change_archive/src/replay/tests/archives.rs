@@ -8,9 +8,9 @@ use flate2::{Compression, write::GzEncoder};
 
 use super::RecoveryTarget::{End, Revision, Time};
 use super::*;
-use crate::change_archive::files::{ArchiveEnd, FileName};
-use crate::change_archive::recorder::{Probe, Recorder};
-use crate::change_archive::{ArchiveDirectory, ArchiveReader, Coverage, read_coverage};
+use crate::files::{ArchiveEnd, FileName};
+use crate::recorder::{Probe, Recorder};
+use crate::{ArchiveDirectory, ArchiveReader, Coverage, read_coverage};
 
 /// The revision after which each archive begins, at second 100.
 const START: i64 = 5;

@@ -13,13 +13,13 @@ use metastore_mvcc::{KeyValue, Revision};
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::{Event, event::EventType};
 
-use super::pieces::revision;
-use crate::migrate::{compare_hashes, record_of};
+use crate::pieces::revision;
+use metastore_migration::{compare_hashes, record_of};
 
 const ADVICE: &str =
     "use the archive that was started for this snapshot, without files of another one";
 
-pub(super) struct HistoryCheck<'e> {
+pub(crate) struct HistoryCheck<'e> {
     engine: &'e Arc<dyn Engine>,
     snapshot: i64,
     /// The snapshot may lack records up to this revision.
@@ -31,7 +31,7 @@ pub(super) struct HistoryCheck<'e> {
 }
 
 impl<'e> HistoryCheck<'e> {
-    pub(super) fn new(engine: &'e Arc<dyn Engine>, snapshot: i64, compacted: i64) -> Self {
+    pub(crate) fn new(engine: &'e Arc<dyn Engine>, snapshot: i64, compacted: i64) -> Self {
         Self {
             engine,
             snapshot,
@@ -43,16 +43,16 @@ impl<'e> HistoryCheck<'e> {
         }
     }
 
-    pub(super) fn add_hash(&mut self, hash: Option<HashKvResponse>) {
+    pub(crate) fn add_hash(&mut self, hash: Option<HashKvResponse>) {
         self.hashes.extend(hash);
     }
 
-    pub(super) fn has_hash(&self) -> bool {
+    pub(crate) fn has_hash(&self) -> bool {
         !self.hashes.is_empty()
     }
 
     /// Compares the last change of a revision that the engine has.
-    pub(super) fn compare_newest(&mut self, event: &Event) -> anyhow::Result<()> {
+    pub(crate) fn compare_newest(&mut self, event: &Event) -> anyhow::Result<()> {
         let (main, key) = (revision(event), record_of(event)?.key);
         ensure!(main > 0, "a change without a revision");
         let [from, to] = [main, main + 1].map(|main| Revision::start_of(main).to_key());
@@ -71,7 +71,7 @@ impl<'e> HistoryCheck<'e> {
     }
 
     /// Compares the changes of a response up to `stored`, the newest revision in the engine.
-    pub(super) fn compare_changes(
+    pub(crate) fn compare_changes(
         &mut self,
         response: &WatchResponse,
         stored: i64,
@@ -131,7 +131,7 @@ impl<'e> HistoryCheck<'e> {
 
     /// Compares the last hash that the engine, which ends at `newest`, has the records for. Returns whether anything has
     /// connected the archive with the snapshot.
-    pub(super) fn finish(&self, newest: i64) -> anyhow::Result<bool> {
+    pub(crate) fn finish(&self, newest: i64) -> anyhow::Result<bool> {
         // A member that is past the snapshot has applied its compaction.
         let lacks_compaction = self.hashes.iter().any(|hash| {
             hash.hash_revision > self.snapshot && hash.compact_revision.max(0) < self.compacted

@@ -19,14 +19,14 @@ const CHECKSUM_TAG: u8 = 0x7d;
 /// The first byte of a legacy piece: `heard_ms`.
 const TIME_TAG: u8 = 0x08;
 const CORRUPT: &str = "the file is corrupt, or is no file of changes";
-pub(super) const TRUNCATED: &str = "a file of changes is truncated";
+pub(crate) const TRUNCATED: &str = "a file of changes is truncated";
 
 /// Returns the revision of a change; 0 if there is none.
-pub(super) fn revision(event: &Event) -> i64 {
+pub(crate) fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-pub(super) fn events(piece: &Piece) -> &[Event] {
+pub(crate) fn events(piece: &Piece) -> &[Event] {
     piece
         .changes
         .as_ref()
@@ -34,7 +34,7 @@ pub(super) fn events(piece: &Piece) -> &[Event] {
 }
 
 /// Returns the revision with which a piece continues the history.
-pub(super) fn next_revision(piece: &Piece) -> i64 {
+pub(crate) fn next_revision(piece: &Piece) -> i64 {
     let previous = piece
         .newest
         .as_ref()
@@ -43,11 +43,11 @@ pub(super) fn next_revision(piece: &Piece) -> i64 {
     previous.saturating_add(1).max(first)
 }
 
-pub(super) fn is_legacy(piece: &Piece) -> bool {
+pub(crate) fn is_legacy(piece: &Piece) -> bool {
     piece.number == 0
 }
 
-pub(super) fn encode_file(pieces: Vec<Piece>) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn encode_file(pieces: Vec<Piece>) -> anyhow::Result<Vec<u8>> {
     let (mut bytes, count) = (Vec::new(), u32::try_from(pieces.len())?);
     for (number, mut piece) in (1..).zip(pieces) {
         (piece.number, piece.is_last) = (number, number == count);
@@ -62,7 +62,7 @@ pub(super) fn encode_file(pieces: Vec<Piece>) -> anyhow::Result<Vec<u8>> {
 }
 
 #[cfg(any(test, feature = "fuzzing"))]
-pub(super) fn encode_legacy_file(pieces: &[Piece]) -> Vec<u8> {
+pub(crate) fn encode_legacy_file(pieces: &[Piece]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for piece in pieces {
         bytes.extend((piece.encoded_len() as u32).to_be_bytes());
@@ -87,14 +87,14 @@ fn decode(bytes: &[u8]) -> Option<Piece> {
 }
 
 /// Reads the pieces of a file, or of several concatenated ones.
-pub(super) struct PieceReader<R> {
+pub(crate) struct PieceReader<R> {
     input: R,
     /// The number of the last piece; 0 between two files.
     number: u32,
 }
 
 impl<R: BufRead> PieceReader<R> {
-    pub(super) fn new(input: R) -> Self {
+    pub(crate) fn new(input: R) -> Self {
         Self { input, number: 0 }
     }
 

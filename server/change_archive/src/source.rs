@@ -5,7 +5,7 @@ use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_state_machine::Lease;
 use tonic::Streaming;
 
-use crate::migrate::SourceCluster;
+use metastore_migration::SourceCluster;
 
 pub trait ChangeSource {
     type Watch: ChangeWatch;

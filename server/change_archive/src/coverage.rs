@@ -3,8 +3,8 @@
 use metastore_proto::changespb::Piece;
 use metastore_proto::mvccpb::Event;
 
-use super::pieces::{events, next_revision, revision};
-use super::timeline::Timeline;
+use crate::pieces::{events, next_revision, revision};
+use crate::timeline::Timeline;
 
 /// Times without a gap between them, as Unix time in milliseconds. Both ends can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use metastore_proto::etcdserverpb::{HashKvResponse, LeaseGrantRequest, WatchResp
 use metastore_proto::mvccpb::Event;
 use prost::Message;
 
-use super::files::{ArchiveEnd, FileName};
-use super::pieces::{events, revision};
+use crate::files::{ArchiveEnd, FileName};
+use crate::pieces::{events, revision};
 
 /// The precision of the time of a change.
 const MAX_DELAY_MS: i64 = 3_000;
@@ -21,16 +21,16 @@ const MAX_PROBES_AHEAD: usize = 64;
 
 /// The state of the cluster according to a linearizable read.
 #[derive(Debug, Default)]
-pub(super) struct Probe {
-    pub(super) requested_ms: i64,
-    pub(super) revision: i64,
-    pub(super) compact_revision: i64,
+pub(crate) struct Probe {
+    pub(crate) requested_ms: i64,
+    pub(crate) revision: i64,
+    pub(crate) compact_revision: i64,
     /// TTLs by ID; 0 for a lease that no longer exists.
-    pub(super) leases: BTreeMap<i64, i64>,
+    pub(crate) leases: BTreeMap<i64, i64>,
 }
 
 #[derive(Default)]
-pub(super) struct Recorder {
+pub(crate) struct Recorder {
     /// The end of the written files.
     end: ArchiveEnd,
     pending: Vec<Piece>,
@@ -55,7 +55,7 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    pub(super) fn after(end: ArchiveEnd) -> Self {
+    pub(crate) fn after(end: ArchiveEnd) -> Self {
         Self {
             received: end.file.revision,
             end,
@@ -63,35 +63,35 @@ impl Recorder {
         }
     }
 
-    pub(super) fn end(&self) -> &ArchiveEnd {
+    pub(crate) fn end(&self) -> &ArchiveEnd {
         &self.end
     }
 
-    pub(super) fn pending_bytes(&self) -> usize {
+    pub(crate) fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }
 
-    pub(super) fn is_incomplete(&self) -> bool {
+    pub(crate) fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
 
     /// Returns the number of changes that wait for the end of their transaction.
-    pub(super) fn incomplete_events(&self) -> usize {
+    pub(crate) fn incomplete_events(&self) -> usize {
         usize::from(self.is_incomplete) * self.transaction_events
     }
 
-    pub(super) fn compact_revision(&self) -> i64 {
+    pub(crate) fn compact_revision(&self) -> i64 {
         self.compact_revision
     }
 
     /// Returns the leases whose TTL has to be requested, because a watch does not report it.
-    pub(super) fn unknown_leases(&self) -> Vec<i64> {
+    pub(crate) fn unknown_leases(&self) -> Vec<i64> {
         let unknown = self.leases.iter().filter(|(_, ttl)| ttl.is_none());
         unknown.map(|(id, _)| *id).collect()
     }
 
     /// Records that a watch has begun after the written files and after `probe`. `newest` is the change before it.
-    pub(super) fn begin_watch(&mut self, newest: Option<Event>, probe: Probe) {
+    pub(crate) fn begin_watch(&mut self, newest: Option<Event>, probe: Probe) {
         self.end.newest = newest;
         self.unwatched = probe.revision;
         self.probes_ahead.clear();
@@ -99,7 +99,7 @@ impl Recorder {
     }
 
     /// Discards an incomplete transaction, which the next watch returns again.
-    pub(super) fn end_watch(&mut self) {
+    pub(crate) fn end_watch(&mut self) {
         self.is_incomplete = false;
         let mut is_last = true;
         for piece in self.pending.iter_mut().rev() {
@@ -117,7 +117,7 @@ impl Recorder {
         }
     }
 
-    pub(super) fn add_probe(&mut self, probe: Probe) {
+    pub(crate) fn add_probe(&mut self, probe: Probe) {
         self.compact_revision = probe.compact_revision;
         self.leases
             .extend(probe.leases.into_iter().map(|(id, ttl)| (id, Some(ttl))));
@@ -138,7 +138,7 @@ impl Recorder {
         }
     }
 
-    pub(super) fn add_changes(&mut self, response: WatchResponse, now_ms: i64) {
+    pub(crate) fn add_changes(&mut self, response: WatchResponse, now_ms: i64) {
         let (Some(first), Some(last)) = (response.events.first(), response.events.last()) else {
             return;
         };
@@ -166,7 +166,7 @@ impl Recorder {
         self.advance_current_time();
     }
 
-    pub(super) fn add_hash(&mut self, hash: HashKvResponse, now_ms: i64) {
+    pub(crate) fn add_hash(&mut self, hash: HashKvResponse, now_ms: i64) {
         self.pending.push(Piece {
             hash: Some(hash),
             ..self.piece(now_ms)
@@ -185,7 +185,7 @@ impl Recorder {
 
     /// Passes the next file to `write`, if there is anything to record. After an error all of it is still pending. Time
     /// without changes is recorded at intervals, and in the final file of a watch.
-    pub(super) fn write_file(
+    pub(crate) fn write_file(
         &mut self,
         now_ms: i64,
         is_final: bool,

@@ -1,0 +1,66 @@
+//! Restores a snapshot file and the changes after it into an empty engine.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use metastore_engine::Engine;
+use metastore_snapshot::{Imported, RevisionBump, SnapshotFile, bump_revision, import};
+
+use crate::files::ArchiveReader;
+use crate::replay::{RecoveryTarget, Replayed, compact_replayed, replay};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoreStage {
+    Importing(Imported),
+    /// Applying the changes after the snapshot: the newest revision.
+    Replaying(i64),
+    /// Removing the compacted history.
+    Compacting,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Restored {
+    /// Number of records in the snapshot, and of revisions after it.
+    pub records: u64,
+    /// The newest revision.
+    pub revision: i64,
+    pub replayed: Option<Replayed>,
+}
+
+/// Imports `source`, and applies `changes` up to a target. `bump` raises the revision
+/// after that. `observe` is called regularly and can cancel the restore.
+///
+/// # Errors
+/// A file is corrupt, changes are missing, or the restore was cancelled.
+pub fn restore(
+    engine: &Arc<dyn Engine>,
+    source: &SnapshotFile,
+    changes: Option<(ArchiveReader, RecoveryTarget)>,
+    bump: Option<RevisionBump>,
+    observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
+) -> anyhow::Result<Restored> {
+    let bump_on_import = bump.filter(|_| changes.is_none());
+    let imported = import(source, &**engine, bump_on_import, &mut |progress| {
+        observe(RestoreStage::Importing(progress))
+    })?;
+    let snapshot = imported.revision;
+    let Some((archive, target)) = changes else {
+        return Ok(Restored {
+            records: imported.records,
+            revision: snapshot,
+            replayed: None,
+        });
+    };
+    let replayed = replay(engine, snapshot, archive, target, &mut |revision| {
+        observe(RestoreStage::Replaying(revision))
+    })?;
+    let newest = replayed.revision;
+    let raised = bump.map(|bump| bump_revision(&**engine, &imported, newest, bump));
+    let raised = raised.transpose()?;
+    compact_replayed(engine, &mut || observe(RestoreStage::Compacting))?;
+    Ok(Restored {
+        records: imported.records + newest.abs_diff(snapshot),
+        revision: raised.unwrap_or(newest),
+        replayed: Some(replayed),
+    })
+}
