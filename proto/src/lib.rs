@@ -7,6 +7,7 @@
 // Generated code routes all methods of a service in one function.
 #![allow(clippy::too_many_lines)]
 
+mod damage;
 pub mod description;
 mod feature_level;
 #[cfg(feature = "gzip")]
@@ -17,6 +18,7 @@ pub mod nesting;
 pub mod requests;
 mod status;
 
+pub use damage::{Damage, Severity};
 pub use feature_level::FeatureLevel;
 pub use key_range::{KeyRange, RangeEnd};
 pub use key_text::printable_key;

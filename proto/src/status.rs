@@ -1,5 +1,6 @@
 //! Reads MetaStore's own fields of a `Status` response. The results of members with and without these fields are comparable.
 
+use crate::damage::{FILES_DAMAGED, FILES_GONE};
 use crate::etcdserverpb::StatusResponse;
 
 impl StatusResponse {
@@ -28,16 +29,17 @@ impl StatusResponse {
 
     /// Returns whether the member cannot read a part of its files. It still votes.
     pub fn has_damaged_files(&self) -> bool {
-        self.has_error("metastore: data files are damaged")
+        self.has_error(FILES_DAMAGED)
     }
 
     /// Returns whether the member's directory was deleted or replaced. It no longer votes.
     pub fn has_lost_files(&self) -> bool {
-        self.has_error("metastore: data files are gone")
+        self.has_error(FILES_GONE)
     }
 
-    fn has_error(&self, prefix: &str) -> bool {
-        self.errors.iter().any(|error| error.starts_with(prefix))
+    fn has_error(&self, fact: &str) -> bool {
+        let prefix = format!("metastore: {fact}");
+        self.errors.iter().any(|error| error.starts_with(&prefix))
     }
 
     /// A member with an empty log also sends 0. Its store is empty too, so its `raftIndex` is at most 1.

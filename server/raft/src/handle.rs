@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::Command;
+use metastore_proto::{Damage, Severity};
 use metastore_state_machine::Outcome;
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
-use crate::damage::{Damage, Severity};
-use crate::disk::file_check::FileCheck;
+use crate::damage::file_check::FileCheck;
 use crate::error::{Failure, ProposeError, ReadError};
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};

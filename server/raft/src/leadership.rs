@@ -13,13 +13,13 @@ pub(crate) mod tests;
 
 use std::time::{Duration, Instant};
 
-use crate::damage::Severity;
 use crate::timeouts::Timeouts;
 use crate::types::Vote;
 
 use check_timer::CheckTimer;
 use contacts::Contacts;
 use election::Elections;
+use metastore_proto::Severity;
 
 pub(crate) use election::Answer;
 pub(crate) use observation::{Observation, RaftView};

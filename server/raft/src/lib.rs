@@ -35,7 +35,6 @@ mod wire;
 
 pub use apply::adapter::IsSlowCommand;
 pub use apply::replay::{AtGap, Replayed, apply_log};
-pub use damage::{Damage, Severity};
 pub use error::{Failure, ProposeError, ReadError, StartError};
 pub use feature_level::file::save as save_feature_level;
 pub use handle::{LogIndexes, Options, RaftHandle, Replacer, Settings, Survey};
@@ -45,6 +44,7 @@ pub use lease_requests::{NotPrimaryLessor, PrimaryLessor, Renewal};
 pub use log::{initial as initial_log, store as log_store};
 pub use membership::joining::{ExistingCluster, fetch_existing_cluster};
 pub use metastore_peer::{Connect, PeerStream, PeerStreamFuture, plain_tcp};
+pub use metastore_proto::{Damage, Severity};
 pub use proposal::proposer::MAX_COMMAND_BYTES;
 pub use proposal::queue::ProposalFlow;
 pub use replica::disk_space::{NeedsSpace, free_bytes};

@@ -1,5 +1,6 @@
 //! The state that the parts of this crate share: the leader, the applied index, the waiting clients.
 
+mod damage;
 mod sole_member;
 pub(crate) mod waiters;
 
@@ -11,9 +12,9 @@ use metastore_state_machine::Members;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
-use crate::damage::DamageState;
 use crate::leadership::{self, Event, LeadershipMachine};
 use crate::metrics::GroupMetrics;
+use crate::shared_state::damage::DamageState;
 use crate::shared_state::sole_member::SoleMember;
 use crate::shared_state::waiters::ProposalWaiters;
 

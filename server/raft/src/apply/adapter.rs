@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt};
 use metastore_mvcc::Store;
+use metastore_proto::Severity;
 use metastore_proto::commandpb::{Command, Entry};
 use metastore_proto::etcdserverpb::Member;
 use metastore_state_machine::{AppliedState, LogPosition, Outcome, StateMachine, StateView};
@@ -21,7 +22,6 @@ use prost::Message;
 use crate::apply::flush::StateFlusher;
 use crate::apply::history_recorder::HistoryRecorder;
 use crate::apply::visible_state::{VisibleState, changes_only_keys};
-use crate::damage::Severity;
 use crate::error::ProposeError;
 use crate::log::store::{EntryStream, LogStore};
 use crate::shared_state::SharedState;

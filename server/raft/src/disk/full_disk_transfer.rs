@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::damage::Severity;
+use metastore_proto::Severity;
+
 use crate::leadership::Event;
 use crate::replica::Replica;
 

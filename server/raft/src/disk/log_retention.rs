@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metastore_mvcc::Store;
+use metastore_proto::Severity;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{LogIdOptionExt, LogIndexOptionExt};
 
 use crate::apply::flush::StateFlusher;
-use crate::damage::Severity;
-use crate::disk::file_check::{FileCheck, Repair};
+use crate::damage::file_check::{FileCheck, Repair};
 use crate::replica::Replica;
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::SnapshotCache;

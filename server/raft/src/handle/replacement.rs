@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use metastore_proto::Severity;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{MemberAdd, MemberRemove};
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -12,7 +13,6 @@ use metastore_proto::peerpb::HistoryReport;
 use metastore_proto::requests::command;
 
 use super::RaftHandle;
-use crate::damage::Severity;
 use crate::proposal::append::append;
 use crate::read::read_index::wait_all_applied;
 use crate::replica::Replica;

@@ -11,11 +11,11 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use metastore_proto::Severity;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Action, Observation, Options};
-use crate::damage::Severity;
 use crate::types::{LogId, Vote};
 
 /// How often each voter is polled per heartbeat interval, while an election is likely.

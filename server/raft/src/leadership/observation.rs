@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_proto::Severity;
 use openraft::metrics::RaftServerMetrics;
 
-use crate::damage::Severity;
 use crate::types::{StoredMembership, TypeConfig, Vote};
 
 #[derive(Debug, Clone)]

@@ -9,12 +9,12 @@ use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use metastore_proto::Severity;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
-use crate::damage::Severity;
 use crate::feature_level::LevelTracker;
 use crate::replica::Replica;
 use crate::rpc::grpc_service::LocalMemberInfo;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use metastore_mvcc::{Health, Store};
+use metastore_proto::Severity;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::findings::{Findings, Place};
 use super::scrub;
-use crate::damage::Severity;
 use crate::replica::Replica;
 
 pub(crate) struct FileCheck {
@@ -21,12 +21,12 @@ pub(crate) struct FileCheck {
     pub(super) corrupt_reads: Mutex<Vec<Place>>,
     pub(super) read_failed: Notify,
     /// What the retention of the log should do next.
-    pub(super) repair: Mutex<Option<Repair>>,
+    pub(crate) repair: Mutex<Option<Repair>>,
 }
 
 /// How the member gets rid of a damaged file whose content it has elsewhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Repair {
+pub(crate) enum Repair {
     Flush,
     /// The log is purged before this index.
     Purge(u64),
@@ -87,7 +87,7 @@ impl FileCheck {
     }
 
     /// Collects the corrupt reads of the engine and of the log. To be called regularly.
-    pub(super) fn collect_corrupt_reads(&self) {
+    pub(crate) fn collect_corrupt_reads(&self) {
         let state = self.store.engine().take_corrupt_read().map(Place::State);
         let log = self.replica.log.wal().take_corrupt_read().map(Place::Log);
         if state.is_some() || log.is_some() {

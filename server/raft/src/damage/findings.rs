@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use metastore_engine::{Kind, replace_file};
+use metastore_proto::Severity;
 use metastore_wal::ScrubPosition;
 
 use super::file_check::{FileCheck, Repair};
-use crate::damage::Severity;
 
 /// Contains the number of a segment (u64, big-endian; 0 for none), followed by a position in the engine, if there is one.
 const MARKER: &str = "DAMAGED";

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use metastore_proto::Severity;
 use metastore_wal::ScrubPosition;
 
 use super::file_check::FileCheck;
 use super::findings::{Findings, Place, STEP_BYTES, Verdict};
-use crate::damage::Severity;
 
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause after a pass is this many times as long as the pass.

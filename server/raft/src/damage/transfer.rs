@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_proto::Severity;
 use metastore_proto::peerpb::HelloResponse;
 
-use crate::damage::Severity;
 use crate::leadership::Event;
 use crate::replica::Replica;
 use crate::wire;
