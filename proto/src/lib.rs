@@ -9,6 +9,7 @@
 
 mod damage;
 pub mod description;
+pub mod exit;
 mod feature_level;
 #[cfg(feature = "gzip")]
 pub mod gzip;

@@ -3,6 +3,7 @@
 
 mod client_ports;
 mod corruption;
+mod error;
 mod etcd_import;
 mod identity;
 mod joining;
@@ -37,7 +38,7 @@ use crate::logging::DeferredEvent;
 use crate::process;
 use crate::signal::{self, Signal, Signals};
 use client_ports::{BoundPorts, client_urls, serve_clients, tokens};
-pub use corruption::EXIT_DATA_CORRUPT;
+use error::Error;
 use node_options::node_options;
 pub(crate) use switch::{check_owner, try_forwarding};
 
@@ -50,7 +51,7 @@ const ERROR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const SPARE_THREADS: usize = 2;
 
 /// Runs the member and exits the process. The exit code is 1 if the member could not start or has failed, or
-/// [`EXIT_DATA_CORRUPT`] if its data is the cause. After a signal, the process exits by that signal.
+/// 65 if its data is the cause. After a signal, the process exits by that signal.
 pub fn run(config: Config, files: FileBudget) -> ! {
     let data_dir = config.data.location.directory.clone();
     let can_repair = config.cluster.auto_repair;
@@ -65,7 +66,7 @@ pub fn run(config: Config, files: FileBudget) -> ! {
             runtime.shutdown_background();
             result
         }
-        Err(error) => Err(error.into()),
+        Err(error) => Err(Error::other(error)),
     };
     match result {
         Ok(ExitReason::Signal(signal)) => signal::exit_by_signal(signal),
@@ -73,15 +74,15 @@ pub fn run(config: Config, files: FileBudget) -> ! {
         Ok(ExitReason::Restart) => process::restart(),
         Err(error) => {
             let code = corruption::log_advice(&error, &data_dir);
-            match error.downcast_ref::<discovery::Error>() {
-                Some(error) => error.log_fatal(),
-                None if !can_repair && corruption::is_repairable(&error) => {
+            match error {
+                Error::Discovery(error) => error.log_fatal(),
+                error if !can_repair && corruption::is_repairable(&error) => {
                     let event = DeferredEvent::fatal("discovery failed").error(error);
                     event.with("hint", corruption::REPAIR_HINT).log();
                 }
-                None => DeferredEvent::fatal("discovery failed").error(error).log(),
+                error => DeferredEvent::fatal("discovery failed").error(error).log(),
             }
-            process::exit(code)
+            process::exit(code.into())
         }
     }
 }
@@ -104,12 +105,13 @@ impl ExitReason {
     }
 }
 
-async fn run_until_exit(config: Config, files: FileBudget) -> anyhow::Result<ExitReason> {
-    let signals = Signals::catch()?;
+async fn run_until_exit(config: Config, files: FileBudget) -> Result<ExitReason, Error> {
+    let signals = Signals::catch().map_err(Error::other)?;
     if config.cluster.auto_repair {
         repair::run(config, files, &signals).await
     } else {
-        metastore_data_dir::replacement::discard(&config.data.location).map_err(with_causes)?;
+        metastore_data_dir::replacement::discard(&config.data.location)
+            .map_err(Error::Conversion)?;
         run_member(config, files, &signals, None).await
     }
 }
@@ -119,11 +121,12 @@ async fn run_member(
     files: FileBudget,
     signals: &Signals,
     repairer: Option<&Repairer>,
-) -> anyhow::Result<ExitReason> {
-    let peers = listen::bind_all(&config.listen.peer, config.listen.reuse_port)?;
-    let clients = BoundPorts::open(&config)?;
+) -> Result<ExitReason, Error> {
+    let peers =
+        listen::bind_all(&config.listen.peer, config.listen.reuse_port).map_err(Error::other)?;
+    let clients = BoundPorts::open(&config).map_err(Error::other)?;
     let imported = etcd_import::use_etcd_data(&mut config, signals).await;
-    let mut etcd = match imported.map_err(with_causes)? {
+    let mut etcd = match imported.map_err(Error::Conversion)? {
         ControlFlow::Continue(directory) => directory,
         ControlFlow::Break(signal) => return Ok(ExitReason::Signal(signal)),
     };
@@ -136,11 +139,11 @@ async fn run_member(
     let tls = |port, options: &TlsOptions, urls: &[Url]| {
         let of_import = etcd.as_ref().map(|etcd| etcd.fixtures(port));
         let fixtures = of_import.unwrap_or_else(|| data.fixtures(port));
-        server_tls(port, options, urls, &fixtures)
+        server_tls(port, options, urls, &fixtures).map_err(Error::Other)
     };
     let peer_tls = tls("peer", &config.peer_tls, &config.listen.peer)?;
     let client_tls = tls("client", &config.client_tls, &client_urls(&config))?;
-    let tokens = tokens(&config)?;
+    let tokens = tokens(&config).map_err(Error::other)?;
     if let Some(directory) = etcd.as_mut().filter(|etcd| etcd.wait_record().is_some()) {
         // `metastore import revert` finds the log by this record.
         data.record_log_path()?;
@@ -154,14 +157,16 @@ async fn run_member(
             waited = switch::wait_for_majority(&config, directory, ports, &files) => waited,
             signal = signals.received() => return Ok(ExitReason::Signal(signal)),
         };
-        if let ControlFlow::Break(reason) = waited.map_err(with_causes)? {
+        if let ControlFlow::Break(reason) = waited.map_err(Error::Conversion)? {
             return Ok(reason);
         }
     }
-    let dialer = node_options::dialer(&config)?;
+    let dialer = node_options::dialer(&config).map_err(Error::Other)?;
     match &mut etcd {
-        Some(directory) => etcd_import::start(directory).map_err(with_causes)?,
-        None => switch::check_founder(&config, &dialer, &peers, peer_tls.as_ref(), &files).await?,
+        Some(directory) => etcd_import::start(directory).map_err(Error::Conversion)?,
+        None => switch::check_founder(&config, &dialer, &peers, peer_tls.as_ref(), &files)
+            .await
+            .map_err(Error::Other)?,
     }
     let node = match start_node(&config, &data, dialer.clone(), &files).await {
         Ok(node) => node,
@@ -202,12 +207,6 @@ async fn with_backups(
     result
 }
 
-/// The log shows only the outermost message of an error.
-fn with_causes(error: anyhow::Error) -> anyhow::Error {
-    let text = format!("{error:#}");
-    error.context(text)
-}
-
 /// Serves the peer ports until the returned tasks are dropped.
 fn serve_peers(
     node: &Node,
@@ -241,7 +240,7 @@ async fn supervise(
     stop: &CancellationToken,
     mut serving: JoinHandle<anyhow::Result<()>>,
     signals: &Signals,
-) -> anyhow::Result<ExitReason> {
+) -> Result<ExitReason, Error> {
     let reason = tokio::select! {
         signal = signals.received() => ExitReason::Signal(signal),
         () = node.membership().wait_removed() => ExitReason::removed(),
@@ -252,8 +251,8 @@ async fn supervise(
         }
         served = &mut serving => {
             stop_after_error(node).await;
-            served??;
-            anyhow::bail!("the client ports have closed");
+            served.map_err(Error::other)?.map_err(Error::Other)?;
+            return Err(Error::Other(anyhow::anyhow!("the client ports have closed")));
         }
     };
     if matches!(reason, ExitReason::Signal(_)) {
@@ -280,7 +279,7 @@ async fn stop_member(
 }
 
 /// Lets a member without data discover the others. Returns the signal if one arrives first.
-async fn find_members(config: &mut Config, signals: &Signals) -> anyhow::Result<Option<Signal>> {
+async fn find_members(config: &mut Config, signals: &Signals) -> Result<Option<Signal>, Error> {
     if Identity::exists(&config.data.location.directory) {
         if let Some(Discovery::Registry(_)) = config.cluster.discovery {
             tracing::warn!(
@@ -300,7 +299,7 @@ async fn start_node(
     directory: &DataDirectory,
     dialer: Dialer,
     files: &FileBudget,
-) -> anyhow::Result<Node> {
+) -> Result<Node, Error> {
     let mut options = node_options(config, directory, dialer).await?;
     options.engine_options.open_files = files.engine_files;
     let member_id = options.member_id;
@@ -312,7 +311,7 @@ async fn start_node(
         Identity::remove(&config.data.location.directory);
     }
     let node = result?;
-    let checked = wrong_directory::check_owner(config, &node, member_id);
+    let checked = wrong_directory::check_owner(config, &node, member_id).map_err(Error::Other);
     if let Err(error) = checked.and_then(|()| Ok(directory.record_log_path()?)) {
         stop_after_error(&node).await;
         return Err(error);

@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod,
 use k8s_openapi::jiff::Timestamp;
 use metastore_plan::names::MEMBER_CONTAINER;
 use metastore_plan::{PodProblem, is_node_down};
+use metastore_proto::exit;
 
 /// Seconds for which a pod must be ready before it counts as stable: some members crash shortly after they become
 /// ready.
@@ -27,15 +28,8 @@ const MAX_MESSAGE_CHARS: usize = 300;
 const CRASH_LOOP_BACK_OFF: &str = "CrashLoopBackOff";
 /// Containers that read a member's volume. A user may have added other containers.
 const VOLUME_CONTAINERS: [&str; 3] = ["volume", "identity", "metastore"];
-/// Their exit code if the data is corrupt: `server/src/serve/corruption.rs`.
-const EXIT_DATA_CORRUPT: i32 = 65;
-/// Part of the error of a member that has lost all its data. Its exit code is that of etcd.
-const EMPTIED_ERROR: &str = "has already been bootstrapped";
-/// Parts of the errors of a member with another history: `server/raft/src/replica/history_check.rs`.
-const DIVERGED_ERRORS: [&str; 2] = [
-    "this member differs from a quorum",
-    "this member takes itself for the only voter",
-];
+/// Parts of the errors of a member with another history.
+const DIVERGED_ERRORS: [&str; 2] = [exit::DIFFERS_FROM_QUORUM, exit::WRONGLY_ALONE];
 
 pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
@@ -168,11 +162,17 @@ pub(crate) fn has_corrupt_data(pod: &Pod) -> bool {
         let last = last.and_then(|last| last.terminated.as_ref());
         VOLUME_CONTAINERS.contains(&container.name.as_str())
             && waits_for(container) == CRASH_LOOP_BACK_OFF
-            && last.is_some_and(|last| {
-                last.exit_code == EXIT_DATA_CORRUPT
-                    || last.exit_code == 1 && exit_error(last).contains(EMPTIED_ERROR)
-            })
+            && last.is_some_and(reports_lost_data)
     })
+}
+
+fn reports_lost_data(terminated: &ContainerStateTerminated) -> bool {
+    match u8::try_from(terminated.exit_code) {
+        Ok(exit::DATA_CORRUPT_CODE) => true,
+        // A member that has lost all its data has the exit code of etcd.
+        Ok(exit::ERROR_CODE) => exit_error(terminated).contains(exit::ALREADY_BOOTSTRAPPED),
+        _ => false,
+    }
 }
 
 /// Returns the states of all containers, init containers first.

@@ -44,8 +44,6 @@ const VOLUME_ID_FILE: &str = "VOLUME";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Exit code of a process that SIGTERM has terminated, as a shell reports it.
 const EXIT_SIGTERM: i32 = 143;
-/// Exit code of a member whose data is corrupt: `server/src/serve/corruption.rs`.
-const EXIT_DATA_CORRUPT: u8 = 65;
 
 const USAGE: &str = "usage: metastore-volume look VOLUME REPORT
        metastore-volume wait VOLUME ASSIGNED
@@ -68,7 +66,9 @@ fn main() -> ExitCode {
         Err(error) => {
             eprintln!("metastore-volume: {error}");
             match error.kind() {
-                io::ErrorKind::InvalidData => ExitCode::from(EXIT_DATA_CORRUPT),
+                io::ErrorKind::InvalidData => {
+                    ExitCode::from(metastore_proto::exit::DATA_CORRUPT_CODE)
+                }
                 _ => ExitCode::FAILURE,
             }
         }

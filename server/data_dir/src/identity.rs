@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use metastore_engine::replace_file;
+use metastore_raft::DataState;
 use metastore_state_machine::membership::identity::InitialMember;
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +37,8 @@ pub struct IdentityError {
 }
 
 impl IdentityError {
-    pub fn is_corruption(&self) -> bool {
-        self.error.kind() == io::ErrorKind::InvalidData
+    pub fn data_state(&self) -> DataState {
+        DataState::of_storage_error(self.error.kind() == io::ErrorKind::InvalidData)
     }
 }
 

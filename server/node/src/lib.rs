@@ -37,8 +37,8 @@ pub use downgrade::ClusterDowngrade;
 pub use error::{DowngradeError, Error, QuotaExceeded};
 pub use membership::Membership;
 pub use metastore_raft::{
-    Connect, Damage, ExistingCluster, Failure, PeerStream, PeerStreamFuture, ProposalFlow, Routes,
-    Settings as RaftSettings, Severity, fetch_existing_cluster, plain_tcp,
+    Connect, Damage, DataState, ExistingCluster, Failure, PeerStream, PeerStreamFuture,
+    ProposalFlow, Routes, Settings as RaftSettings, Severity, fetch_existing_cluster, plain_tcp,
 };
 pub use metastore_state_machine::membership::identity::InitialMember;
 pub use metrics::NodeMetrics;

@@ -9,7 +9,8 @@ use metastore_mvcc::Store;
 use metastore_proto::commandpb::{MemberAttributes, command::Request};
 use metastore_proto::requests::command;
 use metastore_raft::{
-    Leadership, LocalMemberInfo, PeerQuery, RaftHandle, Severity, StateDirectory, types::PeerNode,
+    DataState, Leadership, LocalMemberInfo, PeerQuery, RaftHandle, Severity, StateDirectory,
+    types::PeerNode,
 };
 use metastore_state_machine::{ApplyEvents, StateMachine, StateView};
 use metastore_watch::WatchableStore;
@@ -60,15 +61,15 @@ impl StartError {
         matches!(self, Self::Raft(error) if error.is_rejected_by_cluster())
     }
 
-    /// Returns whether the member's files are corrupt, so that another start fails too. This excludes full or failing
-    /// disks, unsuitable flags, and data of a newer version.
-    pub fn is_corruption(&self) -> bool {
+    pub fn data_state(&self) -> DataState {
         match self {
-            Self::State(error) => error.is_corruption(),
-            Self::Store(error) => error.is_corruption(),
-            Self::StateMachine(fault) => fault.is_corruption(),
-            Self::Raft(error) => error.is_corruption(),
-            Self::Inconsistent(_) | Self::DataNewerThanServer { .. } | Self::System(_) => false,
+            Self::State(error) => error.data_state(),
+            Self::Store(error) => DataState::of_storage_error(error.is_corruption()),
+            Self::StateMachine(error) => DataState::of_storage_error(error.is_corruption()),
+            Self::Raft(error) => error.data_state(),
+            Self::Inconsistent(_) | Self::DataNewerThanServer { .. } | Self::System(_) => {
+                DataState::MayBeOnlyCopy
+            }
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use metastore_proto::exit::ALREADY_BOOTSTRAPPED;
+
 /// Why a command has no outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
@@ -48,7 +50,7 @@ pub enum StartError {
     #[error("open raft log: {0}")]
     Log(#[from] metastore_wal::Error),
     /// This member was part of the cluster before and has lost its data.
-    #[error("member {0:x} has already been bootstrapped")]
+    #[error("member {0:x} {ALREADY_BOOTSTRAPPED}")]
     AlreadyBootstrapped(u64),
     /// The member has a state but no log. The log contains its vote and the entries that it has acknowledged.
     #[error(
@@ -83,23 +85,54 @@ pub enum StartError {
     Other(String),
 }
 
+/// What an error proves about the data of the member that it has stopped. The exit code, a repair
+/// and the operator's replacement of a volume all follow from it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DataState {
+    /// The files may be intact, and may have the only copy of a write. The cause can be a full or
+    /// failing disk, permissions, flags, another version, or another history.
+    #[default]
+    MayBeOnlyCopy,
+    /// Files that the member has written have changed or are gone, so another start does not help.
+    Corrupt,
+    /// Another member has shown that this one lacks entries, and this one has none of its own.
+    Outdated,
+    /// The member does not find its log or all of its data. A volume may not be mounted yet.
+    Missing,
+    /// The cluster does not accept the member's id or its flags.
+    Rejected,
+}
+
+impl DataState {
+    /// Classifies an error of the log, the engine or the store, which only knows about corruption.
+    pub fn of_storage_error(is_corruption: bool) -> Self {
+        if is_corruption {
+            Self::Corrupt
+        } else {
+            Self::MayBeOnlyCopy
+        }
+    }
+}
+
 /// Why a running member has failed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, thiserror::Error)]
 #[error("raft failed: {reason}")]
 pub struct Failure {
     pub reason: String,
-    /// Whether a file is corrupt, so that a restart does not help.
-    pub is_corruption: bool,
+    pub data: DataState,
 }
 
 impl StartError {
-    /// Returns whether the member's own files are corrupt, so that another start does not help.
-    pub fn is_corruption(&self) -> bool {
+    pub fn data_state(&self) -> DataState {
         match self {
-            Self::Log(error) => error.is_corruption(),
-            Self::Storage(failure) => failure.is_corruption,
-            Self::StateMissing | Self::LogEndLost(_) => true,
-            _ => false,
+            Self::Log(error) => DataState::of_storage_error(error.is_corruption()),
+            Self::Storage(failure) => failure.data,
+            Self::StateMissing | Self::LogEndLost(_) => DataState::Corrupt,
+            Self::AlreadyBootstrapped(_) | Self::LogMissing(_) => DataState::Missing,
+            Self::Removed(_) => DataState::Rejected,
+            Self::OtherHistory(_) | Self::EngineMismatch { .. } | Self::Other(_) => {
+                DataState::MayBeOnlyCopy
+            }
         }
     }
 

@@ -20,7 +20,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
 use crate::damage::file_check::FileCheck;
-use crate::error::{Failure, ProposeError, ReadError};
+use crate::error::{DataState, Failure, ProposeError, ReadError};
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
 use crate::proposal::queue::{Origin, ProposalFlow, Queue};
@@ -356,7 +356,7 @@ impl RaftHandle {
             }
             () = self.replica.shared.damage.wait_for(Severity::Gone) => Failure {
                 reason: "the data files are gone".to_owned(),
-                is_corruption: true,
+                data: DataState::Corrupt,
             },
             failure = self.replica.history.wait_failed() => failure,
         }

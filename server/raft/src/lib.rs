@@ -35,7 +35,7 @@ mod wire;
 
 pub use apply::adapter::IsSlowCommand;
 pub use apply::replay::{AtGap, Replayed, apply_log};
-pub use error::{Failure, ProposeError, ReadError, StartError};
+pub use error::{DataState, Failure, ProposeError, ReadError, StartError};
 pub use feature_level::file::save as save_feature_level;
 pub use handle::{LogIndexes, Options, RaftHandle, Replacer, Settings, Survey};
 pub use history::known::KnownHistory;

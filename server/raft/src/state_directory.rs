@@ -22,7 +22,7 @@ use metastore_state_machine::{AppliedState, FatalError};
 use metastore_wal::{Position, Wal};
 use parking_lot::Mutex;
 
-use crate::error::StartError;
+use crate::error::{DataState, StartError};
 use crate::history::{chain, known::KnownHistory, marker};
 use crate::log::continuity;
 use crate::log::store::LogEntry;
@@ -47,16 +47,16 @@ pub enum StateError {
 }
 
 impl StateError {
-    /// Returns whether the state is corrupt, so that opening it again does not help.
-    pub fn is_corruption(&self) -> bool {
-        match self {
+    pub fn data_state(&self) -> DataState {
+        let is_corruption = match self {
             // `CURRENT` is not valid UTF-8.
             Self::Directory { source, .. } => source.kind() == io::ErrorKind::InvalidData,
             Self::Corrupt { .. } => true,
             Self::Engine(error) => error.is_corruption(),
             Self::Rows(error) => error.is_corruption(),
-            Self::Log(error) => error.is_corruption(),
-        }
+            Self::Log(error) => error.data_state() == DataState::Corrupt,
+        };
+        DataState::of_storage_error(is_corruption)
     }
 }
 
@@ -274,7 +274,7 @@ mod tests {
                 Some(number) => fs::write(path.join(CURRENT), number).expect("written"),
                 None => fs::remove_file(path.join(CURRENT)).expect("removed"),
             }
-            assert!(try_open(path).is_err_and(|error| error.is_corruption()));
+            assert!(try_open(path).is_err_and(|error| error.data_state() == DataState::Corrupt));
             assert_eq!(list_states(path).expect("listed").len(), 2, "{current:?}");
         }
     }

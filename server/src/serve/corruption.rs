@@ -6,30 +6,33 @@
 
 use std::path::Path;
 
-use metastore_data_dir as data_dir;
-use metastore_node::{Failure, StartError};
+use metastore_node::DataState;
+use metastore_proto::exit::{DATA_CORRUPT_CODE, ERROR_CODE};
 use metastore_repair::Cause;
 
-use super::identity;
+use super::error::Error;
 
-/// Exit code of such a member: `EX_DATAERR` of `sysexits.h`. The operator depends on it
-/// (`operator/src/observe/kubelet.rs`).
-pub const EXIT_DATA_CORRUPT: i32 = 65;
 pub(super) const REPAIR_HINT: &str =
     "with --auto-repair on all members, a member replaces such files itself";
 
 /// Logs what to do about the error that stopped a member, and returns the exit code.
 ///
 /// Corrupt files cannot tell whether the member is alone, so the advice covers both cases, and never is to delete them.
-pub(super) fn log_advice(error: &anyhow::Error, data_dir: &Path) -> i32 {
-    let (code, first_step) = match is_corruption(error) {
-        None => return 1,
-        Some(true) => (
-            EXIT_DATA_CORRUPT,
+pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
+    let Some(data) = error.data_state() else {
+        return ERROR_CODE;
+    };
+    if error.is_before_first_start() {
+        return ERROR_CODE;
+    }
+
+    let (code, first_step) = match data {
+        DataState::Corrupt | DataState::Outdated => (
+            DATA_CORRUPT_CODE,
             "the data of this member is corrupt or incomplete, and another start does not help",
         ),
-        Some(false) => (
-            1,
+        DataState::MayBeOnlyCopy | DataState::Missing | DataState::Rejected => (
+            ERROR_CODE,
             "correct the cause of the following error, such as the disk, permissions, flags or version, and start \
              again. Only if the files cannot be used any more",
         ),
@@ -44,21 +47,16 @@ pub(super) fn log_advice(error: &anyhow::Error, data_dir: &Path) -> i32 {
 }
 
 /// Returns why `--auto-repair` may cure an error.
-pub(super) fn repair_cause(error: &anyhow::Error) -> Option<Cause> {
-    match error.downcast_ref() {
-        Some(identity::Error::File(error)) => error.is_corruption().then_some(Cause::Files),
-        // The flags of a member are outdated once other members have joined.
-        Some(identity::Error::Joining(_) | identity::Error::Flags(_)) => Some(Cause::Rejected),
-        None => Cause::of(error),
-    }
+pub(super) fn repair_cause(error: &Error) -> Option<Cause> {
+    Cause::of(error.data_state()?)
 }
 
-pub(super) fn is_repairable(error: &anyhow::Error) -> bool {
+pub(super) fn is_repairable(error: &Error) -> bool {
     repair_cause(error) == Some(Cause::Files)
 }
 
 /// Logs the error after which a member waits for its repair.
-pub(super) fn log_repair(error: &anyhow::Error, cause: Cause, data_dir: &Path) {
+pub(super) fn log_repair(error: &Error, cause: Cause, data_dir: &Path) {
     match cause {
         Cause::Rejected => {
             tracing::warn!(%error, "failed to join; waiting briefly for the offer of a repair")
@@ -70,21 +68,5 @@ pub(super) fn log_repair(error: &anyhow::Error, cause: Cause, data_dir: &Path) {
              save --salvage --data-dir {} FILE`",
             data_dir.display()
         ),
-    }
-}
-
-/// Returns whether corruption has caused an error; none if the error is not about the member's data.
-fn is_corruption(error: &anyhow::Error) -> Option<bool> {
-    if let Some(error) = error.downcast_ref::<data_dir::Error>() {
-        Some(error.is_corruption())
-    } else if let Some(identity::Error::File(error)) = error.downcast_ref() {
-        Some(error.is_corruption())
-    } else if let Some(error) = error.downcast_ref::<data_dir::IdentityError>() {
-        Some(error.is_corruption())
-    } else if let Some(error) = error.downcast_ref::<StartError>() {
-        Some(error.is_corruption())
-    } else {
-        let failure = error.downcast_ref::<Failure>();
-        failure.map(|failure| failure.is_corruption)
     }
 }

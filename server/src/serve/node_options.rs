@@ -9,7 +9,7 @@ use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::tls::PeerClientTls;
 use metastore_transport::url::{self, Url};
 
-use super::identity::load_or_create_identity;
+use super::identity::{self, load_or_create_identity};
 use crate::config::{Compaction, Config};
 use crate::version;
 
@@ -20,7 +20,7 @@ pub(super) async fn node_options(
     config: &Config,
     directory: &DataDirectory,
     dialer: Dialer,
-) -> anyhow::Result<Options> {
+) -> Result<Options, identity::Error> {
     let connect = connector(dialer);
     let identity = load_or_create_identity(config, &connect).await?;
     let engine_options = metastore_engine::Options {

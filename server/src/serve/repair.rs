@@ -9,7 +9,8 @@ use metastore_repair::{Cause, Options, Outcome, Repairer};
 use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::url::{self, Url};
 
-use super::{ExitReason, corruption, peer_port, run_member, server_tls, with_causes};
+use super::error::Error;
+use super::{ExitReason, corruption, peer_port, run_member, server_tls};
 use crate::config::{ClusterState, Config};
 use crate::file_budget::FileBudget;
 use crate::init_daemon;
@@ -24,7 +25,7 @@ pub(super) async fn run(
     config: Config,
     files: FileBudget,
     signals: &Signals,
-) -> anyhow::Result<ExitReason> {
+) -> Result<ExitReason, Error> {
     let options = Options {
         location: config.data.location.clone(),
         peer_urls: url::to_strings(&config.advertise.peer),
@@ -32,9 +33,9 @@ pub(super) async fn run(
         has_peer_certificates: config.peer_tls.trusted_ca_file.is_some()
             && config.listen.peer.iter().all(Url::is_secure),
     };
-    let repairer = Repairer::open(options).map_err(with_causes)?;
+    let repairer = Repairer::open(options).map_err(Error::Conversion)?;
     let member = run_member(config.clone(), files.clone(), signals, Some(&repairer));
-    let cause_of = |ended: &anyhow::Result<ExitReason>| match ended {
+    let cause_of = |ended: &Result<ExitReason, Error>| match ended {
         Ok(ExitReason::Removed) => Some(Cause::Rejected),
         Ok(_) => None,
         Err(error) => corruption::repair_cause(error).inspect(|cause| {
@@ -45,7 +46,7 @@ pub(super) async fn run(
     match repairer
         .run(Box::pin(member), cause_of, serve)
         .await
-        .map_err(with_causes)?
+        .map_err(Error::Conversion)?
     {
         Outcome::Ended(ended) => ended,
         Outcome::Restart => Ok(signals
@@ -61,16 +62,19 @@ async fn serve_peers(
     files: &FileBudget,
     signals: &Signals,
     router: Router,
-) -> anyhow::Result<ExitReason> {
-    let ports = bind(config).await?;
+) -> Result<ExitReason, Error> {
+    let ports = bind(config).await.map_err(Error::other)?;
     let fixtures = config.data.location.directory.join("fixtures/peer");
-    let tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &fixtures)?;
+    let tls = server_tls("peer", &config.peer_tls, &config.listen.peer, &fixtures)
+        .map_err(Error::Other)?;
     let serve = |port| peer_port::serve(port, tls.clone(), router.clone(), files.peers.clone());
     let mut serving = join_all(ports.iter().map(serve));
     loop {
         init_daemon::notify_still_starting();
         tokio::select! {
-            _ = &mut serving, if !ports.is_empty() => anyhow::bail!("the ports have closed"),
+            _ = &mut serving, if !ports.is_empty() => {
+                return Err(Error::Other(anyhow::anyhow!("the ports have closed")));
+            }
             signal = signals.received() => return Ok(ExitReason::Signal(signal)),
             () = tokio::time::sleep(NOTIFY_INTERVAL) => {}
         }

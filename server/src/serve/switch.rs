@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use futures::future::{join, join_all};
 use metastore_data_dir::etcd::EtcdDirectory;
 use metastore_data_dir::{DataDirectory, Identity};
+use metastore_proto::exit::ALREADY_BOOTSTRAPPED;
 use metastore_switch::decision::Outcome;
 use metastore_switch::{
     ExpectedCertificate, Member, Options, PortRole, TrialOutcome, WaitObserver, WaitRecord,
@@ -23,6 +24,7 @@ use metastore_transport::tls::{PeerClientTls, ServerTls, TlsOptions};
 use metastore_transport::url::Url;
 
 use super::client_ports::{BoundPorts, client_urls, connections};
+use super::error::Error;
 use super::joining::JoinError;
 use super::{ExitReason, identity, node_options, peer_port};
 use crate::config::{ClusterState, Config};
@@ -135,7 +137,7 @@ pub(super) async fn check_founder(
     };
     if let Some(url) = found {
         anyhow::bail!(
-            "member {:x} has already been bootstrapped: {url} knows that it has run as etcd, but {} holds no data. Start it \
+            "member {:x} {ALREADY_BOOTSTRAPPED}: {url} knows that it has run as etcd, but {} holds no data. Start it \
              with the --data-dir of etcd, or replace the member if that data is lost",
             identity.member_id,
             data_dir.display()
@@ -150,9 +152,9 @@ pub(super) async fn reject_join_of_etcd(
     config: &Config,
     dialer: &Dialer,
     data: DataDirectory,
-    error: anyhow::Error,
-) -> anyhow::Error {
-    let Some(identity::Error::Joining(JoinError::NoResponse)) = error.downcast_ref() else {
+    error: Error,
+) -> Error {
+    let Error::Identity(identity::Error::Joining(JoinError::NoResponse)) = error else {
         return error;
     };
     let members = config.members_of_new_cluster().unwrap_or_default();
@@ -165,10 +167,10 @@ pub(super) async fn reject_join_of_etcd(
     if let Err(error) = DataDirectory::remove_if_unused(&config.data.location.directory) {
         tracing::warn!(%error, "failed to empty the data directory; a later import does that");
     }
-    anyhow::anyhow!(
+    Error::Other(anyhow::anyhow!(
         "the cluster at {url} runs etcd, which MetaStore cannot join: start this member as etcd and switch it with the \
          others, or switch a majority of them first"
-    )
+    ))
 }
 
 async fn serve_and_wait(

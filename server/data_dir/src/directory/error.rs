@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use metastore_raft::DataState;
 use metastore_transport::go_errors;
 
 use super::marker::FORMAT;
@@ -103,15 +104,26 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns whether the files of a member are corrupt, so that opening them again does not help. Data of another
-    /// program, engine or version is intact and must not be deleted.
-    pub fn is_corruption(&self) -> bool {
-        matches!(
-            self,
+    /// Data of another program, engine or version is intact and must not be deleted.
+    pub fn data_state(&self) -> DataState {
+        match self {
             Self::CorruptMarker { .. }
-                | Self::LogLost(_)
-                | Self::IdentityLost(_)
-                | Self::ImportLost(_)
-        )
+            | Self::LogLost(_)
+            | Self::IdentityLost(_)
+            | Self::ImportLost(_) => DataState::Corrupt,
+            Self::LogMissing(_) => DataState::Missing,
+            Self::Etcd(_)
+            | Self::TwoStores(..)
+            | Self::EngineMismatch { .. }
+            | Self::NewerFormat { .. }
+            | Self::UnexpectedFiles { .. }
+            | Self::Unfinished(_)
+            | Self::LogMoved { .. }
+            | Self::OtherLog(_)
+            | Self::TwoImports(..)
+            | Self::Missing(_)
+            | Self::InUse(_)
+            | Self::Io { .. } => DataState::MayBeOnlyCopy,
+        }
     }
 }

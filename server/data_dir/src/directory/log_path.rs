@@ -93,8 +93,8 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
-    use metastore_raft::initial_log;
     use metastore_raft::log_store::LogStore;
+    use metastore_raft::{DataState, initial_log};
     use tempfile::TempDir;
 
     use super::super::DataDirectory;
@@ -146,10 +146,10 @@ mod tests {
         start(&default_log);
         let log = default_log.directory.join("member/log");
         fs::remove_file(log.join(SEGMENT)).expect("removed");
-        assert!(open_error(&default_log).is_corruption());
+        assert_eq!(open_error(&default_log).data_state(), DataState::Corrupt);
         fs::remove_dir(&log).expect("still empty");
         for _ in 0..2 {
-            assert!(open_error(&default_log).is_corruption());
+            assert_eq!(open_error(&default_log).data_state(), DataState::Corrupt);
         }
         let error = open_error(&separate_log);
         assert!(matches!(error, Error::LogMissing(_)), "{error}");
@@ -167,7 +167,7 @@ mod tests {
                 let flag = format!("--wal-dir={}", path.display());
                 assert!(text.contains(&flag), "{text}");
             }
-            assert!(!error.is_corruption(), "{text}");
+            assert_ne!(error.data_state(), DataState::Corrupt, "{text}");
         };
         check_error();
         fs::create_dir(&default_path).expect("not created by the start");

@@ -9,6 +9,7 @@ use std::time::Duration;
 use metastore_proto::Severity;
 use metastore_proto::peerpb::HelloResponse;
 
+use crate::error::DataState;
 use crate::leadership::Event;
 use crate::replica::Replica;
 use crate::wire;
@@ -34,7 +35,9 @@ pub(crate) async fn transfer_leadership_when_damaged(replica: Arc<Replica>) {
         let is_halted = damage.severity == Severity::Halted;
         if is_halted && replica.is_sole_voter() {
             // No quorum needs this process, and the next one may get past the entry.
-            return replica.disk_space.set_failed(&damage.cause, true);
+            return replica
+                .disk_space
+                .set_failed(&damage.cause, DataState::Corrupt);
         }
         let is_better = |hello: &HelloResponse| {
             hello.damage < damage.severity as u32

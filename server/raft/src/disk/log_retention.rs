@@ -17,6 +17,7 @@ use openraft::{LogIdOptionExt, LogIndexOptionExt};
 
 use crate::apply::flush::StateFlusher;
 use crate::damage::file_check::{FileCheck, Repair};
+use crate::error::DataState;
 use crate::replica::Replica;
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::SnapshotCache;
@@ -138,7 +139,7 @@ impl LogRetention {
             } else if !is_transient && !self.replica.shared.is_stopped() {
                 self.replica
                     .disk_space
-                    .set_failed(&error.to_string(), false);
+                    .set_failed(&error.to_string(), DataState::MayBeOnlyCopy);
             }
             return false;
         }

@@ -21,7 +21,7 @@ use crate::damage::transfer::transfer_leadership_when_damaged;
 use crate::disk::full_disk_transfer;
 use crate::disk::log_retention::LogRetention;
 use crate::disk::slow_sync;
-use crate::error::{Failure, StartError};
+use crate::error::{DataState, Failure, StartError};
 use crate::feature_level::LevelTracker;
 use crate::handle::bootstrap;
 use crate::handle::force_new::Survivor;
@@ -142,7 +142,7 @@ async fn open_replica(
     let history = HistoryRecorder::load(&machine, &log, &shared).map_err(|error| {
         StartError::Storage(Failure {
             reason: error.to_string(),
-            is_corruption: error.is_corruption(),
+            data: DataState::of_storage_error(error.is_corruption()),
         })
     })?;
     let adapter = StateMachineAdapter {
@@ -242,7 +242,7 @@ async fn open_log(
     recovery.await.map_err(|error| {
         StartError::Storage(Failure {
             reason: format!("force a new cluster: {error}"),
-            is_corruption: is_corruption(&error),
+            data: DataState::of_storage_error(is_corruption(&error)),
         })
     })?;
     Ok(log)

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use metastore_engine::replace_file;
 
-use crate::error::Failure;
+use crate::error::{DataState, Failure};
 
 const FILE: &str = "OUTDATED";
 /// The lost index of a founder that has started again with an empty directory, and has accepted no write.
@@ -40,8 +40,16 @@ pub(crate) fn check(
             file.display(),
             reason.trim_end()
         ),
-        is_corruption: lost_index.is_some(),
+        data: data_state(lost_index),
     }))
+}
+
+/// Returns what a finding with this `lost_index` proves about the member's data.
+pub(crate) fn data_state(lost_index: Option<u64>) -> DataState {
+    match lost_index {
+        Some(_) => DataState::Outdated,
+        None => DataState::MayBeOnlyCopy,
+    }
 }
 
 /// Returns whether a state directory records that a log of this length lacks acknowledged entries.
@@ -70,17 +78,17 @@ mod tests {
     #[test]
     fn a_finding_stays_until_the_entries_are_back_or_a_cluster_is_forced() {
         let directory = tempfile::tempdir().unwrap();
-        let is_replaceable = |length, is_forced| {
+        let find = |length, is_forced| {
             let failure = check(directory.path(), length, is_forced).unwrap();
-            failure.map(|failure| failure.is_corruption)
+            failure.map(|failure| failure.data)
         };
         save(directory.path(), Some(7), "rolled back").unwrap();
         assert!(has_lost_entries(directory.path(), 7) && !has_lost_entries(directory.path(), 8));
-        assert_eq!(is_replaceable(7, false), Some(true));
-        assert_eq!(is_replaceable(8, false), None);
+        assert_eq!(find(7, false), Some(DataState::Outdated));
+        assert_eq!(find(8, false), None);
         save(directory.path(), None, "founded again").unwrap();
-        assert_eq!(is_replaceable(u64::MAX, false), Some(false));
-        assert_eq!(is_replaceable(0, true), None);
-        assert_eq!(is_replaceable(0, false), None);
+        assert_eq!(find(u64::MAX, false), Some(DataState::MayBeOnlyCopy));
+        assert_eq!(find(0, true), None);
+        assert_eq!(find(0, false), None);
     }
 }

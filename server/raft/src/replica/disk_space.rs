@@ -16,6 +16,7 @@ use prost::Message;
 use tokio::sync::watch;
 
 use crate::Failure;
+use crate::error::DataState;
 use crate::shared_state::SharedState;
 use crate::types::Proposal;
 
@@ -73,19 +74,16 @@ impl DiskSpace {
     fn update_engine_health(&self, health: &Health) {
         self.set_full(&self.engine_full, matches!(health, Health::NoSpace(_)));
         match health {
-            Health::Failed(reason) => self.set_failed(reason, false),
+            Health::Failed(reason) => self.set_failed(reason, DataState::MayBeOnlyCopy),
             // After corruption the member is halted, and keeps its vote.
             Health::Corrupt(_) | Health::Healthy | Health::NoSpace(_) => {}
         }
     }
 
-    /// Records that the engine has failed permanently; `is_corruption` if its files are corrupt.
-    pub(crate) fn set_failed(&self, reason: &str, is_corruption: bool) {
+    /// Records that the engine has failed permanently.
+    pub(crate) fn set_failed(&self, reason: &str, data: DataState) {
         let reason = format!("the storage engine has failed: {reason}");
-        self.failure.send_replace(Some(Failure {
-            reason,
-            is_corruption,
-        }));
+        self.failure.send_replace(Some(Failure { reason, data }));
     }
 
     /// Changes one of the three reasons, and notifies those that wait for a full disk.
@@ -246,8 +244,9 @@ mod tests {
         disk_space.update_engine_health(&Health::Healthy);
         disk_space.update_engine_health(&Health::Failed("on fire".into()));
         let failure = disk_space.wait_failed().await;
-        assert!(failure.reason.ends_with("on fire") && !failure.is_corruption);
-        disk_space.set_failed("wrong checksum", true);
-        assert!(disk_space.wait_failed().await.is_corruption);
+        assert!(failure.reason.ends_with("on fire"));
+        assert_eq!(failure.data, DataState::MayBeOnlyCopy);
+        disk_space.set_failed("wrong checksum", DataState::Corrupt);
+        assert_eq!(disk_space.wait_failed().await.data, DataState::Corrupt);
     }
 }

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use metastore_proto::exit::{ALREADY_BOOTSTRAPPED, DIFFERS_FROM_QUORUM, WRONGLY_ALONE};
 use metastore_proto::peerpb::{HelloResponse, HistoryReport};
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::apply::history_recorder::HistoryRecorder;
-use crate::error::Failure;
+use crate::error::{DataState, Failure};
 use crate::history::difference::{Difference, is_same_origin, last_applied};
 use crate::history::marker;
 use crate::history::verdict::{Local, PeerReports, Verdict};
@@ -24,8 +25,6 @@ use crate::timeouts::Timeouts;
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
 
-/// The operator looks for this text.
-const DIVERGED_MESSAGE: &str = "this member differs from a quorum";
 const RESTORE_ADVICE: &str = "To restore the cluster, stop all members, and restore each from the same snapshot with the \
     same tool. To repair only this member, remove it from the cluster, delete its data, and add it again";
 const DIVERGED_ADVICE: &str = "The files of this member are unchanged, and may have the only copy of acknowledged writes: \
@@ -103,13 +102,9 @@ impl HistoryCheck {
         Ok(())
     }
 
-    /// `is_corruption`: whether the member has nothing that the others lack.
-    fn fail(&self, reason: String, is_corruption: bool) -> Checked {
+    fn fail(&self, reason: String, data: DataState) -> Checked {
         self.check_running()?;
-        self.failure.send_replace(Some(Failure {
-            reason,
-            is_corruption,
-        }));
+        self.failure.send_replace(Some(Failure { reason, data }));
         self.check_running()
     }
 
@@ -119,7 +114,7 @@ impl HistoryCheck {
         if let Err(error) = marker::save(&self.state_directory, lost_index, &reason) {
             tracing::warn!(%error, "failed to record that this member has lost data; do not start it again");
         }
-        self.fail(reason, lost_index.is_some())
+        self.fail(reason, marker::data_state(lost_index))
     }
 }
 
@@ -172,7 +167,7 @@ impl Replica {
                     "this member was restored from a snapshot, but member {id:x} runs with the data from before that \
                      restore. {RESTORE_ADVICE}"
                 );
-                return self.history.fail(reason, false);
+                return self.history.fail(reason, DataState::MayBeOnlyCopy);
             }
             self.history.restore.clear(id, response);
         }
@@ -244,8 +239,8 @@ impl Replica {
             return Err(fact);
         }
         self.history.fail(
-            format!("{DIVERGED_MESSAGE}: {fact}. {DIVERGED_ADVICE}"),
-            false,
+            format!("{DIFFERS_FROM_QUORUM}: {fact}. {DIVERGED_ADVICE}"),
+            DataState::MayBeOnlyCopy,
         )
     }
 
@@ -291,15 +286,15 @@ impl Replica {
             Verdict::Reject(difference) => Err(fact(difference)),
             Verdict::Emptied => {
                 let reason = format!(
-                    "member {:x} has already been bootstrapped: it has no data, but member {id:x}{other} knows that it has \
+                    "member {:x} {ALREADY_BOOTSTRAPPED}: it has no data, but member {id:x}{other} knows that it has \
                      run before. Is its volume mounted, and --data-dir as before?",
                     local.id
                 );
-                history.fail(reason, true)
+                history.fail(reason, DataState::Outdated)
             }
             Verdict::Outdated(difference) => {
                 let reason = format!(
-                    "this member takes itself for the only voter, but its data directory was emptied or replaced by an \
+                    "{WRONGLY_ALONE}, but its data directory was emptied or replaced by an \
                      older copy: {}. {DIVERGED_ADVICE}",
                     fact(difference)
                 );
@@ -311,8 +306,8 @@ impl Replica {
                     _ => DIVERGED_ADVICE,
                 };
                 let fact = fact(difference);
-                let reason = format!("{DIVERGED_MESSAGE}: {fact}. {advice}");
-                history.fail(reason, false)
+                let reason = format!("{DIFFERS_FROM_QUORUM}: {fact}. {advice}");
+                history.fail(reason, DataState::MayBeOnlyCopy)
             }
         }
     }

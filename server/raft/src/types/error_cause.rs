@@ -9,7 +9,7 @@ use metastore_state_machine::FatalError;
 use metastore_wal as wal;
 use openraft::errors::{ErrorSource, Fatal};
 
-use crate::Failure;
+use crate::error::{DataState, Failure};
 use crate::types::TypeConfig;
 
 /// The part of an error that openraft keeps.
@@ -28,14 +28,14 @@ impl ErrorSource for ErrorCause {
     fn from_error<E: Error + 'static>(error: &E) -> Self {
         Self(Box::new(Failure {
             reason: error.to_string(),
-            is_corruption: is_corruption(error),
+            data: DataState::of_storage_error(is_corruption(error)),
         }))
     }
 
     fn from_string(text: impl ToString) -> Self {
         Self(Box::new(Failure {
             reason: text.to_string(),
-            is_corruption: false,
+            data: DataState::MayBeOnlyCopy,
         }))
     }
 }
@@ -65,7 +65,7 @@ impl From<&Fatal<TypeConfig>> for Failure {
             .and_then(|cause| cause.downcast_ref::<ErrorCause>());
         Self {
             reason: fatal.to_string(),
-            is_corruption: cause.is_some_and(|cause| cause.0.is_corruption),
+            data: cause.map_or(DataState::MayBeOnlyCopy, |cause| cause.0.data),
         }
     }
 }
@@ -92,22 +92,31 @@ mod tests {
             what: "not a record".into(),
         };
         let corrupt = failure(corrupt.into());
-        assert!(corrupt.is_corruption, "{corrupt}");
+        assert_eq!(corrupt.data, DataState::Corrupt, "{corrupt}");
         assert!(corrupt.to_string().contains("log/1.wal"), "{corrupt}");
         let unreadable = wal::Error::Io {
             what: "read",
             path: PathBuf::from("log/1.wal"),
             source: io::Error::from(io::ErrorKind::PermissionDenied).into(),
         };
-        assert!(!failure(unreadable.into()).is_corruption);
-        assert!(!failure(io::ErrorKind::StorageFull.into()).is_corruption);
+        assert_eq!(failure(unreadable.into()).data, DataState::MayBeOnlyCopy);
+        assert_eq!(
+            failure(io::ErrorKind::StorageFull.into()).data,
+            DataState::MayBeOnlyCopy
+        );
     }
 
     #[test]
     fn a_corrupt_state_is_distinguished_from_a_newer_format() {
         let row = "members".to_owned();
-        assert!(failure(io::Error::other(FatalError::Corrupt { row })).is_corruption);
+        assert_eq!(
+            failure(io::Error::other(FatalError::Corrupt { row })).data,
+            DataState::Corrupt
+        );
         let newer = FatalError::UnknownCommand { index: 7 };
-        assert!(!failure(io::Error::other(newer)).is_corruption);
+        assert_eq!(
+            failure(io::Error::other(newer)).data,
+            DataState::MayBeOnlyCopy
+        );
     }
 }

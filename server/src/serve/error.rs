@@ -1,0 +1,67 @@
+//! The errors that end a member, and what each proves about its data.
+
+use metastore_data_dir::{self as data_dir, IdentityError};
+use metastore_node::{DataState, Failure, StartError};
+
+use super::identity;
+use crate::discovery;
+
+/// Why a member could not start, or has failed. No conversion from `anyhow::Error` exists, so that
+/// each caller says whether its error is about the member's data.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error(transparent)]
+    Directory(#[from] data_dir::Error),
+    #[error(transparent)]
+    Identity(#[from] identity::Error),
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error(transparent)]
+    Failed(#[from] Failure),
+    #[error(transparent)]
+    Discovery(#[from] discovery::Error),
+    /// An import or a repair has failed. They wrap the errors of the data directory in their own.
+    #[error("{0:#}")]
+    Conversion(anyhow::Error),
+    /// The cause is not the member's data, but for example a port, a certificate or a flag.
+    #[error("{0}")]
+    Other(anyhow::Error),
+}
+
+impl Error {
+    pub(super) fn other(error: impl Into<anyhow::Error>) -> Self {
+        Self::Other(error.into())
+    }
+
+    /// Returns none if the error is not about the member's data.
+    pub(super) fn data_state(&self) -> Option<DataState> {
+        match self {
+            Self::Directory(error) => Some(error.data_state()),
+            Self::Identity(identity::Error::File(error)) => Some(error.data_state()),
+            // The flags of a member are outdated once other members have joined.
+            Self::Identity(identity::Error::Joining(_) | identity::Error::Flags(_)) => {
+                Some(DataState::Rejected)
+            }
+            Self::Start(error) => Some(error.data_state()),
+            Self::Failed(failure) => Some(failure.data),
+            Self::Conversion(error) => data_state_of_conversion(error),
+            Self::Discovery(_) | Self::Other(_) => None,
+        }
+    }
+
+    /// Returns whether the member has no data yet, and could not learn its identity.
+    pub(super) fn is_before_first_start(&self) -> bool {
+        matches!(
+            self,
+            Self::Identity(identity::Error::Joining(_) | identity::Error::Flags(_))
+        )
+    }
+}
+
+fn data_state_of_conversion(error: &anyhow::Error) -> Option<DataState> {
+    if let Some(error) = error.downcast_ref::<data_dir::Error>() {
+        return Some(error.data_state());
+    }
+    let error = error.downcast_ref::<IdentityError>()?;
+    Some(error.data_state())
+}
