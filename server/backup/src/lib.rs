@@ -10,6 +10,7 @@ pub mod catalog;
 mod directory;
 mod errors;
 mod layout;
+mod pruner;
 mod retention;
 mod snapshot;
 mod source;

@@ -1,4 +1,4 @@
-//! Continues the newest backup, begins the next one, and deletes old ones.
+//! Continues the newest backup, begins the next one, and lets the `pruner` delete old ones.
 //!
 //! Guarantees that a backup is continued until its successor has a snapshot and all changes up to it.
 
@@ -23,7 +23,8 @@ use crate::archiver::Archiver;
 use crate::catalog;
 use crate::directory::{BackupDirectory, delete_unfinished};
 use crate::layout::{Backup, Name};
-use crate::retention::{Limits, Obstacle, Situation};
+use crate::pruner::Pruner;
+use crate::retention::{Limits, Obstacle};
 use crate::snapshot::{Part, SnapshotReader};
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,6 +95,7 @@ pub(crate) struct BackupWriter<'c> {
     /// Dropped before the directory's lock.
     current: Option<Current>,
     pub(crate) directory: BackupDirectory,
+    pruner: Pruner<'c>,
     /// Whether an archiver may try to continue the newest backup.
     can_resume: bool,
     /// The last backup that was up to date in this process.
@@ -108,6 +110,7 @@ impl<'c> BackupWriter<'c> {
             context,
             current: None,
             directory,
+            pruner: Pruner::new(context),
             can_resume,
             continued: None,
             next_snapshot: Instant::now(),
@@ -122,8 +125,8 @@ impl<'c> BackupWriter<'c> {
         }
         let node = &self.context.node;
         let lacks_data = |current: &Current| current.lacks_users(node);
-        let is_due =
-            self.current.as_ref().is_none_or(lacks_data) || self.situation()?.is_snapshot_due();
+        let is_due = self.current.as_ref().is_none_or(lacks_data)
+            || self.pruner.is_snapshot_due(&self.directory)?;
         if is_due && Instant::now() >= self.next_snapshot && node.status().has_leader() {
             return self.add_backup();
         }
@@ -149,27 +152,15 @@ impl<'c> BackupWriter<'c> {
                 self.end_current();
             }
         }
-        let situation = self.situation()?;
-        let decision = situation.make_room_for_changes();
-        let metrics = self.context.node.metrics();
-        metrics.set_backup_bytes(situation.bytes());
+        let decision = self
+            .pruner
+            .plan_for_changes(&self.directory, self.continued)?;
         if decision.obstacle.is_some() {
             self.can_resume |= self.current.is_some();
             self.end_current();
         }
-        self.directory.delete_oldest(decision.deletions)?;
+        self.pruner.carry_out(&mut self.directory, &decision)?;
         Ok(decision.obstacle)
-    }
-
-    fn situation(&self) -> anyhow::Result<Situation> {
-        let options = &self.context.options;
-        Ok(Situation {
-            limits: options.limits,
-            backups: self.directory.backups.values().copied().collect(),
-            disk: self.directory.disk(&options.member)?,
-            unix_time: unix_time(),
-            is_newest_continued: self.continued == self.directory.newest(),
-        })
     }
 
     /// Continues the newest backup, if it is intact and the member still has the same log. Its last change is not enough to tell,
@@ -219,16 +210,7 @@ impl<'c> BackupWriter<'c> {
         let applied = self.context.runtime.block_on(applied);
         applied.context("the member stops")??;
 
-        if let Some((name, newest)) = self.directory.backups.last_key_value()
-            && newest.revision > node.store().revision()
-        {
-            let (backup, revision) = (name.to_string(), newest.revision);
-            tracing::warn!(
-                backup,
-                revision,
-                "this member has a lower revision than its last backup; unless you have restored it, it has lost data"
-            );
-        }
+        self.pruner.check_for_loss(&self.directory);
         let (name, file) = self.directory.begin(unix_time(), self.context.log_id)?;
         let backup = self.directory.backup(name);
         match self.write_backup(&backup, file, after) {
@@ -252,11 +234,8 @@ impl<'c> BackupWriter<'c> {
     }
 
     fn make_room(&mut self, snapshot_bytes: u64) -> anyhow::Result<()> {
-        let decision = self.situation()?.make_room_for_snapshot(snapshot_bytes);
-        self.directory.delete_oldest(decision.deletions)?;
-        decision
-            .obstacle
-            .map_or(Ok(()), |obstacle| Err(obstacle.into()))
+        self.pruner
+            .make_room_for_snapshot(&mut self.directory, self.continued, snapshot_bytes)
     }
 
     /// The archive begins first, because a compaction could pass the snapshot while it is written.
