@@ -9,6 +9,7 @@ mod archiver;
 pub mod catalog;
 mod directory;
 mod errors;
+mod hold;
 mod layout;
 mod pruner;
 mod retention;
@@ -18,6 +19,7 @@ mod task;
 mod worker;
 mod writer;
 
+pub use hold::Hold;
 pub use retention::Limits;
 pub use task::Backups;
 pub use writer::Options;
