@@ -1,5 +1,6 @@
 //! Verifies the backups in a directory, and selects one for a restore. Changes nothing.
 
+use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
@@ -50,6 +51,29 @@ impl Verified {
 /// Returns whether a path is a directory with backups, or one that a member has prepared for them.
 pub fn is_backup_directory(path: &Path) -> bool {
     path.join(BACKUPS_MARKER).exists() || layout::list(path).is_ok_and(|list| !list.is_empty())
+}
+
+/// What the names in a directory of backups show.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Summary {
+    /// The name of the backup that has the highest revision.
+    pub backup: String,
+    pub highest_revision: i64,
+}
+
+/// Opens no file. Returns none if the directory is missing, or has no complete backup.
+pub fn summarize(directory: &Path) -> io::Result<Option<Summary>> {
+    let backups = match layout::list(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        result => result?,
+    };
+
+    let complete = backups.into_iter().filter(Backup::is_complete);
+    let summaries = complete.map(|backup| Summary {
+        highest_revision: last_revision(&backup),
+        backup: backup.name,
+    });
+    Ok(summaries.max_by_key(|summary| summary.highest_revision))
 }
 
 /// The backups of a directory, the oldest first. There is at least one.
