@@ -72,7 +72,10 @@ fi
 if [ ${#missing[@]} -gt 0 ]; then install_packages "the cluster tests" "${missing[@]}"; fi
 "$root/tests/reference/build.sh" >&2
 if is_selected upgrade:: || is_selected change_archive::soak_ || is_selected mistakes::soak || is_selected repair::soak::members_of || is_selected runbooks::upgrade::; then "$root/tests/released/build.sh" >&2; fi
-if [[ "${cases[*]}" == *1f7b0e9* ]]; then "$root/tests/released/build.sh" 1f7b0e9 >&2; fi
+# A case that needs a particular release has it in its name.
+for release in $(basename -a "$root"/tests/released/*/); do
+  if [[ "${cases[*]}" == *"$release"* ]]; then "$root/tests/released/build.sh" "$release" >&2; fi
+done
 [ -z "$build_only" ] || exit 0
 
 # The regular cases wait most of the time; those of `make soak` measure durations, or are CPU-bound.

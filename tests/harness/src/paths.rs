@@ -52,7 +52,7 @@ pub fn reference_binary(name: &str) -> Result<PathBuf> {
 
 /// Returns the path of `metastore` of the release that upgrade tests start from; `tests/released/build.sh` builds it.
 pub fn released_binary() -> Result<PathBuf> {
-    binary_of_release("0d5b666")
+    binary_of_release("4545dd4")
 }
 
 /// Returns the path of `metastore` of a released commit.

@@ -26,7 +26,7 @@ const WAIT: Duration = Duration::from_secs(60);
 /// The longest time without a write while members are replaced and leadership moves.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The feature level of the previous release.
-const RELEASED_LEVEL: FeatureLevel = FeatureLevel::COUNTS_REVISIONS;
+const RELEASED_LEVEL: FeatureLevel = FeatureLevel::ANNOUNCES_LEVEL;
 
 /// Restarts the members one after another with `binary`. After each restart, leadership moves to this member and to
 /// one with the other binary, so that both binaries transfer leadership to each other.
@@ -107,6 +107,13 @@ async fn a_cluster_in_memory_is_upgraded_and_rolled_back_under_load() -> Result<
 async fn a_cluster_of_1f7b0e9_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     let released = binary_of_release("1f7b0e9")?;
     upgrade_and_roll_back(Engine::RocksDb, released, FeatureLevel::NONE).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of an earlier release: tests/cluster/run.sh --ignored upgrade::"]
+async fn a_cluster_of_0d5b666_is_upgraded_and_rolled_back_under_load() -> Result<()> {
+    let released = binary_of_release("0d5b666")?;
+    upgrade_and_roll_back(Engine::RocksDb, released, FeatureLevel::COUNTS_REVISIONS).await
 }
 
 const LEASE: i64 = 7;

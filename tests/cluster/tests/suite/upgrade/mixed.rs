@@ -4,22 +4,31 @@ use anyhow::{Result, ensure};
 use metastore_cluster_tests::faults::{Victim, kill, leader, transfer_leadership};
 use metastore_cluster_tests::load::{Load, LoadOptions};
 use metastore_cluster_tests::verify::{finish_and_verify, same_hashes, urls};
-use metastore_harness::{Cluster, Engine, Spec, Target, released_binary};
+use metastore_harness::{Cluster, Engine, Spec, Target, binary_of_release, released_binary};
 use metastore_proto::FeatureLevel;
 
-use super::{RELEASED_LEVEL, WAIT};
+use super::WAIT;
 use crate::feature_level::{wait_comparable_indexes, wait_level};
 use crate::snapshot::{SLOW_WRITES, heavy_writes, wait_for_purge, wait_for_snapshot};
-use Version::{New, Old};
+use Version::{LowerLevel, New, Old};
+
+/// The feature level of [`LowerLevel`].
+const LOWER_LEVEL: FeatureLevel = FeatureLevel::COUNTS_REVISIONS;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Version {
+    /// The last release that does not announce its feature level.
+    LowerLevel,
     Old,
     New,
 }
 
 fn set_version(cluster: &mut Cluster, index: usize, version: Version) -> Result<()> {
-    let binary = (version == Old).then(released_binary).transpose()?;
+    let binary = match version {
+        LowerLevel => Some(binary_of_release("0d5b666")?),
+        Old => Some(released_binary()?),
+        New => None,
+    };
     cluster.member(index).set_binary(binary);
     Ok(())
 }
@@ -91,24 +100,25 @@ async fn either_release_elects_the_other_and_installs_its_snapshot() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of the previous release: tests/cluster/run.sh --ignored upgrade::"]
-async fn an_old_member_lowers_the_level_from_its_first_start_until_its_upgrade() -> Result<()> {
-    let mut cluster = prepare(Engine::Memory, [New, New, Old])?;
+#[ignore = "needs the binary of an earlier release: tests/cluster/run.sh --ignored upgrade::"]
+async fn a_member_of_0d5b666_lowers_the_level_from_its_first_start_until_its_upgrade() -> Result<()>
+{
+    let mut cluster = prepare(Engine::Memory, [New, New, LowerLevel])?;
     let urls = urls(&cluster);
     cluster.start_members(0..2).await?;
     wait_level(&urls[..2], FeatureLevel::SUPPORTED).await?;
     cluster.member(2).start().await?;
-    wait_level(&urls[..2], RELEASED_LEVEL).await?;
+    wait_level(&urls[..2], LOWER_LEVEL).await?;
     // While the third member is down, only the files tell its level, to either release.
-    for version in [Old, New] {
+    for version in [LowerLevel, New] {
         kill(&mut cluster, Victim::All).await?;
         for index in 0..2 {
             set_version(&mut cluster, index, version)?;
         }
         cluster.start_members(0..2).await?;
-        wait_comparable_indexes(&urls[..2], RELEASED_LEVEL).await?;
+        wait_comparable_indexes(&urls[..2], LOWER_LEVEL).await?;
         if version == New {
-            wait_level(&urls[..2], RELEASED_LEVEL).await?;
+            wait_level(&urls[..2], LOWER_LEVEL).await?;
         }
         set_version(&mut cluster, 2, version)?;
         cluster.member(2).start().await?;
@@ -117,9 +127,9 @@ async fn an_old_member_lowers_the_level_from_its_first_start_until_its_upgrade()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of the previous release: tests/cluster/run.sh --ignored upgrade::"]
-async fn both_releases_count_revisions_while_a_member_has_never_started() -> Result<()> {
-    let mut cluster = prepare(Engine::Memory, [Old, New, New])?;
+#[ignore = "needs the binary of an earlier release: tests/cluster/run.sh --ignored upgrade::"]
+async fn this_version_and_0d5b666_count_revisions_while_a_member_has_never_started() -> Result<()> {
+    let mut cluster = prepare(Engine::Memory, [LowerLevel, New, New])?;
     cluster.start_members(0..2).await?;
-    wait_comparable_indexes(&urls(&cluster)[..2], RELEASED_LEVEL).await
+    wait_comparable_indexes(&urls(&cluster)[..2], LOWER_LEVEL).await
 }

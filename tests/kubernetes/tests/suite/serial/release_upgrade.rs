@@ -112,8 +112,13 @@ fn reset_managed_fields(object: &str) -> Result<()> {
 }
 
 #[test]
+fn an_upgrade_from_4545dd4_and_its_rollback_lose_no_write() -> Result<()> {
+    upgrade_and_roll_back(&Release("4545dd4"), PRESENT_API, "previous")
+}
+
+#[test]
 fn an_upgrade_from_0d5b666_and_its_rollback_lose_no_write() -> Result<()> {
-    upgrade_and_roll_back(&Release("0d5b666"), PRESENT_API, "previous")
+    upgrade_and_roll_back(&Release("0d5b666"), PRESENT_API, "earlier")
 }
 
 #[test]
