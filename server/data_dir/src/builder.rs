@@ -22,7 +22,7 @@ use metastore_raft::types::PeerNode;
 use metastore_raft::{StateDirectory, free_bytes, initial_log};
 use metastore_state_machine::LogPosition;
 use metastore_state_machine::exported_state::{
-    AuthState, InitialCluster, put_initial_cluster, put_origin,
+    AuthState, InitialCluster, put_initial_cluster, put_origin, put_origin_content,
 };
 
 use crate::directory::import_layout::Layout;
@@ -30,7 +30,7 @@ use crate::directory::staging::{LOG, STAGING_DIR, finish_interrupted_rename, sta
 use crate::directory::{self, DataDirectory, Location};
 use crate::file_lock::FileLock;
 use crate::identity::Identity;
-use crate::origin::origin_of;
+use crate::origin::{content_of, origin_of};
 
 /// Builds the data directory of a member of a new cluster. `fill` writes keys, leases and the like to the empty engine,
 /// and can use the given directory for temporary files. `bytes` is the approximate disk space that must be free; 0 if
@@ -101,8 +101,10 @@ fn check_users(engine: &Arc<dyn Engine>) -> anyhow::Result<()> {
 
 /// Adds its origin to a restored state, whose log begins after `position`.
 pub(crate) fn write_origin(engine: &Arc<dyn Engine>, position: LogPosition) -> anyhow::Result<()> {
+    let state = state_of(engine)?;
     let mut batch = Batch::new();
-    put_origin(&mut batch, origin_of(&state_of(engine)?, position)?);
+    put_origin(&mut batch, origin_of(&state, position)?);
+    put_origin_content(&mut batch, content_of(&state)?);
     Ok(engine.write(&batch)?)
 }
 

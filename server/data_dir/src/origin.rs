@@ -1,16 +1,21 @@
 //! Computes the origin of a restored state, by which members recognize whether they were restored together.
 //!
-//! Guarantees the same origin for all states from one snapshot, and for a state and its own snapshot. It covers the newest
-//! revisions, the leases and the auth revision, so it distinguishes any two backups of a cluster.
+//! The origin consists of two checksums. [`origin_of`] covers only the newest revisions. Released
+//! versions compute and compare it, so it must not change. [`content_of`] covers all data.
+//!
+//! Guarantees the same checksums for all states from one snapshot, and for a state and its own
+//! snapshot, however far a compaction has progressed in each.
 
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
 
 use metastore_engine::Keyspace;
-use metastore_mvcc::{Revision, Snapshot};
+use metastore_mvcc::{KeyValue, Revision, Snapshot, is_deletion};
 use metastore_state_machine::LogPosition;
-use metastore_state_machine::exported_state::{AuthState, for_each_lease};
+use metastore_state_machine::exported_state::{AuthState, ClusterState, for_each_lease};
 
-/// Number of the newest revisions whose records are included. All records would take as long as another restore.
+/// Number of the newest revisions whose records are included.
 const REVISIONS: i64 = 1_000;
 
 /// Returns the origin, which is not 0. `position` is where the log begins: members cannot share a log otherwise.
@@ -42,4 +47,197 @@ pub(crate) fn origin_of(state: &Snapshot, position: LogPosition) -> anyhow::Resu
         })?;
     for_each_lease(state, &mut |lease| add(&lease.id.to_be_bytes()))?;
     Ok(1 << 32 | u64::from(checksum))
+}
+
+/// Returns the checksum of everything that a client can read in a state, or that decides the outcome
+/// of a request: keys with their history, leases, alarms, users and roles.
+pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
+    let mut sum = sum_of_records(state)?;
+
+    // The remaining time of a lease depends on the moment at which it was copied.
+    for_each_lease(state, &mut |lease| {
+        sum.add(checksum(&[b"lease", &lease.id.to_be_bytes(), &lease.ttl.to_be_bytes()]));
+        ControlFlow::Continue(())
+    })?;
+
+    for alarm in ClusterState::read_from(state)?.alarms {
+        let kind = alarm.alarm.to_be_bytes();
+        sum.add(checksum(&[b"alarm", &kind, &alarm.member_id.to_be_bytes()]));
+    }
+
+    let auth = AuthState::of(state)?;
+    sum.add(checksum(&[b"auth", &[auth.enabled.into()], &auth.revision.to_be_bytes()]));
+    for (name, row) in &auth.users {
+        sum.add(checksum(&[b"user", name, row]));
+    }
+    for (name, row) in &auth.roles {
+        sum.add(checksum(&[b"role", name, row]));
+    }
+    Ok(sum.0)
+}
+
+/// Adds up the records that remain when the scheduled compaction has finished.
+fn sum_of_records(state: &Snapshot) -> anyhow::Result<Sum> {
+    let compactions = state.compactions()?;
+    let is_compacting = compactions.finished < compactions.scheduled;
+    let mut sum = Sum::default();
+
+    // An unfinished compaction leaves superseded records. To take them out of the sum again, this
+    // map has the last checksum of each key. It is smaller than the member's index of these keys.
+    let mut last_checksums = BTreeMap::new();
+    let hasher = RandomState::new();
+
+    state.records(&mut |revision, record| {
+        // A raised revision has a record without a key.
+        let Some(decoded) = KeyValue::decode(record).filter(|decoded| !decoded.key.is_empty()) else {
+            return ControlFlow::Continue(());
+        };
+
+        let is_compacted = revision.main <= compactions.scheduled;
+        let own = if is_compacted && is_deletion(record) {
+            0
+        } else {
+            checksum(&[&revision.to_key(), record])
+        };
+        sum.add(own);
+
+        if is_compacted && is_compacting {
+            let superseded = last_checksums.insert(hasher.hash_one(decoded.key), own);
+            sum.subtract(superseded.unwrap_or(0));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(sum)
+}
+
+/// A sum of checksums. Their order does not matter, and each can be taken out again.
+#[derive(Default)]
+struct Sum(u64);
+
+impl Sum {
+    fn add(&mut self, checksum: u32) {
+        self.0 = self.0.wrapping_add(checksum.into());
+    }
+
+    fn subtract(&mut self, checksum: u32) {
+        self.0 = self.0.wrapping_sub(checksum.into());
+    }
+}
+
+fn checksum(parts: &[&[u8]]) -> u32 {
+    parts
+        .iter()
+        .fold(0, |checksum, part| crc32c::crc32c_append(checksum, part))
+}
+
+#[cfg(test)]
+mod tests {
+    use metastore_engine::{Batch, Kind, Options};
+    use metastore_mvcc::{CompactionState, put_compaction_state, put_record};
+    use metastore_proto::etcdserverpb::AlarmMember;
+    use metastore_proto::mvccpb;
+    use metastore_state_machine::Lease;
+    use metastore_state_machine::exported_state::{put_alarm, put_lease};
+    use prost::Message;
+
+    use super::*;
+    use crate::state_of;
+
+    /// A revision, a key, and its value unless it was deleted.
+    type Record = (i64, &'static str, Option<&'static str>);
+
+    const COMPACTED: i64 = 6;
+    const WHOLE_HISTORY: [Record; 6] = [
+        (2, "a", Some("superseded")),
+        (3, "b", Some("deleted")),
+        (4, "a", Some("visible")),
+        (5, "b", None),
+        (6, "c", Some("visible")),
+        (7, "a", Some("later")),
+    ];
+
+    fn encode((revision, key, value): Record) -> Vec<u8> {
+        let mut record = mvccpb::KeyValue {
+            key: key.into(),
+            ..mvccpb::KeyValue::default()
+        };
+        if let Some(value) = value {
+            record.value = value.into();
+            record.create_revision = revision;
+            record.mod_revision = revision;
+            record.version = 1;
+        }
+        record.encode_to_vec()
+    }
+
+    /// Returns the checksum of a state whose compaction has reached the revision `finished`.
+    fn content(records: &[Record], finished: i64, change: fn(&mut Batch)) -> u64 {
+        let mut batch = Batch::new();
+        for record in records {
+            put_record(&mut batch, Revision::start_of(record.0), &encode(*record)).unwrap();
+        }
+        let compactions = CompactionState {
+            scheduled: COMPACTED,
+            finished,
+        };
+        put_compaction_state(&mut batch, compactions);
+        change(&mut batch);
+
+        let directory = tempfile::tempdir().unwrap();
+        let engine = metastore_engine::open(Kind::Memory, directory.path(), Options::default());
+        let engine = engine.unwrap();
+        engine.write(&batch).unwrap();
+        content_of(&state_of(&engine).unwrap()).unwrap()
+    }
+
+    fn put_auth(batch: &mut Batch, change: fn(&mut AuthState)) {
+        let mut auth = AuthState {
+            revision: 1,
+            ..AuthState::default()
+        };
+        change(&mut auth);
+        auth.put_into(batch);
+    }
+
+    #[test]
+    fn the_progress_of_a_compaction_does_not_change_the_checksum() {
+        let expected = content(&WHOLE_HISTORY, -1, |_| {});
+        assert_eq!(content(&WHOLE_HISTORY[1..], -1, |_| {}), expected);
+        assert_eq!(content(&WHOLE_HISTORY[2..], -1, |_| {}), expected);
+
+        let remaining = [WHOLE_HISTORY[2], WHOLE_HISTORY[4], WHOLE_HISTORY[5]];
+        assert_eq!(content(&remaining, COMPACTED, |_| {}), expected);
+    }
+
+    #[test]
+    fn each_visible_record_changes_the_checksum() {
+        let original = content(&WHOLE_HISTORY, -1, |_| {});
+        for index in 2..WHOLE_HISTORY.len() {
+            let mut records = WHOLE_HISTORY;
+            records[index].2 = Some("other");
+            assert_ne!(content(&records, -1, |_| {}), original, "record {index}");
+        }
+    }
+
+    #[test]
+    fn leases_alarms_and_authentication_change_the_checksum() {
+        const LEASE: Lease = Lease {
+            id: 1,
+            ttl: 60,
+            remaining: 0,
+        };
+        let changes: [fn(&mut Batch); 7] = [
+            |_| {},
+            |batch| put_lease(batch, LEASE),
+            |batch| put_lease(batch, Lease { ttl: 61, ..LEASE }),
+            |batch| put_alarm(batch, &AlarmMember { member_id: 1, alarm: 1 }),
+            |batch| put_auth(batch, |auth| auth.enabled = true),
+            |batch| put_auth(batch, |auth| auth.add_root("one")),
+            |batch| put_auth(batch, |auth| auth.add_root("other")),
+        ];
+
+        let checksums = changes.map(|change| content(&WHOLE_HISTORY, -1, change));
+        let distinct = std::collections::BTreeSet::from(checksums);
+        assert_eq!(distinct.len(), changes.len(), "{checksums:?}");
+    }
 }

@@ -129,7 +129,7 @@ impl Replica {
         let request = self.hello_request();
         let call = tokio::time::timeout(self.timeouts.call_timeout, links.calls.hello(request));
         let response = call.await.ok()?.ok()?.into_inner();
-        let is_removed = response.asker_removed && !self.is_restored_without(response.origin);
+        let is_removed = self.is_removed_by(&response);
         (self.check_hello(id, &response).is_ok() || is_removed).then_some(response)
     }
 

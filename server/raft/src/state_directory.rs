@@ -132,6 +132,7 @@ impl StateDirectory {
             Some(HistoryReport {
                 applied: Some(chain::decode(history, Some(applied))),
                 origin: AppliedState::read_origin(&rows).ok(),
+                origin_content: AppliedState::read_origin_content(&rows).ok().flatten(),
                 ..HistoryReport::default()
             })
         };

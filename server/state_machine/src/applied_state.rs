@@ -36,6 +36,11 @@ impl AppliedState {
         Ok(system_rows::read_number(snapshot, system_rows::ORIGIN)?.unwrap_or(0))
     }
 
+    /// Reads the value of [`crate::Members::origin_content`].
+    pub fn read_origin_content(snapshot: &Snapshot) -> Result<Option<u64>, FatalError> {
+        system_rows::read_number(snapshot, system_rows::ORIGIN_CONTENT)
+    }
+
     /// Reads the values of [`crate::StateMachine::raft_history`].
     pub fn read_history(snapshot: &Snapshot) -> Result<[Option<Vec<u8>>; 2], FatalError> {
         Ok([

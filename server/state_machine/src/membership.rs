@@ -19,6 +19,7 @@ pub struct Members {
     pub(crate) removed: BTreeSet<u64>,
     pub(crate) cluster_id: u64,
     pub(crate) origin: u64,
+    pub(crate) origin_content: Option<u64>,
     pub(crate) cluster_version: Option<String>,
     pub(crate) downgrade_target: Option<String>,
 }
@@ -41,6 +42,12 @@ impl Members {
     /// Returns the checksum of the restored data with which the cluster began; 0 if it began otherwise.
     pub fn origin(&self) -> u64 {
         self.origin
+    }
+
+    /// Returns the checksum of all restored data, of which [`Self::origin`] covers only a part. It
+    /// is missing if the cluster was not restored, or if an earlier version has restored it.
+    pub fn origin_content(&self) -> Option<u64> {
+        self.origin_content
     }
 
     pub fn get(&self, id: u64) -> Option<&Member> {

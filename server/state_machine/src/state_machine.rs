@@ -268,6 +268,7 @@ impl StateMachine {
             cluster_id: system_rows::read_number(&self.store, system_rows::CLUSTER_ID)?
                 .unwrap_or(0),
             origin: system_rows::read_number(&self.store, system_rows::ORIGIN)?.unwrap_or(0),
+            origin_content: system_rows::read_number(&self.store, system_rows::ORIGIN_CONTENT)?,
             cluster_version: system_rows::read_version(&self.store, system_rows::CLUSTER_VERSION)?,
             downgrade_target: system_rows::read_version(&self.store, system_rows::DOWNGRADE)?,
         });

@@ -7,7 +7,8 @@
 //! | `member/` id | encoded `etcdserverpb.Member` | while it is a member |
 //! | `removed/` id | empty | permanent, because ids are never reused |
 //! | `cluster_id` | u64 BE | permanent |
-//! | `origin` | u64 BE, the checksum of restored data | permanent, from a restore on |
+//! | `origin` | u64 BE, the checksum of the newest restored data | permanent, from a restore on |
+//! | `origin/content` | u64 BE, the checksum of all restored data | the same; earlier versions restore without it |
 //! | `cluster_version` | string, `major.minor.patch` | overwritten |
 //! | `downgrade` | string, the target version in the same format | while a downgrade is enabled |
 //! | `raft_membership`, `raft_history`, `raft_history/current` | defined by the `raft` crate | overwritten |
@@ -35,6 +36,7 @@ pub(crate) const MEMBER: &[u8] = b"member/";
 pub(crate) const REMOVED: &[u8] = b"removed/";
 pub(crate) const CLUSTER_ID: &[u8] = b"cluster_id";
 pub(crate) const ORIGIN: &[u8] = b"origin";
+pub(crate) const ORIGIN_CONTENT: &[u8] = b"origin/content";
 pub(crate) const CLUSTER_VERSION: &[u8] = b"cluster_version";
 pub(crate) const DOWNGRADE: &[u8] = b"downgrade";
 pub(crate) const RAFT_MEMBERSHIP: &[u8] = b"raft_membership";
@@ -129,7 +131,7 @@ pub(crate) fn read_removed(store: &dyn ReadSystemRows) -> Result<Vec<u64>, Fatal
     })
 }
 
-/// Reads a number: [`CLUSTER_ID`] or [`ORIGIN`].
+/// Reads a number: [`CLUSTER_ID`], [`ORIGIN`] or [`ORIGIN_CONTENT`].
 pub(crate) fn read_number(
     store: &dyn ReadSystemRows,
     name: &[u8],

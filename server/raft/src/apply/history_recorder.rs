@@ -104,6 +104,7 @@ impl HistoryRecorder {
             applied: Some(recorded.history.clone()),
             state_id: recorded.state_id,
             origin: self.origin(),
+            origin_content: members.origin_content(),
             revision: self.store.revision(),
             unapplied_terms: unapplied_terms.into_iter().map(wire::log_id).collect(),
             members: ids().collect(),

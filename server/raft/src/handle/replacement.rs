@@ -121,7 +121,7 @@ impl Replacer {
     /// Stops this member, whose peer URLs `sender` lists under a newer id, so that no other request reaches it. A member that an
     /// administrator has restored, or may have because it is the sole voter, is judged by its history.
     pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
-        if self.replica.is_sole_voter() || self.replica.is_restored_without(history.origin) {
+        if self.replica.is_sole_voter() || self.replica.is_restored_without(&history) {
             history.members.push(self.replica.shared.member_id);
             // The check itself stops the member.
             let _ = self.replica.check_report(sender, None, history);

@@ -29,7 +29,7 @@ pub(crate) enum Difference {
 
 /// Returns how the applied entries of two members differ; none if they are equal as far as both have recorded them.
 pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Difference> {
-    if !is_same_origin(one.origin, other.origin) {
+    if !is_same_origin(one.origin, other.origin) || has_other_content(one, other) {
         return Some(Difference::Origin);
     }
     let (one, other) = (one.applied.as_ref()?, other.applied.as_ref()?);
@@ -54,6 +54,17 @@ pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Differe
 /// A member without a state has no origin yet, and the first release reports none.
 pub(crate) fn is_same_origin(one: Option<u64>, other: Option<u64>) -> bool {
     one.zip(other).is_none_or(|(one, other)| one == other)
+}
+
+/// Returns whether both members have a checksum of all their restored data, and these differ.
+fn has_other_content(one: &HistoryReport, other: &HistoryReport) -> bool {
+    !is_same_origin(one.origin_content, other.origin_content)
+}
+
+/// Returns whether `own` was restored, and the data of `other` is not from that restore.
+pub(crate) fn is_restored_without(own: &HistoryReport, other: &HistoryReport) -> bool {
+    let own_origin = own.origin.filter(|origin| *origin != 0);
+    !is_same_origin(own_origin, other.origin) || has_other_content(own, other)
 }
 
 /// Returns the last entry that a member has applied.

@@ -367,3 +367,22 @@ fn a_candidate_needs_what_any_member_of_this_history_has_applied() {
     assert_eq!(reports.find_witness(&local, &complete), None);
     assert_eq!(reports.find_witness(&member("|a|"), &applied("|a|")), None);
 }
+
+#[test]
+fn restored_data_is_compared_only_if_both_members_have_its_checksum() {
+    let restored = |origin_content| HistoryReport {
+        origin: Some(7),
+        origin_content,
+        ..HistoryReport::default()
+    };
+    let own = restored(Some(1));
+
+    for same in [restored(Some(1)), restored(None)] {
+        assert_eq!(super::difference::find(&own, &same), None);
+        assert!(!super::difference::is_restored_without(&own, &same));
+    }
+
+    let other = restored(Some(2));
+    assert_eq!(super::difference::find(&own, &other), Some(Difference::Origin));
+    assert!(super::difference::is_restored_without(&own, &other));
+}

@@ -184,8 +184,7 @@ fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
 /// Returns whether a sender with another history proves that this member, the only voter in its own data, has lost data.
 /// It does not if an administrator has separated them, by a restore or by removing members.
 fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference) -> bool {
-    let own_origin = local.report.origin.filter(|origin| *origin != 0);
-    let is_separated = !difference::is_same_origin(own_origin, report.origin)
+    let is_separated = difference::is_restored_without(&local.report, report)
         || (report.members.iter().chain([&id])).any(|id| local.removed.contains(id));
     let is_proof = is_stranger(local, id, report)
         || match found {

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::apply::history_recorder::HistoryRecorder;
 use crate::error::{DataState, Failure};
-use crate::history::difference::{Difference, is_same_origin, last_applied};
+use crate::history::difference::{self, Difference, is_same_origin, last_applied};
 use crate::history::marker;
 use crate::history::verdict::{Local, PeerReports, Verdict};
 use crate::log::store::LogStore;
@@ -154,9 +154,21 @@ impl Replica {
 
     /// Returns whether this member was restored, and another member's data is not from that restore. The ids of a restored cluster
     /// can be ones that the former cluster has removed, so such a member cannot remove this one.
-    pub(crate) fn is_restored_without(&self, origin: Option<u64>) -> bool {
-        let own_origin = self.history.recorder.report().origin;
-        !is_same_origin(own_origin.filter(|origin| *origin != 0), origin)
+    pub(crate) fn is_restored_without(&self, other: &HistoryReport) -> bool {
+        difference::is_restored_without(&self.history.recorder.report(), other)
+    }
+
+    /// Returns whether a response proves that this member was removed from its cluster.
+    pub(crate) fn is_removed_by(&self, response: &HelloResponse) -> bool {
+        if !response.asker_removed {
+            return false;
+        }
+        let other = HistoryReport {
+            origin: response.origin,
+            origin_content: response.history.as_ref().and_then(|report| report.origin_content),
+            ..HistoryReport::default()
+        };
+        !self.is_restored_without(&other)
     }
 
     /// Checks another member's response to a Hello request.

@@ -127,7 +127,7 @@ impl PeerProber {
                 peer_metrics.record_round_trip(since.elapsed());
                 self.log_active(id);
                 let response = response.into_inner();
-                if response.asker_removed && !self.replica.is_restored_without(response.origin) {
+                if self.replica.is_removed_by(&response) {
                     self.accept_removal(id, &response);
                 } else {
                     self.check_compatibility(id, &response);
