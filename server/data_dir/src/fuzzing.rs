@@ -64,6 +64,11 @@ fn write_files() -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use metastore_fuzzing::CountingAllocator;
+
+    #[global_allocator]
+    static ALLOCATOR: CountingAllocator = CountingAllocator;
+
     #[test]
     fn any_data_directory_is_opened_or_rejected() {
         super::MEMBER.test();
