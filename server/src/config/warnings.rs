@@ -88,6 +88,15 @@ pub(super) fn warn_config(config: &Config, events: &mut Vec<DeferredEvent>) {
                 .with("largest-request-bytes", MAX_COMMAND_BYTES),
         );
     }
+    if !config.cluster.force_new
+        && config
+            .cluster
+            .revision_bump
+            .is_some_and(|amount| amount > 0)
+    {
+        let message = "--force-new-cluster-bump-amount has no effect; the revision is not raised";
+        events.push(DeferredEvent::warn(message).with("reason", "--force-new-cluster is not set"));
+    }
     if !config.raft.fsync {
         events.push(DeferredEvent::warn(
             "--unsafe-no-fsync is set: a power cut loses acknowledged writes",

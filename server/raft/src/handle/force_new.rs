@@ -30,6 +30,18 @@ use crate::types::{self, Entry, LogId, Membership, PeerNode, Proposal, Vote, log
 /// No revision is raised beyond this one, so that later writes cannot overflow.
 const MAX_RAISED_REVISION: i64 = 1 << 62;
 
+/// Logs why the revision is not raised, if an administrator has asked for that.
+fn warn_without_effect(bump: &RevisionBump, reason: &str) {
+    // The default amount applies only to a store with certain keys.
+    let is_requested = bump.amount > 0 && bump.if_any_key.is_empty();
+    if is_requested {
+        tracing::warn!(
+            reason,
+            "--force-new-cluster-bump-amount has no effect; the revision is not raised"
+        );
+    }
+}
+
 /// The log and the state of a member whose raft does not run yet.
 pub(super) struct Survivor<'a> {
     pub(super) id: u64,
@@ -59,9 +71,18 @@ impl Survivor<'_> {
             self.purge(log_id(applied.term, applied.index)).await?;
         }
         let Some(last) = self.log.last() else {
+            warn_without_effect(bump, "the member has no data");
             return Ok(());
         };
+
         let needs_bump = bump.amount > 0 && self.has_other_voters().await?;
+        if !needs_bump {
+            warn_without_effect(
+                bump,
+                "the member is the only voter already, so no other one can have assigned later revisions. If its data is an \
+                 older copy, save it with `metastore snapshot save --data-dir`, and restore that with --bump-revision",
+            );
+        }
         let revision = self.machine.store().revision();
         if needs_bump && revision.saturating_add_unsigned(bump.amount) > MAX_RAISED_REVISION {
             return Err(io::Error::other(format!(

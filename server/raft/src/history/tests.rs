@@ -383,6 +383,9 @@ fn restored_data_is_compared_only_if_both_members_have_its_checksum() {
     }
 
     let other = restored(Some(2));
-    assert_eq!(super::difference::find(&own, &other), Some(Difference::Origin));
+    assert_eq!(
+        super::difference::find(&own, &other),
+        Some(Difference::Origin)
+    );
     assert!(super::difference::is_restored_without(&own, &other));
 }

@@ -165,7 +165,10 @@ impl Replica {
         }
         let other = HistoryReport {
             origin: response.origin,
-            origin_content: response.history.as_ref().and_then(|report| report.origin_content),
+            origin_content: response
+                .history
+                .as_ref()
+                .and_then(|report| report.origin_content),
             ..HistoryReport::default()
         };
         !self.is_restored_without(&other)

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use metastore_cluster_tests::client::{lazy_clients, retry, write};
 use metastore_cluster_tests::verify::{same_hashes, wait_caught_up};
 use metastore_harness::requests::get;
-use metastore_harness::{Engine, Metrics, released_binary};
+use metastore_harness::{Cluster, Engine, Metrics, Spec, Target, released_binary};
 use metastore_proto::etcdserverpb::RangeRequest;
 
 use crate::members::ChangingCluster;
@@ -80,6 +80,22 @@ async fn the_flag_sets_the_amount_for_any_store() -> Result<()> {
     ] {
         let (_, raised_by) = promote_standby(key, flags).await?;
         ensure!(raised_by == expected, "{key}, {flags:?}: {raised_by}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_says_why_the_flag_has_no_effect() -> Result<()> {
+    let spec = Spec::new(Target::MetaStore(Engine::Memory), 1);
+    let mut cluster = Cluster::prepare(&spec.with_flags(["--force-new-cluster-bump-amount=500"]))?;
+    let member = cluster.member(0);
+
+    for reason in ["--force-new-cluster is not set", "the only voter already"] {
+        member.start().await?;
+        let log = member.process()?.lines();
+        ensure!(log.iter().any(|line| line.contains(reason)), "{log:#?}");
+        member.stop().await?;
+        member.add_flag("--force-new-cluster");
     }
     Ok(())
 }
