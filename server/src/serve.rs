@@ -7,6 +7,7 @@ mod error;
 mod etcd_import;
 mod identity;
 mod joining;
+mod lost_data;
 mod memory;
 mod node_options;
 mod peer_port;
@@ -135,6 +136,7 @@ async fn run_member(
     if let Some(signal) = find_members(&mut config, signals).await? {
         return Ok(ExitReason::Signal(signal));
     }
+    let data = lost_data::check(&config, data).await?;
     config.log_start(Identity::exists(&config.data.location.directory));
     let tls = |port, options: &TlsOptions, urls: &[Url]| {
         let of_import = etcd.as_ref().map(|etcd| etcd.fixtures(port));

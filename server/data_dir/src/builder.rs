@@ -2,9 +2,9 @@
 //!
 //! Guarantees that the directory is created completely or not at all:
 //! 1. The state is built in `<data-dir>/restoring/member`, and a log with a separate directory in
-//!    `<wal-dir>.restoring/log`.
+//!    `<wal-dir>.restoring/log`, or in `<wal-dir>/restoring/log` if that directory exists.
 //! 2. `member` is renamed to `<data-dir>/member`. From now on the data directory counts as created.
-//! 3. `log` is renamed to `<wal-dir>`.
+//! 3. `log` is renamed to `<wal-dir>`, or its files are moved there.
 //!
 //! If step 1 or 2 fails, both staging directories are deleted. If the process is killed before step 2, the next run deletes
 //! them. If step 3 was not completed, the member completes it when it starts. See `metastore_raft::initial_log` for the log.
@@ -31,6 +31,10 @@ use crate::directory::{self, DataDirectory, Location};
 use crate::file_lock::FileLock;
 use crate::identity::Identity;
 use crate::origin::{content_of, origin_of};
+use crate::owner::{Owner, missing_directories};
+
+/// The directory that `mkfs` creates at the top of a file system.
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Builds the data directory of a member of a new cluster. `fill` writes keys, leases and the like to the empty engine,
 /// and can use the given directory for temporary files. `bytes` is the approximate disk space that must be free; 0 if
@@ -89,6 +93,9 @@ pub(crate) fn build_with_log<T>(
     create_log(&data_directory)?;
     data_directory.record_log_id()?;
     drop(data_directory);
+    if let Err(error) = staged.change_owner() {
+        tracing::warn!(%error, "failed to give the files to the owner of the data directory; use chown");
+    }
     staged.finish()?;
     Ok(result)
 }
@@ -165,6 +172,10 @@ struct StagedDataDir {
     target: Location,
     path: PathBuf,
     finished: bool,
+    /// The user who gets the files, unless that is the user of this process.
+    owner: Option<Owner>,
+    /// The final directories and their parents, as far as they did not exist before.
+    new_directories: Vec<PathBuf>,
     /// The directory in which a log is built that has a separate one.
     log: Option<DirectoryClaim>,
     /// Released last, after the files in it have been deleted.
@@ -172,12 +183,16 @@ struct StagedDataDir {
 }
 
 impl StagedDataDir {
-    /// As in etcdutl, the data directory must be empty, and a separate directory for the log must not exist.
+    /// The data directory must be empty, and so must a separate directory for the log.
     fn begin(location: &Location) -> anyhow::Result<Self> {
+        let owner = Owner::of_directory(&location.directory);
+        let targets = location.log_directory.iter().chain([&location.directory]);
+        let new_directories = targets.flat_map(|path| missing_directories(path)).collect();
+
         let directory = DirectoryClaim::take(&location.directory)?;
         reject_non_empty(location)?;
         let log = location.log_directory.as_ref().map(|log| {
-            ensure!(!log.exists(), "wal-dir {log:?} exists");
+            reject_used_log(log, &location.directory)?;
             let mut claim = DirectoryClaim::take(&staged_log_path(log))?;
             // An existing directory was created by an interrupted run.
             claim.is_created = true;
@@ -187,6 +202,8 @@ impl StagedDataDir {
             target: location.clone(),
             path: location.directory.join(STAGING_DIR),
             finished: false,
+            owner,
+            new_directories,
             log: log.transpose()?,
             _directory: directory,
         };
@@ -214,6 +231,22 @@ impl StagedDataDir {
         Ok(())
     }
 
+    /// Lets the owner of the data directory use what root has built.
+    fn change_owner(&self) -> io::Result<()> {
+        let Some(owner) = self.owner else {
+            return Ok(());
+        };
+
+        owner.take_tree(&self.path)?;
+        if let Some(log) = &self.log {
+            owner.take_tree(&log.directory)?;
+        }
+        for directory in self.new_directories.iter().filter(|path| path.exists()) {
+            owner.take(directory)?;
+        }
+        Ok(())
+    }
+
     fn finish(mut self) -> io::Result<()> {
         let directory = &self.target.directory;
         fs::rename(self.path.join("member"), directory.join("member"))?;
@@ -234,38 +267,66 @@ impl Drop for StagedDataDir {
     }
 }
 
-/// Rejects a non-empty directory. Remains of a killed process are ignored, even if the log's directory is inside, and so
-/// are backups and the remains of an imported member that was deleted.
+/// Rejects a data directory with files that a member would use, or that are unknown. These may stay:
+/// the remains of a killed build or of a deleted import, backups, generated certificates, the files
+/// of repairs, and the directory of the log, which is checked by itself.
 fn reject_non_empty(location: &Location) -> anyhow::Result<()> {
+    const IGNORED: [&str; 5] = [
+        STAGING_DIR,
+        directory::DAMAGED_DIR,
+        directory::FIXTURES_DIR,
+        directory::WRITE_TEST_FILE,
+        LOST_AND_FOUND,
+    ];
     let directory = &location.directory;
-    let log = location.log_directory.as_deref().map(staged_log_path);
-    let entries = fs::read_dir(directory).and_then(|entries| {
-        let names = entries.map(|entry| Ok(entry?.file_name()));
-        names.collect::<io::Result<Vec<_>>>()
-    });
-    let empty = entries.is_ok_and(|names| {
-        let ignored = [
-            STAGING_DIR,
-            directory::DAMAGED_DIR,
-            directory::WRITE_TEST_FILE,
-            "lost+found",
-        ];
-        names.iter().all(|name| {
-            ignored.iter().any(|ignored_name| name == *ignored_name)
-                || Layout::of(directory).is_leftover(name.as_ref())
-                || directory::has_backups(&directory.join(name))
-                || log.as_ref().is_some_and(|log| *log == directory.join(name))
-        })
-    });
-    // A user who deletes the whole directory instead would lose the backups in it.
-    let advice = if directory.join("member").exists() {
-        ": stop the member, and move only its folder `member` out of that directory"
-    } else {
-        ""
+    let is_of_log = |path: &Path| {
+        let log = location.log_directory.as_deref();
+        log.is_some_and(|log| path == log || path == staged_log_path(log))
     };
+    let may_stay = |name: &String| {
+        let path = directory.join(name);
+        IGNORED.contains(&name.as_str())
+            || Layout::of(directory).is_leftover(name.as_ref())
+            || directory::has_backups(&path)
+            || is_of_log(&path)
+    };
+
+    // The start of the message is that of etcdutl.
+    let message = format!("data-dir {directory:?} not empty or could not be read");
+    let mut names = directory::names(directory).context(message.clone())?;
+    names.retain(|name| !may_stay(name));
+
+    // A user who deletes the whole directory instead would lose the backups in it.
+    if names.iter().any(|name| name == "member") {
+        bail!(
+            "{message}: stop the member, and move only its folder `member` out of that directory"
+        );
+    }
     ensure!(
-        empty,
-        "data-dir {directory:?} not empty or could not be read{advice}"
+        names.is_empty(),
+        "{message}: move only {names:?} out of that directory"
+    );
+    Ok(())
+}
+
+/// Rejects a directory for the log that has files of a member. An empty one can be a mount point.
+fn reject_used_log(log: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    const IGNORED: [&str; 4] = [
+        STAGING_DIR,
+        directory::DAMAGED_DIR,
+        directory::WRITE_TEST_FILE,
+        LOST_AND_FOUND,
+    ];
+    ensure!(
+        log.canonicalize().ok() != Some(data_dir.canonicalize()?),
+        "wal-dir {log:?} exists, and is the data directory"
+    );
+
+    let mut names = directory::names(log)?;
+    names.retain(|name| !IGNORED.contains(&name.as_str()));
+    ensure!(
+        names.is_empty(),
+        "wal-dir {log:?} exists, and is not empty: stop the member, and move its files out of that directory"
     );
     Ok(())
 }
@@ -444,12 +505,46 @@ mod tests {
     }
 
     #[test]
-    fn existing_log_directory_is_rejected_and_preserved() {
+    fn log_directory_with_files_is_rejected_and_preserved() {
         let (root, data) = new_location_with_log();
         let log = root.path().join("log");
         fs::create_dir(&log).expect("created");
-        assert!(build_error(&data).ends_with("exists"));
-        assert!(log.exists());
+        fs::write(log.join("1.wal"), "").expect("written");
+
+        assert!(build_error(&data).contains("exists, and is not empty"));
+        assert_eq!(names(&log), ["1.wal"]);
         assert!(!data.directory.exists());
+    }
+
+    #[test]
+    fn empty_log_directory_is_filled_without_being_replaced() {
+        let (root, data) = new_location_with_log();
+        let log = root.path().join("log");
+        fs::create_dir_all(log.join(LOST_AND_FOUND)).expect("created");
+
+        drop(partially_built(&data));
+        assert_eq!(names(&log), [LOST_AND_FOUND]);
+
+        // The process is killed between the two moves.
+        let staged = partially_built(&data);
+        assert_eq!(names(root.path()), ["a.etcd", "log"]);
+        fs::rename(staged.path.join("member"), data.directory.join("member")).expect("renamed");
+        kill(staged);
+        finish_interrupted_rename(&data).expect("settled");
+        assert_eq!(names(&log), ["1.wal", LOST_AND_FOUND]);
+    }
+
+    #[test]
+    fn generated_certificates_stay_and_other_files_are_named() {
+        let (_root, data) = new_location();
+        fs::create_dir_all(data.directory.join("fixtures/peer")).expect("created");
+        fs::write(data.directory.join("state.db"), "").expect("written");
+        assert!(build_error(&data).ends_with(r#"move only ["state.db"] out of that directory"#));
+
+        fs::remove_file(data.directory.join("state.db")).expect("removed");
+        let staged = StagedDataDir::begin(&data).expect("started");
+        fs::create_dir_all(staged.path.join("member")).expect("created");
+        staged.finish().expect("finished");
+        assert_eq!(names(&data.directory), ["fixtures", "member"]);
     }
 }

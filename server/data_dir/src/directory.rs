@@ -32,6 +32,8 @@ use crate::identity;
 pub use backups::BACKUPS_MARKER;
 pub(crate) use backups::has_backups;
 pub use error::Error;
+use import_layout::Layout;
+pub(crate) use log_path::has_segment;
 use marker::{MARKER, Marker, read_marker, read_matching};
 
 const LOCK: &str = "LOCK";
@@ -39,6 +41,8 @@ const LOCK: &str = "LOCK";
 pub(crate) const WRITE_TEST_FILE: &str = ".touch";
 /// The directory with the files that repairs have replaced.
 pub(crate) const DAMAGED_DIR: &str = "damaged";
+/// The directory with the certificates of `--auto-tls` and `--peer-auto-tls`.
+pub(crate) const FIXTURES_DIR: &str = "fixtures";
 const PRIVATE_DIR_MODE: u32 = 0o700;
 
 /// Where a member stores its data.
@@ -59,6 +63,8 @@ pub struct DataDirectory {
     member: PathBuf,
     /// The marker file at the start.
     marker: Marker,
+    /// The directory whose log `log` is, if this one is a copy of it.
+    original: Option<PathBuf>,
     _lock: Option<FileLock>,
 }
 
@@ -109,9 +115,10 @@ impl DataDirectory {
         Ok(Self {
             log,
             state,
-            fixtures: location.directory.join("fixtures"),
+            fixtures: location.directory.join(FIXTURES_DIR),
             member,
             marker,
+            original: None,
             _lock: Some(lock),
         })
     }
@@ -136,8 +143,9 @@ impl DataDirectory {
         let data_directory = Self {
             _lock: has_lock_file.then(|| lock(&member)).transpose()?,
             log: marker.log(&member).unwrap_or_else(|| member.join("log")),
+            original: marker.find_original(&member),
             state: member.join("state"),
-            fixtures: directory.join("fixtures"),
+            fixtures: directory.join(FIXTURES_DIR),
             member,
             marker,
         };
@@ -160,6 +168,14 @@ impl DataDirectory {
         &self.log
     }
 
+    /// Returns the directory of the log if it is outside `member`, and belongs to this directory.
+    pub fn separate_log(&self) -> Option<&Path> {
+        if self.log.starts_with(&self.member) || self.check_log().is_err() {
+            return None;
+        }
+        Some(&self.log)
+    }
+
     /// Uses another directory for the log than the one that the member has last used.
     pub fn set_log(&mut self, directory: &Path) -> Result<(), Error> {
         let is_imported = self.member.join(import_layout::FINGERPRINT_FILE).exists();
@@ -168,6 +184,7 @@ impl DataDirectory {
         } else {
             directory.to_owned()
         };
+        self.original = None;
         Ok(())
     }
 
@@ -175,6 +192,10 @@ impl DataDirectory {
     pub(crate) fn check_log(&self) -> Result<(), Error> {
         if !log_path::has_segment(&self.log)? {
             return Err(Error::LogMissing(self.log.clone()));
+        }
+        if let Some(original) = self.original.clone() {
+            let log = self.log.clone();
+            return Err(Error::LogOfOriginal { original, log });
         }
         log_path::check_log_path(&self.log, true, &self.member, &self.marker)
     }
@@ -270,7 +291,9 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
         Ok::<_, Error>(())
     };
     collect(member, |name| name == "snap" || name == "wal")?;
-    collect(&location.directory, |name| name == "proxy")?;
+    if !Layout::of(&location.directory).has_repair_fence() {
+        collect(&location.directory, |name| name == "proxy")?;
+    }
     if let Some(log) = &location.log_directory {
         collect(log, |name| name.ends_with(".wal") && name.contains('-'))?;
     }
@@ -363,8 +386,9 @@ pub(crate) fn lock(member: &Path) -> Result<FileLock, Error> {
 /// As in etcd, unexpected files are logged and otherwise ignored.
 fn warn_unexpected_files(directory: &Path) {
     for name in names(directory).unwrap_or_default() {
-        let is_expected = ["member", "fixtures", DAMAGED_DIR].contains(&name.as_str());
-        if !is_expected && !has_backups(&directory.join(&name)) {
+        let is_expected = ["member", FIXTURES_DIR, DAMAGED_DIR].contains(&name.as_str());
+        let is_fence = name == import_layout::FENCE && Layout::of(directory).has_repair_fence();
+        if !is_expected && !is_fence && !has_backups(&directory.join(&name)) {
             let data_dir = directory.display().to_string();
             tracing::warn!(
                 filename = name,

@@ -80,7 +80,11 @@ impl EtcdDirectory {
         let mut wait_record = None;
         match state {
             State::Empty | State::Native => {
-                let removed = layout.remove_leftovers();
+                let removed = if layout.has_repair_fence() {
+                    layout.remove_leftovers_except_fence()
+                } else {
+                    layout.remove_leftovers()
+                };
                 removed.with_context(|| format!("remove {}", layout.outside.display()))?;
                 return Ok(None);
             }

@@ -14,6 +14,7 @@ mod file_lock;
 pub mod fuzzing;
 mod identity;
 mod origin;
+mod owner;
 pub mod replacement;
 pub mod snapshot;
 mod stopped_member;

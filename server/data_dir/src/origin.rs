@@ -56,7 +56,11 @@ pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
 
     // The remaining time of a lease depends on the moment at which it was copied.
     for_each_lease(state, &mut |lease| {
-        sum.add(checksum(&[b"lease", &lease.id.to_be_bytes(), &lease.ttl.to_be_bytes()]));
+        sum.add(checksum(&[
+            b"lease",
+            &lease.id.to_be_bytes(),
+            &lease.ttl.to_be_bytes(),
+        ]));
         ControlFlow::Continue(())
     })?;
 
@@ -66,7 +70,11 @@ pub(crate) fn content_of(state: &Snapshot) -> anyhow::Result<u64> {
     }
 
     let auth = AuthState::of(state)?;
-    sum.add(checksum(&[b"auth", &[auth.enabled.into()], &auth.revision.to_be_bytes()]));
+    sum.add(checksum(&[
+        b"auth",
+        &[auth.enabled.into()],
+        &auth.revision.to_be_bytes(),
+    ]));
     for (name, row) in &auth.users {
         sum.add(checksum(&[b"user", name, row]));
     }
@@ -89,7 +97,8 @@ fn sum_of_records(state: &Snapshot) -> anyhow::Result<Sum> {
 
     state.records(&mut |revision, record| {
         // A raised revision has a record without a key.
-        let Some(decoded) = KeyValue::decode(record).filter(|decoded| !decoded.key.is_empty()) else {
+        let Some(decoded) = KeyValue::decode(record).filter(|decoded| !decoded.key.is_empty())
+        else {
             return ControlFlow::Continue(());
         };
 
@@ -230,7 +239,15 @@ mod tests {
             |_| {},
             |batch| put_lease(batch, LEASE),
             |batch| put_lease(batch, Lease { ttl: 61, ..LEASE }),
-            |batch| put_alarm(batch, &AlarmMember { member_id: 1, alarm: 1 }),
+            |batch| {
+                put_alarm(
+                    batch,
+                    &AlarmMember {
+                        member_id: 1,
+                        alarm: 1,
+                    },
+                )
+            },
             |batch| put_auth(batch, |auth| auth.enabled = true),
             |batch| put_auth(batch, |auth| auth.add_root("one")),
             |batch| put_auth(batch, |auth| auth.add_root("other")),

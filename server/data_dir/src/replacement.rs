@@ -19,7 +19,7 @@ use metastore_raft::{KnownHistory, StateDirectory, free_bytes};
 
 use crate::directory::import_layout::{Layout, SUBDIRECTORY, log_directory};
 use crate::directory::staging::STAGING_DIR;
-use crate::directory::{DAMAGED_DIR, create_member, create_private_dir, lock, names};
+use crate::directory::{DAMAGED_DIR, create_member, create_private_dir, has_segment, lock, names};
 use crate::{Identity, Location};
 
 const STAGED: &str = "repair";
@@ -82,10 +82,53 @@ pub fn list_repairs(location: &Location) -> Vec<Repair> {
     repairs
 }
 
-/// Returns a value that changes when `member` is replaced or mounted; none if it does not exist.
-pub fn member_inode(location: &Location) -> Option<(u64, u64)> {
-    let metadata = fs::metadata(location.directory.join("member")).ok()?;
+/// Identifies the directories of a member. It changes when one of them is replaced or mounted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Placement {
+    member: Option<(u64, u64)>,
+    /// The directory of `--wal-dir` counts only while it has a log, because a repair creates it.
+    separate_log: Option<(u64, u64)>,
+}
+
+impl Placement {
+    pub fn read(location: &Location) -> Self {
+        let log = separate_log(location).filter(|log| has_segment(log).unwrap_or(false));
+        Self {
+            member: member_inode(location),
+            separate_log: log.and_then(|log| inode(&log)),
+        }
+    }
+
+    pub fn has_separate_log(self) -> bool {
+        self.separate_log.is_some()
+    }
+}
+
+fn separate_log(location: &Location) -> Option<PathBuf> {
+    log_directory(location.log_directory.as_deref()?).ok()
+}
+
+fn member_inode(location: &Location) -> Option<(u64, u64)> {
+    inode(&location.directory.join("member"))
+}
+
+/// Returns the numbers of the device and of the inode; none if the path does not exist.
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    let metadata = fs::metadata(path).ok()?;
     Some((metadata.dev(), metadata.ino()))
+}
+
+/// Returns whether etcd refuses the data directory.
+pub fn has_fence(location: &Location) -> bool {
+    Layout::of(&location.directory).has_fence()
+}
+
+/// Makes etcd refuse the data directory also after the repair. It would take the directory for
+/// empty, and found a cluster.
+pub fn keep_etcd_out(location: &Location) -> anyhow::Result<()> {
+    create_private_dir(&location.directory)?;
+    let created = Layout::of(&location.directory).create_repair_fence();
+    created.context("keep etcd from starting in the data directory")
 }
 
 /// Returns whether the directory has neither a member's identity nor files of etcd.
@@ -101,11 +144,7 @@ pub fn inspect(location: &Location) -> (Option<Identity>, KnownHistory) {
     let layout = Layout::of(&location.directory);
     let directory = layout.find().ok().flatten().unwrap_or(&location.directory);
     let member = directory.join("member");
-    let log = location
-        .log_directory
-        .as_deref()
-        .and_then(|log| log_directory(log).ok());
-    let log = log.unwrap_or_else(|| member.join("log"));
+    let log = separate_log(location).unwrap_or_else(|| member.join("log"));
     let history = StateDirectory::read_history(&member.join("state"), &log, location.engine);
     (Identity::load(directory).ok().flatten(), history)
 }

@@ -102,7 +102,9 @@ impl Saver<'_> {
             ));
         }
         match member.check_log() {
-            Err(error @ (Error::LogMissing(_) | Error::OtherLog(_))) => {
+            Err(
+                error @ (Error::LogMissing(_) | Error::OtherLog(_) | Error::LogOfOriginal { .. }),
+            ) => {
                 self.findings.push(error.to_string());
                 return Ok(());
             }

@@ -1,10 +1,14 @@
 //! Decides how a member that needs a repair answers an offer. Does no I/O.
 
+use std::time::Duration;
+
 use metastore_proto::peerpb::OfferRequest;
 use metastore_raft::KnownHistory;
 
 /// Maximum number of repairs of one data directory in a day.
 pub(crate) const MAX_REPAIRS: usize = 3;
+/// How long after the start of the process the volume of a separate log may still be mounted.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the member knows about its old files.
 #[derive(Debug, Clone, Default)]
@@ -14,6 +18,8 @@ pub(crate) struct OldMember {
     pub(crate) histories: Vec<KnownHistory>,
     /// Whether it still follows a leader, and so can be ahead of an offer.
     pub(crate) is_running: bool,
+    /// Whether it has an identity, and `--wal-dir` has no log.
+    pub(crate) lacks_separate_log: bool,
 }
 
 pub(crate) struct Receiver<'a> {
@@ -22,6 +28,8 @@ pub(crate) struct Receiver<'a> {
     /// The id that only this process knows.
     pub(crate) new_id: u64,
     pub(crate) recent_repairs: usize,
+    /// The time since the start of this process.
+    pub(crate) uptime: Duration,
     pub(crate) old: OldMember,
 }
 
@@ -41,6 +49,9 @@ impl Receiver<'_> {
         match self.find_refusal(offer) {
             Some(reason) => Answer::Refuse(reason),
             None if is_replaced && offer.is_settled => Answer::Join,
+            None if self.old.lacks_separate_log && self.uptime < MOUNT_TIMEOUT => {
+                Answer::Wait("--wal-dir has no log, and its volume may still be mounted".to_owned())
+            }
             None if !is_replaced && offer.is_settled && offer.obstacle.is_empty() => {
                 Answer::Consent
             }
@@ -133,13 +144,14 @@ mod tests {
             engine: "",
             new_id: 9,
             recent_repairs: MAX_REPAIRS - 1,
+            uptime: Duration::ZERO,
             old: OldMember {
                 ids: Some((1, 2)),
                 histories: vec![KnownHistory {
                     state: applied(1, 50),
                     ..KnownHistory::default()
                 }],
-                is_running: false,
+                ..OldMember::default()
             },
         };
         let mut offer = OfferRequest {
@@ -186,6 +198,18 @@ mod tests {
             Answer::Wait(String::new())
         );
         assert_eq!(answer(|_, offer| offer.receiver = 9), Answer::Join);
+    }
+
+    #[test]
+    fn waits_for_the_volume_of_its_log_before_it_consents() {
+        let at_start = answer(|own, _| own.old.lacks_separate_log = true);
+        assert!(matches!(at_start, Answer::Wait(reason) if reason.contains("mounted")));
+
+        let later = answer(|own, _| {
+            own.old.lacks_separate_log = true;
+            own.uptime = MOUNT_TIMEOUT;
+        });
+        assert_eq!(later, Answer::Consent);
     }
 
     #[test]

@@ -1,21 +1,26 @@
 //! `--auto-repair`: a member whose files are damaged, rolled back or gone returns under a new id
 //! (docs/decisions/0084-a-member-repairs-itself.md).
 //!
-//! The other members call it with offers (`offers`, which `obstacle` decides for), and it answers them (`service`, which `consent`
-//! decides for). [`Repairer`] runs both around a member.
+//! The leader offers a damaged member a new id if the others have a quorum without it (`offers`,
+//! `obstacle`). The member refuses if its files show a write that the cluster lacks (`service`,
+//! `consent`), or if it has no identity and is not the member that was called (`adoption`).
+//! [`Repairer`] runs both sides around a member.
 //!
 //! Guarantees: no id votes with files that it did not begin with, and old files are moved only after a quorum without them has
 //! taken their vote away.
 
+mod adoption;
 mod cause;
 mod cleanup;
 mod consent;
 mod id;
+mod initial_peers;
 mod obstacle;
 mod offers;
 mod repairer;
 mod service;
 
+pub use adoption::Flags;
 pub use cause::Cause;
 pub use repairer::{Options, Outcome, Repairer};
 

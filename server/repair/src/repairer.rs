@@ -7,28 +7,33 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::StatusCode;
-use metastore_data_dir::{Location, replacement};
-use metastore_node::Node;
+use metastore_data_dir::Location;
+use metastore_data_dir::replacement::{self, Placement};
+use metastore_node::{Connect, Node};
 use metastore_proto::peerpb::repair_server::{RepairServer, SERVICE_NAME};
 use tokio::time::sleep;
 
+use crate::adoption::Flags;
 use crate::cause::Cause;
 use crate::consent::{MAX_REPAIRS, OldMember, too_often};
 use crate::service::{Phase, Service, describe};
-use crate::{cleanup, id, offers, unix_time};
+use crate::{cleanup, id, initial_peers, offers, unix_time};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an empty member waits for a former cluster before it founds one.
 const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
 /// A cluster that still lists the peer URLs calls within this time.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A member that could not start tries again after this time, as its supervisor would make it do
+/// without `--auto-repair`. It is longer than the wait for a late mount.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Options {
     /// As the flags name it, even if it contains an import.
     pub location: Location,
-    pub peer_urls: Vec<String>,
-    /// Whether the member founds a cluster if it has no data.
-    pub is_founder: bool,
+    pub flags: Flags,
+    /// Connects to the peers in the flags.
+    pub connect: Connect,
     /// Whether the member verifies the certificates of all its peers.
     pub has_peer_certificates: bool,
 }
@@ -42,7 +47,6 @@ pub enum Outcome<T> {
 
 pub struct Repairer {
     service: Arc<Service>,
-    is_founder: bool,
     has_peer_certificates: bool,
     has_new_files: bool,
 }
@@ -55,8 +59,11 @@ impl Repairer {
             tracing::warn!(path = %path.display(), "moved the old files of this member; it joins with a new id");
         }
         Ok(Self {
-            service: Arc::new(Service::new(options.location, options.peer_urls)),
-            is_founder: options.is_founder,
+            service: Arc::new(Service::new(
+                options.location,
+                options.flags,
+                options.connect,
+            )),
             has_peer_certificates: options.has_peer_certificates,
             has_new_files: old_files.is_some(),
         })
@@ -91,15 +98,28 @@ impl Repairer {
         cause_of: impl Fn(&T) -> Option<Cause>,
         serve: impl Fn(Router) -> F,
     ) -> anyhow::Result<Outcome<T>> {
-        let identity = tokio::select! {
+        let offer = tokio::select! {
             biased;
-            identity = self.service.wait_replaced() => identity,
+            offer = self.service.wait_replaced() => offer,
             outcome = self.supervise(member, cause_of, &serve) => return outcome,
             never = self.serve_without_files(&serve) => match never {},
         };
+
+        let applied = offer
+            .history
+            .as_ref()
+            .and_then(|history| history.applied.as_ref());
+        let began_in_etcd = applied.is_some_and(|applied| applied.is_imported);
+        let identity = self.service.new_identity(offer);
         let new_id = format!("{:x}", identity.member_id);
-        let stage = move |location: &Location| replacement::stage(location, &identity, unix_time());
+        let stage = move |location: &Location| {
+            if began_in_etcd || replacement::has_fence(location) {
+                replacement::keep_etcd_out(location)?;
+            }
+            replacement::stage(location, &identity, unix_time())
+        };
         self.service.with_directory(stage).await??;
+
         tracing::warn!(
             new_id,
             "the leader has replaced this member; restarting with new files"
@@ -114,14 +134,16 @@ impl Repairer {
         serve: &impl Fn(Router) -> F,
     ) -> anyhow::Result<Outcome<T>> {
         let service = &self.service;
-        let is_new = |waited| waited > FOUNDER_TIMEOUT && !service.was_called.load(Relaxed);
-        if self.is_founder
+        let is_new = |waited| waited > FOUNDER_TIMEOUT && service.caller.lock().is_none();
+        if service.flags.founded_cluster.is_some()
             && replacement::is_blank(&service.location)
             && let Some(outcome) = self.wait(OldMember::default(), is_new, serve).await?
         {
             return Ok(outcome);
         }
+
         let ended = member.await;
+        let has_started = service.node().is_some();
         let mut cause = cause_of(&ended);
         let mut old = OldMember::default();
         match service.node() {
@@ -133,7 +155,7 @@ impl Repairer {
                 old = describe(&node);
                 service
                     .is_expected
-                    .fetch_or(has_successor(&node, &service.peer_urls), Relaxed);
+                    .fetch_or(has_successor(&node, &service.flags.peer_urls), Relaxed);
             }
             None => {}
         }
@@ -144,13 +166,23 @@ impl Repairer {
             service.log_refusal(&too_often());
             return Ok(Outcome::Ended(ended));
         }
-        let is_over = |waited| {
-            cause == Cause::Rejected && waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed)
+
+        let is_over = |waited| match cause {
+            Cause::Rejected => waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed),
+            // Only this process may know that the files of a member that has run are gone.
+            Cause::Files if has_started => false,
+            Cause::Files => waited > RETRY_INTERVAL && !service.has_consented.load(Relaxed),
         };
-        Ok(self
-            .wait(old, is_over, serve)
-            .await?
-            .unwrap_or(Outcome::Ended(ended)))
+        if let Some(outcome) = self.wait(old, is_over, serve).await? {
+            return Ok(outcome);
+        }
+        match cause {
+            Cause::Rejected => Ok(Outcome::Ended(ended)),
+            Cause::Files => {
+                tracing::info!("no repair has begun; trying to start with the same files again");
+                Ok(Outcome::Restart)
+            }
+        }
     }
 
     /// Takes the peer port of a node whose files are gone. Its process may have the last copy, so no error ends it.
@@ -177,7 +209,8 @@ impl Repairer {
         }
     }
 
-    /// Answers offers until other files appear. Returns none when the time that it has waited `is_over`.
+    /// Answers offers until other files appear. `is_over` gets the time that has passed, and ends
+    /// the wait without an outcome.
     async fn wait<T, F: Future<Output = T>>(
         &self,
         old: OldMember,
@@ -186,15 +219,17 @@ impl Repairer {
     ) -> anyhow::Result<Option<Outcome<T>>> {
         let service = &self.service;
         *service.phase.lock() = Phase::Unknown;
-        let inode = replacement::member_inode(&service.location);
-        let old = self.inspect(old).await?;
-        *service.phase.lock() = Phase::Stopped(old, inode);
+        let placement = Placement::read(&service.location);
+        let old = self.inspect(old, placement).await?;
+        let has_identity = old.ids.is_some();
+        *service.phase.lock() = Phase::Stopped(old, placement);
+
         // Followers replace a leader sooner if its port refuses their connections.
         sleep(POLL_INTERVAL).await;
         let since = Instant::now();
         let watch = async {
             while !is_over(since.elapsed()) {
-                if replacement::member_inode(&service.location) != inode {
+                if Placement::read(&service.location) != placement {
                     tracing::info!("the data directory has other files now");
                     return Some(Outcome::Restart);
                 }
@@ -205,11 +240,20 @@ impl Repairer {
             }
             None
         };
-        let routes = self
-            .routes()
-            .fallback(async || StatusCode::SERVICE_UNAVAILABLE);
+
+        let mut routes = self.routes();
+        let mut asked_peers: &[String] = &[];
+        if !has_identity {
+            asked_peers = &service.flags.initial_peers;
+            if let Some(cluster_id) = service.flags.founded_cluster {
+                routes = routes.merge(initial_peers::founder_route(cluster_id));
+            }
+        }
+        let routes = routes.fallback(async || StatusCode::SERVICE_UNAVAILABLE);
+
         let outcome = tokio::select! {
             biased;
+            never = service.initial_peers.poll(asked_peers) => match never {},
             ended = serve(routes) => Some(Outcome::Ended(ended)),
             outcome = watch => outcome,
         };
@@ -218,8 +262,11 @@ impl Repairer {
     }
 
     /// Adds what the files still tell.
-    async fn inspect(&self, mut old: OldMember) -> anyhow::Result<OldMember> {
+    async fn inspect(&self, mut old: OldMember, placement: Placement) -> anyhow::Result<OldMember> {
         let (identity, history) = self.service.with_directory(replacement::inspect).await?;
+        let has_separate_log = self.service.location.log_directory.is_some();
+        old.lacks_separate_log =
+            identity.is_some() && has_separate_log && !placement.has_separate_log();
         old.ids = identity
             .map(|identity| (identity.cluster_id, identity.member_id))
             .or(old.ids);

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use metastore_data_dir::{Identity, Location, replacement};
-use metastore_node::{InitialMember, Node, Severity};
+use metastore_data_dir::replacement::{self, Placement};
+use metastore_data_dir::{Identity, Location};
+use metastore_node::{Connect, InitialMember, Node, Severity};
 use metastore_proto::peerpb::repair_server::Repair;
 use metastore_proto::peerpb::{OfferRequest, OfferResponse};
 use metastore_raft::KnownHistory;
@@ -13,7 +14,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
+use crate::adoption::{self, Adoption, Flags};
 use crate::consent::{Answer, OldMember, Receiver};
+use crate::initial_peers::InitialPeers;
 use crate::{id, is_recent};
 
 /// The same reason is logged at most once in this time.
@@ -27,17 +30,21 @@ pub(crate) enum Phase {
     /// The files are being opened or inspected.
     Unknown,
     Running(Node),
-    /// With the inode of the directory that was inspected.
-    Stopped(OldMember, Option<(u64, u64)>),
+    /// With the directories that were inspected.
+    Stopped(OldMember, Placement),
 }
 
 pub(crate) struct Service {
     pub(crate) location: Location,
-    pub(crate) peer_urls: Vec<String>,
+    pub(crate) flags: Flags,
+    pub(crate) initial_peers: InitialPeers,
+    started: Instant,
     new_id: u64,
     pub(crate) phase: Mutex<Phase>,
-    /// Whether a cluster has called while the member needed a repair.
-    pub(crate) was_called: AtomicBool,
+    /// The cluster that has called while the member needed a repair, unless that is a foreign one.
+    pub(crate) caller: Mutex<Option<u64>>,
+    /// Whether a leader may be adding the new id, which only this process knows.
+    pub(crate) has_consented: AtomicBool,
     /// Whether one of those offers shows that the cluster waits for this member.
     pub(crate) is_expected: AtomicBool,
     /// The offer with which the member may join.
@@ -48,14 +55,17 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(location: Location, peer_urls: Vec<String>) -> Self {
+    pub(crate) fn new(location: Location, flags: Flags, connect: Connect) -> Self {
         Self {
             location,
-            peer_urls,
+            flags,
+            initial_peers: InitialPeers::new(connect),
+            started: Instant::now(),
             new_id: id::generate(),
             phase: Mutex::new(Phase::Unknown),
             is_expected: AtomicBool::new(false),
-            was_called: AtomicBool::new(false),
+            caller: Mutex::default(),
+            has_consented: AtomicBool::new(false),
             replaced: watch::Sender::default(),
             leader_called: Mutex::default(),
             logged: Mutex::default(),
@@ -83,11 +93,15 @@ impl Service {
         Ok(repairs.into_iter().filter(is_recent).count())
     }
 
-    /// Resolves with the new identity when the old one has no vote any more.
-    pub(crate) async fn wait_replaced(&self) -> Identity {
+    /// Resolves with the offer which shows that the old id has no vote any more.
+    pub(crate) async fn wait_replaced(&self) -> OfferRequest {
         // The sender lives in self, so the wait cannot end early.
         let _ = self.replaced.subscribe().wait_for(Option::is_some).await;
-        let offer = self.replaced.borrow().clone().unwrap_or_default();
+        self.replaced.borrow().clone().unwrap_or_default()
+    }
+
+    /// Returns the identity with which the member joins the cluster of an offer.
+    pub(crate) fn new_identity(&self, offer: OfferRequest) -> Identity {
         let members = offer.members.into_iter().map(|member| InitialMember {
             id: member.id,
             name: member.name,
@@ -106,8 +120,8 @@ impl Service {
         let phase = self.phase.lock().clone();
         match phase {
             Phase::Unknown => None,
-            Phase::Stopped(old, inode) => {
-                (inode == replacement::member_inode(&self.location)).then_some(old)
+            Phase::Stopped(old, placement) => {
+                (placement == Placement::read(&self.location)).then_some(old)
             }
             Phase::Running(node) => {
                 let own = node.header(0);
@@ -126,13 +140,17 @@ impl Service {
         let Some(old) = self.old_member(&offer) else {
             return Ok(false);
         };
-        self.was_called.store(true, Relaxed);
+        if !self.is_called_member(&old, &offer)? {
+            return Ok(false);
+        }
+
         let is_beside_leader = self.is_beside_leader(&offer);
         let receiver = Receiver {
-            peer_urls: &self.peer_urls,
+            peer_urls: &self.flags.peer_urls,
             engine: self.location.engine.name(),
             new_id: self.new_id,
             recent_repairs: self.count_recent_repairs().await?,
+            uptime: self.started.elapsed(),
             old,
         };
         self.is_expected
@@ -147,10 +165,34 @@ impl Service {
                     replacement::check(location, offer.state_bytes)
                 })
                 .await??;
+                self.has_consented.store(true, Relaxed);
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Returns whether an offer is known to be meant for this process. An error is a refusal.
+    fn is_called_member(&self, old: &OldMember, offer: &OfferRequest) -> anyhow::Result<bool> {
+        // The ids of a member with an identity are compared later.
+        let adoption = if old.ids.is_some() || old.is_running {
+            Adoption::Allowed
+        } else {
+            adoption::decide(&self.flags, &self.initial_peers.statements(), offer)
+        };
+
+        let mut caller = self.caller.lock();
+        if !matches!(adoption, Adoption::Foreign(_)) {
+            *caller = Some(offer.cluster_id);
+        } else if *caller == Some(offer.cluster_id) {
+            *caller = None;
+        }
+
+        match adoption {
+            Adoption::Allowed => Ok(true),
+            Adoption::Undecided => Ok(false),
+            Adoption::Refused(reason) | Adoption::Foreign(reason) => anyhow::bail!(reason),
+        }
     }
 
     /// Returns whether the offer is a follower's, while a leader calls, too.
@@ -204,6 +246,7 @@ pub(crate) fn describe(node: &Node) -> OldMember {
             ..KnownHistory::default()
         }],
         is_running: !node.is_stopped(),
+        lacks_separate_log: false,
     }
 }
 

@@ -51,7 +51,7 @@ struct Save {
     /// The data directory.
     #[arg(long, required_unless_present = "backup_dir", conflicts_with_all = ["until_time", "until_revision", "bump_revision"])]
     data_dir: Option<PathBuf>,
-    /// The --wal-dir of the member. By default, the one that it has last used.
+    /// The --wal-dir of the member. By default, the one that it has last used, unless the data directory is a copy.
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// If files are corrupt, save all that can be read, and print what is lost.
@@ -213,6 +213,9 @@ fn save(options: &Save, global: &GlobalArgs) -> anyhow::Result<()> {
     let mut message = String::new();
     message.extend(findings.iter().map(|finding| format!("found: {finding}\n")));
     message.extend(losses.iter().map(|loss| format!("lost: {loss}\n")));
+    if let Some(log) = member.separate_log() {
+        message += &format!("read the log in {}\n", log.display());
+    }
     message += &format!(
         "saved revision {revision} to {}\n",
         options.filename.display()

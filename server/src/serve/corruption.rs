@@ -22,7 +22,7 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
     let Some(data) = error.data_state() else {
         return ERROR_CODE;
     };
-    if error.is_before_first_start() {
+    if error.is_without_data() {
         return ERROR_CODE;
     }
 
@@ -52,7 +52,7 @@ pub(super) fn repair_cause(error: &Error) -> Option<Cause> {
 }
 
 pub(super) fn is_repairable(error: &Error) -> bool {
-    repair_cause(error) == Some(Cause::Files)
+    repair_cause(error) == Some(Cause::Files) && !error.is_without_data()
 }
 
 /// Logs the error after which a member waits for its repair.
@@ -60,6 +60,9 @@ pub(super) fn log_repair(error: &Error, cause: Cause, data_dir: &Path) {
     match cause {
         Cause::Rejected => {
             tracing::warn!(%error, "failed to join; waiting briefly for the offer of a repair")
+        }
+        Cause::Files if error.is_without_data() => {
+            tracing::error!(%error, "this member has no data; it repairs itself if its cluster calls")
         }
         Cause::Files => tracing::error!(
             %error,

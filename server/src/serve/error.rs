@@ -4,6 +4,7 @@ use metastore_data_dir::{self as data_dir, IdentityError};
 use metastore_node::{DataState, Failure, StartError};
 
 use super::identity;
+use super::lost_data::LostData;
 use crate::discovery;
 
 /// Why a member could not start, or has failed. No conversion from `anyhow::Error` exists, so that
@@ -20,6 +21,8 @@ pub(super) enum Error {
     Failed(#[from] Failure),
     #[error(transparent)]
     Discovery(#[from] discovery::Error),
+    #[error(transparent)]
+    LostData(LostData),
     /// An import or a repair has failed. They wrap the errors of the data directory in their own.
     #[error("{0:#}")]
     Conversion(anyhow::Error),
@@ -44,16 +47,18 @@ impl Error {
             }
             Self::Start(error) => Some(error.data_state()),
             Self::Failed(failure) => Some(failure.data),
+            Self::LostData(_) => Some(DataState::Missing),
             Self::Conversion(error) => data_state_of_conversion(error),
             Self::Discovery(_) | Self::Other(_) => None,
         }
     }
 
-    /// Returns whether the member has no data yet, and could not learn its identity.
-    pub(super) fn is_before_first_start(&self) -> bool {
+    /// Returns whether the error itself says that the member has no data, and what to do.
+    pub(super) fn is_without_data(&self) -> bool {
         matches!(
             self,
             Self::Identity(identity::Error::Joining(_) | identity::Error::Flags(_))
+                | Self::LostData(_)
         )
     }
 }

@@ -114,7 +114,7 @@ pub(super) fn dialer(config: &Config) -> anyhow::Result<Dialer> {
     Ok(Dialer::new(tls, config.peer_dial.local_address, timeouts))
 }
 
-fn connector(dialer: Dialer) -> metastore_node::Connect {
+pub(super) fn connector(dialer: Dialer) -> metastore_node::Connect {
     let dialer = dialer.with_known_addresses();
     Arc::new(move |url: String| {
         let dialer = dialer.clone();

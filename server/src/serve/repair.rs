@@ -1,17 +1,21 @@
 //! Runs a member with `--auto-repair`.
 
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use futures::FutureExt;
 use futures::future::join_all;
-use metastore_repair::{Cause, Options, Outcome, Repairer};
+use metastore_node::Connect;
+use metastore_repair::{Cause, Flags, Options, Outcome, Repairer};
+use metastore_state_machine::membership::identity::{cluster_id, member_id};
 use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::url::{self, Url};
 
 use super::error::Error;
-use super::{ExitReason, corruption, peer_port, run_member, server_tls};
-use crate::config::{ClusterState, Config};
+use super::{ExitReason, corruption, node_options, peer_port, run_member, server_tls};
+use crate::config::{ClusterState, Config, parse_members};
 use crate::file_budget::FileBudget;
 use crate::init_daemon;
 use crate::signal::Signals;
@@ -28,8 +32,8 @@ pub(super) async fn run(
 ) -> Result<ExitReason, Error> {
     let options = Options {
         location: config.data.location.clone(),
-        peer_urls: url::to_strings(&config.advertise.peer),
-        is_founder: matches!(config.cluster.state, ClusterState::New),
+        flags: flags(&config),
+        connect: connect_on_demand(config.clone()),
         has_peer_certificates: config.peer_tls.trusted_ca_file.is_some()
             && config.listen.peer.iter().all(Url::is_secure),
     };
@@ -54,6 +58,40 @@ pub(super) async fn run(
             .now_or_never()
             .map_or(ExitReason::Restart, ExitReason::Signal)),
     }
+}
+
+/// Resolves no name and rejects nothing, because a member with data ignores its `--initial-` flags.
+fn flags(config: &Config) -> Flags {
+    let mut members = parse_members(&config.cluster.initial).unwrap_or_default();
+    if config.cluster.discovery.is_some() {
+        members.clear();
+    }
+
+    let id_of = |urls: &Vec<Url>| member_id(&url::to_strings(urls), &config.cluster.token, None);
+    let ids: Vec<u64> = members.values().map(id_of).collect();
+    let founded_cluster = match config.cluster.state {
+        ClusterState::New => Some(cluster_id(&ids)),
+        ClusterState::Existing => None,
+    };
+
+    members.remove(&config.name);
+    Flags {
+        name: config.name.clone(),
+        peer_urls: url::to_strings(&config.advertise.peer),
+        founded_cluster,
+        initial_peers: members
+            .values()
+            .flat_map(|urls| url::to_strings(urls))
+            .collect(),
+    }
+}
+
+/// Reads the certificates for each connection, so that only a member without an identity needs them here.
+fn connect_on_demand(config: Config) -> Connect {
+    Arc::new(move |url| match node_options::dialer(&config) {
+        Ok(dialer) => node_options::connector(dialer)(url),
+        Err(error) => Box::pin(std::future::ready(Err(io::Error::other(error)))),
+    })
 }
 
 /// Serves the peer ports without a node, until a signal arrives.

@@ -170,7 +170,11 @@ pub fn put_origin(batch: &mut Batch, origin: u64) {
 
 /// Adds the [checksum of all restored data](crate::Members::origin_content) to a batch.
 pub fn put_origin_content(batch: &mut Batch, checksum: u64) {
-    batch.put(Keyspace::System, system_rows::ORIGIN_CONTENT, &checksum.to_be_bytes());
+    batch.put(
+        Keyspace::System,
+        system_rows::ORIGIN_CONTENT,
+        &checksum.to_be_bytes(),
+    );
 }
 
 /// The properties of a cluster that starts with an existing state.

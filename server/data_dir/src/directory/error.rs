@@ -79,6 +79,13 @@ pub enum Error {
     )]
     OtherLog(PathBuf),
     #[error(
+        "this directory is a copy of {}, and the log in {} is that of the original, which may have later writes: pass the \
+         copy of the log as --wal-dir",
+        .original.display(),
+        .log.display()
+    )]
+    LogOfOriginal { original: PathBuf, log: PathBuf },
+    #[error(
         "{} and {} both hold data that was imported from etcd: move away the one that the member has not used last",
         .0.display(),
         .1.display()
@@ -120,6 +127,7 @@ impl Error {
             | Self::Unfinished(_)
             | Self::LogMoved { .. }
             | Self::OtherLog(_)
+            | Self::LogOfOriginal { .. }
             | Self::TwoImports(..)
             | Self::Missing(_)
             | Self::InUse(_)

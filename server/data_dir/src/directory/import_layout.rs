@@ -18,7 +18,9 @@ use std::path::{Path, PathBuf};
 
 use metastore_engine::replace_file;
 
-use super::{DataDirectory, Error, create_private_dir, failure, names, sync_parent};
+use super::{
+    DataDirectory, Error, WRITE_TEST_FILE, create_private_dir, failure, names, sync_parent,
+};
 
 /// The name of MetaStore's subdirectory in the directories of etcd. etcd ignores it.
 pub(crate) const SUBDIRECTORY: &str = "metastore";
@@ -31,6 +33,10 @@ const LINK_TARGET: &str = "member/metastore";
 pub(super) const FENCE: &str = "proxy";
 const FENCE_TEXT: &str = "This file keeps etcd from starting, because its data lacks the writes since MetaStore imported it.
 Start MetaStore. To return to etcd without these writes, run `metastore import revert` on all members.
+";
+/// A fence with this text stays beside a member that is no import.
+const REPAIR_FENCE_TEXT: &str = "This file keeps etcd from starting, because it would take the directory of this repaired member for empty.
+Start MetaStore. To return to etcd, restore a snapshot with etcdutl into a new directory.
 ";
 
 #[derive(Debug, Clone)]
@@ -100,6 +106,20 @@ impl Layout {
         sync_parent(&path)
     }
 
+    pub(crate) fn has_repair_fence(&self) -> bool {
+        let path = self.data_dir.join(FENCE);
+        self.has_fence() && fs::read(path).is_ok_and(|text| text == REPAIR_FENCE_TEXT.as_bytes())
+    }
+
+    pub(crate) fn create_repair_fence(&self) -> io::Result<()> {
+        let temporary = self.data_dir.join(WRITE_TEST_FILE);
+        replace_file(
+            &self.data_dir.join(FENCE),
+            &temporary,
+            REPAIR_FENCE_TEXT.as_bytes(),
+        )
+    }
+
     /// Returns whether a name in the data directory is left over from a `member` that no longer exists.
     pub(crate) fn is_leftover(&self, name: &Path) -> bool {
         (name == Path::new(SUBDIRECTORY) && self.has_placeholder())
@@ -157,15 +177,20 @@ impl Layout {
 
     /// Removes what is left of an import whose `member` was deleted or replaced. Data is only renamed.
     pub(crate) fn remove_leftovers(&self) -> io::Result<()> {
+        self.remove_leftovers_except_fence()?;
+        if self.has_fence() {
+            remove_file(&self.data_dir.join(FENCE))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn remove_leftovers_except_fence(&self) -> io::Result<()> {
         if self.has_data_outside() {
             set_aside(&self.outside)?;
         }
         remove_file(&self.data_dir.join(MARK))?;
         if self.has_placeholder() {
             remove_file(&self.outside)?;
-        }
-        if self.has_fence() {
-            remove_file(&self.data_dir.join(FENCE))?;
         }
         Ok(())
     }

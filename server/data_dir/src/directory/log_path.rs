@@ -68,7 +68,7 @@ pub(super) fn contains_log(directory: &Path) -> Result<bool, Error> {
     Ok(has_segment(directory)? && !wal::is_blank(directory).unwrap_or(false))
 }
 
-pub(super) fn has_segment(directory: &Path) -> Result<bool, Error> {
+pub(crate) fn has_segment(directory: &Path) -> Result<bool, Error> {
     Ok(names(directory)?.iter().any(|name| name.ends_with(".wal")))
 }
 

@@ -1,6 +1,7 @@
 //! The marker file `METASTORE`, which identifies a member's data directory. It is the first file that is written there.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use metastore_engine::{Kind, replace_file};
@@ -27,8 +28,37 @@ pub(super) struct Marker {
     /// The random number of that log, in hexadecimal. Earlier versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     log_id: Option<String>,
+    /// The directory that has last used a log outside itself. Earlier versions did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    log_user: Option<LogUser>,
     #[serde(skip)]
     pub(super) is_guessed: bool,
+}
+
+/// Tells the directory `member` from its copies, whose marker files name the same log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct LogUser {
+    path: String,
+    inode: u64,
+}
+
+impl LogUser {
+    fn of(member: &Path) -> Option<Self> {
+        Some(Self {
+            path: member.canonicalize().ok()?.to_str()?.to_owned(),
+            inode: member.metadata().ok()?.ino(),
+        })
+    }
+
+    /// Returns whether `member` is this directory, in its place or renamed. A snapshot of a volume
+    /// has the same inodes as its original.
+    fn is(&self, member: &Path) -> bool {
+        let Some(actual) = Self::of(member) else {
+            return false;
+        };
+        let is_in_old_place = Self::of(Path::new(&self.path)).as_ref() == Some(self);
+        actual.path == self.path || (actual.inode == self.inode && !is_in_old_place)
+    }
 }
 
 impl Marker {
@@ -38,6 +68,7 @@ impl Marker {
             engine: engine.name().to_owned(),
             log: None,
             log_id: None,
+            log_user: None,
             is_guessed: false,
         }
     }
@@ -83,6 +114,15 @@ impl Marker {
         self.log.as_deref() == Some(DEFAULT_LOG_DIR)
     }
 
+    /// Returns the directory of which `member` is known to be a copy, if that has a log outside itself.
+    pub(super) fn find_original(&self, member: &Path) -> Option<PathBuf> {
+        let user = self.log_user.as_ref()?;
+        if user.is(member) {
+            return None;
+        }
+        Some(PathBuf::from(&user.path))
+    }
+
     /// Returns whether a directory contains a log that is known to be another one than this member's.
     pub(super) fn is_other_log(&self, log: &Path) -> bool {
         let ids = self.log_id.as_ref().zip(read_log_id(log));
@@ -101,7 +141,13 @@ impl Marker {
     /// Records the path and the id of the log, which has been opened.
     pub(super) fn update_log_path(&self, member: &Path, log: &Path) -> Result<(), Error> {
         let path = log_path::relative_log_path(log, member).map_err(failure("stat", log))?;
+        let log_user = if path == Path::new(DEFAULT_LOG_DIR) {
+            None
+        } else {
+            LogUser::of(member)
+        };
         let updated = Self {
+            log_user,
             // A path that is not valid UTF-8 cannot be recorded.
             log: path.to_str().map(str::to_owned),
             log_id: read_log_id(log),

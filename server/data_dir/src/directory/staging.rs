@@ -10,12 +10,21 @@ use super::Location;
 
 /// The subdirectory in which a data directory is built.
 pub(crate) const STAGING_DIR: &str = "restoring";
-/// The subdirectory of `<wal-dir>.restoring` in which the log is built. The outer directory has the lock against other
-/// builds, because the log locks its own directory.
+/// The subdirectory of [`staged_log_path`] in which the log is built. The outer directory has the
+/// lock against other builds, because the log locks its own directory.
 pub(crate) const LOG: &str = "log";
 
-/// Returns the directory in which a separate log is built. It is next to the final one, so that a rename can move it.
+/// Returns the directory in which a separate log is built. It is on the file system of the final
+/// one, so that renames can move the log. An existing directory may be a mount point.
 pub(crate) fn staged_log_path(log: &Path) -> PathBuf {
+    if log.exists() {
+        log.join(STAGING_DIR)
+    } else {
+        path_beside(log)
+    }
+}
+
+fn path_beside(log: &Path) -> PathBuf {
     let mut name = log.file_name().unwrap_or_default().to_owned();
     name.push(".");
     name.push(STAGING_DIR);
@@ -30,16 +39,41 @@ pub(crate) fn finish_interrupted_rename(location: &Location) -> io::Result<()> {
         return Ok(());
     }
     File::open(&location.directory)?.sync_all()?;
-    if let Some(log) = &location.log_directory
-        && staged_log_path(log).exists()
-    {
-        let log_staging = staged_log_path(log);
-        if log_staging.join(LOG).exists() {
-            fs::rename(log_staging.join(LOG), log)?;
+
+    if let Some(log) = &location.log_directory {
+        if log.join(STAGING_DIR).exists() {
+            move_files_into(log)?;
+        } else if path_beside(log).exists() {
+            move_directory_to(log)?;
         }
-        fs::remove_dir(log_staging)?;
-        sync_parent(log)?;
     }
+
     fs::remove_dir_all(&staged)?;
     File::open(&location.directory)?.sync_all()
+}
+
+/// Moves the files of a log that was built inside its final directory.
+fn move_files_into(log: &Path) -> io::Result<()> {
+    let staging = log.join(STAGING_DIR);
+    let built = staging.join(LOG);
+    if built.exists() {
+        for entry in fs::read_dir(&built)? {
+            let entry = entry?;
+            fs::rename(entry.path(), log.join(entry.file_name()))?;
+        }
+        File::open(log)?.sync_all()?;
+        fs::remove_dir(&built)?;
+    }
+    fs::remove_dir(&staging)?;
+    sync_parent(&staging)
+}
+
+/// Moves a log that was built beside its final directory.
+fn move_directory_to(log: &Path) -> io::Result<()> {
+    let staging = path_beside(log);
+    if staging.join(LOG).exists() {
+        fs::rename(staging.join(LOG), log)?;
+    }
+    fs::remove_dir(staging)?;
+    sync_parent(log)
 }

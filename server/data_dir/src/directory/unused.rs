@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::log_path::has_segment;
+use super::log_path::{contains_log, has_segment};
 use super::marker::{MARKER, has_later_files, read_marker};
 use super::{DataDirectory, Error, LOCK, failure, lock};
 
@@ -16,6 +16,11 @@ impl DataDirectory {
         matches!(read_marker(&member), Ok(Some(marker)) if !marker.has_had_log())
             && !has_later_files(&member)
             && matches!(has_segment(&member.join("log")), Ok(false))
+    }
+
+    /// Returns whether this member has neither an identity, nor a log, nor a state.
+    pub fn is_empty(&self) -> Result<bool, Error> {
+        Ok(!has_later_files(&self.member) && !contains_log(&self.log)?)
     }
 
     /// Deletes the files of a member that has never had an identity, a log or a state.

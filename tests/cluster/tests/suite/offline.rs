@@ -1,5 +1,7 @@
 //! Subcommands that work on a data directory while no member runs.
 
+mod restores;
+
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;

@@ -5,3 +5,4 @@ mod many_lists;
 mod memory_limit;
 mod power_loss;
 mod resources;
+mod restore;

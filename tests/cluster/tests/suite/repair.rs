@@ -1,6 +1,8 @@
 //! Members with `--auto-repair`. The simulation interrupts their repairs.
 
+mod adoption;
 mod soak;
+mod starts;
 
 use std::fs;
 use std::time::Duration;

@@ -36,7 +36,7 @@ async fn write(member: &Member, value: &str) -> Result<()> {
     client::write(member.client_url(), "key", value).await
 }
 
-async fn expect_value(member: &Member, expected: Option<&str>) -> Result<()> {
+pub(crate) async fn expect_value(member: &Member, expected: Option<&str>) -> Result<()> {
     let read = async || {
         Ok(lazy_clients(member.client_url())?
             .kv

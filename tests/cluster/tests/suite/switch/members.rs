@@ -10,7 +10,8 @@ use metastore_proto::etcdserverpb::{MemberListRequest, MemberRemoveRequest};
 
 use super::check::expect_result;
 use super::{
-    METASTORE, STARTED, WAIT, has_logged, switch_and_forward, switch_and_start, wait_for_log,
+    METASTORE, STARTED, WAIT, expect_fence, has_logged, relaunch, switch_and_forward,
+    switch_and_start, wait_for_log,
 };
 use crate::members::ChangingCluster;
 
@@ -99,4 +100,29 @@ async fn a_learner_is_told_to_join_as_etcd_and_then_passes_the_check() -> Result
     learner.launch()?;
     wait_for_log(learner, "ready to serve client requests").await?;
     expect_result(&mut changing.cluster, index, &[], 0, "can forward them").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_still_refuses_the_directory_of_a_repaired_member() -> Result<()> {
+    let mut cluster = Cluster::start(&Spec::new(Target::Etcd, 3)).await?;
+    for index in 0..3 {
+        let variable = ("ETCD_AUTO_REPAIR".to_owned(), "true".to_owned());
+        cluster.member(index).environment_mut().push(variable);
+        relaunch(cluster.member(index), METASTORE).await?;
+    }
+    for index in 0..3 {
+        cluster.member(index).ready_within(WAIT).await?;
+    }
+
+    let member = cluster.member(2);
+    member.stop().await?;
+    std::fs::remove_dir_all(member.data_dir().join("member"))?;
+    member.launch()?;
+    wait_for_log(member, "this member is repaired").await?;
+
+    // A start must not remove the fence either.
+    member.stop().await?;
+    member.start().await?;
+    member.stop().await?;
+    expect_fence(member).await
 }

@@ -1,0 +1,83 @@
+//! Keeps a member that has lost its data from founding an empty cluster beside its own backups.
+//!
+//! A member with other founders learns from them that it has run before. One that founds its
+//! cluster alone has only its backups to tell it.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use metastore_backup::catalog::{Summary, summarize};
+use metastore_data_dir::DataDirectory;
+
+use super::error::Error;
+use crate::config::{ClusterState, Config, parse_members};
+
+/// The directory of the backups may be on a file system that hangs.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this member has lost its data, and does not serve an empty store: {data_dir} has none, but {backups} has its backups up \
+     to revision {revision}. If its volume is not mounted, mount it. If its cluster has other members, replace this one. \
+     Otherwise run `metastore snapshot restore {backups} --data-dir {data_dir}` with its flags --name, --initial-*, \
+     --wal-dir and --storage-engine. To begin with an empty store, move the backups away"
+)]
+pub(super) struct LostData {
+    data_dir: PathBuf,
+    backups: PathBuf,
+    revision: i64,
+}
+
+/// Returns the directory, unless the member must not start with it.
+pub(super) async fn check(config: &Config, data: DataDirectory) -> Result<DataDirectory, Error> {
+    let Some(backups) = &config.backups else {
+        return Ok(data);
+    };
+    if !data.is_empty()? || !is_sole_founder(config) {
+        return Ok(data);
+    }
+    let Some(summary) = read_backups(&backups.directory).await else {
+        return Ok(data);
+    };
+
+    // A restore needs the directory without `member`.
+    let data_dir = &config.data.location.directory;
+    drop(data);
+    if let Err(error) = DataDirectory::remove_if_unused(data_dir) {
+        tracing::warn!(%error, "failed to empty the data directory; move its folder `member` away before a restore");
+    }
+    // This fails if the folder has files.
+    let _ = std::fs::remove_dir(data_dir.join("member"));
+
+    Err(Error::LostData(LostData {
+        data_dir: data_dir.clone(),
+        backups: backups.directory.clone(),
+        revision: summary.highest_revision,
+    }))
+}
+
+fn is_sole_founder(config: &Config) -> bool {
+    if config.cluster.state != ClusterState::New {
+        return false;
+    }
+    let members = parse_members(&config.cluster.initial);
+    members.is_ok_and(|members| members.len() == 1)
+}
+
+/// Returns none if the directory has no backup, or cannot be read: that proves no loss.
+async fn read_backups(directory: &Path) -> Option<Summary> {
+    let path = directory.to_owned();
+    let reading = tokio::task::spawn_blocking(move || summarize(&path));
+    let error = match tokio::time::timeout(READ_TIMEOUT, reading).await {
+        Ok(Ok(Ok(summary))) => return summary,
+        Ok(Ok(Err(error))) => error.to_string(),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the directory does not respond".to_owned(),
+    };
+    tracing::warn!(
+        error,
+        path = %directory.display(),
+        "failed to read the backups, so it is unknown whether this member has had data; it begins with an empty store"
+    );
+    None
+}
